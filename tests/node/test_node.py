@@ -404,7 +404,7 @@ class CompactionTests(NodeTestCase):
         bench.settle()
         self.assertEqual(state.synced_index, state.applied_index)
         bench.node.release_caches()
-        self.assertEqual(state._recent.records, {})
+        self.assertEqual(state.cache.records, {})
         log = bench.directory.log
         self.assertEqual(log._window.start, log.last_index())
         last, first = log.last_index(), log.first_index()

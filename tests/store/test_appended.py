@@ -23,7 +23,7 @@ class AppendedTests(DirectoryTestCase):
     def test_read_in_order(self) -> None:
         """They are in views and iterators, and take no memory after they were written."""
         self.assertEqual(len([*self.state.iterate(b"c")]), 9)
-        self.assertEqual(self.state._recent.records, {b"x": b"9"})
+        self.assertEqual(self.state.cache.records, {b"x": b"9"})
 
     def test_gathered(self) -> None:
         """Their size counts for the size of what is written together."""

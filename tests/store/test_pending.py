@@ -10,9 +10,9 @@ import hypothesis.strategies as st
 from hypothesis import given, settings
 
 from tests.store.base import DirectoryTestCase, commit, gather, run, sync, write
+from uring.store.cache import RECORD_OVERHEAD, RecordCache
 from uring.store.directory import DataDirectory
 from uring.store.pending import OVERWRITTEN_FACTOR, REPLACED_FACTOR
-from uring.store.recent import RECORD_OVERHEAD, RecentRecords
 from uring.store.state import StateStore
 
 
@@ -166,14 +166,14 @@ class PendingTests(DirectoryTestCase):
         job, install = self.state.write(), self.directory.install(writer)
         job.write()
         thread = threading.Thread(target=install.write)
-        update = self.state._recent.update
+        update = self.state.cache.update
 
         def overtaken(*about: Any) -> None:
             thread.start()
             thread.join(0.2)
             update(*about)
 
-        with mock.patch.object(RecentRecords, "update", side_effect=overtaken):
+        with mock.patch.object(RecordCache, "update", side_effect=overtaken):
             job.done()
         thread.join()
         self.assertEqual((self.state.applied_index, self.state.get(b"a")), (9, b"new"))

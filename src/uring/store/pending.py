@@ -13,7 +13,7 @@ from collections.abc import Mapping
 
 from attrs import define, field
 
-from uring.store.recent import RECORD_OVERHEAD
+from uring.store.cache import RECORD_OVERHEAD
 from uring.store.records import Covered
 
 PENDING_BYTES = 2 << 20

@@ -18,6 +18,7 @@ from typing import Any
 from attrs import define, field
 
 from uring.raft.types import ConfState, SnapshotMeta
+from uring.store.cache import RECORD_OVERHEAD, RecordCache
 from uring.store.database import Database, StateView, iterate_state
 from uring.store.disk import Job
 from uring.store.failures import Health, StoreDamaged, StoreFailed
@@ -25,7 +26,6 @@ from uring.store.identity import Identity
 from uring.store.leveldb import end_of_part, flush, open_database, read
 from uring.store.log import STORED_BYTES, LogStore
 from uring.store.pending import PENDING_BYTES, Generation, Pending, size_of
-from uring.store.recent import RECORD_OVERHEAD, RecentRecords
 from uring.store.records import COVERED, DATA, DATA_END, IDENTITY, INSTALLED, Covered, encode, load
 from uring.store.snapshots import (
     DATABASE,
@@ -66,7 +66,7 @@ class StateStore:
     gather_bytes: int = PENDING_BYTES
     """The size of the pending changes above which they are written."""
     _pending: Pending = field(factory=Pending, init=False)
-    _recent: RecentRecords = field(factory=RecentRecords, init=False)
+    cache: RecordCache = field(factory=RecordCache, init=False)
     """Records that were read, or that were written and have left :attr:`_pending`."""
     # LevelDB must not be closed while another thread uses it.  The locks are taken in this order.
     _flushing: threading.Lock = field(factory=threading.Lock, init=False)
@@ -94,7 +94,7 @@ class StateStore:
         self.applied_index = self.synced_index = covered.index  # LevelDB has only flushed changes
         self.applied_term, self.level = covered.term, covered.level
         self.conf_state, self.member_addresses = covered.conf_state, covered.addresses
-        self._recent.clear()
+        self.cache.clear()
         self._pending.clear()
 
     def get(self, key: bytes) -> bytes | None:
@@ -107,14 +107,14 @@ class StateStore:
                 return records[key]
         with self.database.gate, self.health:
             record = {key: read(self.db, DATA + key)}
-            self._recent.update(record, size_of(record))  # an installation waits for the gate
+            self.cache.update(record, size_of(record))  # an installation waits for the gate
         return record[key]
 
     def _newest_first(self) -> tuple[Mapping[bytes, bytes | None], ...]:
         """Return the records in memory."""
         pending = self._pending
         older = map(attrgetter("writes"), reversed(pending.writing))
-        return pending.current.writes, *older, self._recent.records
+        return pending.current.writes, *older, self.cache.records
 
     def get_all(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
         """Return the values under ``keys``, or None where there is none.  Raises StoreFailed."""
@@ -235,7 +235,7 @@ class StateStore:
 
     def forget_recent(self) -> None:
         """Release the memory of records that LevelDB has, too."""
-        self._recent.clear()
+        self.cache.clear()
 
     def _write(self, generation: Generation) -> None:
         """Write ``generation`` in any thread, unless it was written already."""
@@ -259,7 +259,7 @@ class StateStore:
         # The gate keeps an installation from replacing the state between these two steps.
         with self.database.gate:
             for generation in self._pending.written():
-                self._recent.update(generation.writes, generation.size)
+                self.cache.update(generation.writes, generation.size)
 
     # -- durability ----------------------------------------------------------------------------
 

@@ -20,9 +20,9 @@ from typing import Any
 
 from attrs import define, field
 
+from uring.store.cache import RECORD_OVERHEAD
 from uring.store.failures import StoreDamaged
 from uring.store.leveldb import WRITE_BUFFER, sync_directory
-from uring.store.recent import RECORD_OVERHEAD
 from uring.store.records import APPENDED, APPENDED_END
 
 FILE_BYTES = 16 << 20

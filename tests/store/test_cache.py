@@ -7,13 +7,13 @@ import random
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.store.base import DirectoryTestCase
-from uring.store.recent import RECORD_OVERHEAD, RecentRecords
+from uring.store.cache import RECORD_OVERHEAD, RecordCache
 
 
-class RecentRecordsTests(SynchronousTestCase):
+class RecordCacheTests(SynchronousTestCase):
     def test_absence_is_known(self) -> None:
         """That a key was deleted or not found is remembered as well as its value."""
-        recent = RecentRecords()
+        recent = RecordCache()
         recent.update({b"a": b"1", b"b": None}, 2 * RECORD_OVERHEAD)
         recent.update({b"c": None}, RECORD_OVERHEAD)
         self.assertEqual(recent.records, {b"a": b"1", b"b": None, b"c": None})
@@ -22,7 +22,7 @@ class RecentRecordsTests(SynchronousTestCase):
 
     def test_full(self) -> None:
         """A full cache begins again with the newest record."""
-        recent = RecentRecords(10 * RECORD_OVERHEAD)
+        recent = RecordCache(10 * RECORD_OVERHEAD)
         for number in range(10):
             recent.update({b"%d" % number: b""}, RECORD_OVERHEAD + 1)
             self.assertEqual(len(recent.records), number % 9 + 1)
@@ -34,7 +34,7 @@ class StateTests(DirectoryTestCase):
     def test_state_agrees_with_leveldb(self) -> None:
         """Whatever was written, deleted and read before, both say the same."""
         state, chance = self.open().state, random.Random(1)
-        state._recent.limit = 20 * RECORD_OVERHEAD
+        state.cache.limit = 20 * RECORD_OVERHEAD
         keys = [b"%d" % number for number in range(60)]
         for index in range(1, 300):
             transaction = state.begin()

@@ -13,7 +13,7 @@ RECORD_OVERHEAD = 128
 
 
 @define(eq=False)
-class RecentRecords:
+class RecordCache:
     """A cache of records, because LevelDB takes several microseconds for each read.
 
     It forgets everything when it is full.  The records that are in use are soon there again.
