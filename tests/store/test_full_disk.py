@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import re
+import shutil
 import subprocess
-from itertools import product
+from itertools import count, product
+from mmap import PAGESIZE
 
 from twisted.trial.unittest import SkipTest
 
-from tests.store.base import DirectoryTestCase, run, sync, write
+from tests.store.base import DirectoryTestCase, commit, run, sync, write
 from uring.store.directory import DataDirectory
 from uring.store.failures import StoreFailed
 
@@ -55,6 +57,38 @@ class FullDiskTests(DirectoryTestCase):
             while True:
                 file.write(bytes(KIB))
         self.assertEqual(self.open().log.last_index(), 0)
+
+    def test_every_page_of_a_flush(self) -> None:
+        """A flush fails in LevelDB's log, table and MANIFEST, as more and more pages are free."""
+        self.mount()
+        disk, messages = self.path, []
+        # The MANIFEST has the first and the last key of each table, so its record needs a new page.
+        old, new = ({bytes(PAGESIZE): v, b"\xff" * PAGESIZE: v} for v in (b"old", b"new"))
+        for pages in count():
+            self.path = disk / "node"
+            directory = self.open(journal_bytes=256 * KIB)
+            write(directory.log, run(1, 2))
+            commit(directory.state, 1, old)
+            (disk / "filler").write_bytes(bytes(shutil.disk_usage(disk).free - pages * PAGESIZE))
+            is_flushed = False
+            try:
+                commit(directory.state, 2, new)
+                is_flushed = True
+            except StoreFailed as problem:
+                messages.append(str(problem))
+            directory.close()
+            (disk / "filler").unlink()
+            again = self.open()
+            self.assertEqual(again.log.entries(2, 3, KIB), run(2, 2))
+            found = again.state.applied_index, dict(again.state.iterate(b""))
+            if is_flushed:
+                self.assertTrue(found == (2, new), "a failed flush was not reported")
+                break
+            self.assertIn(found, [(1, old), (2, new)])
+            again.close()
+            shutil.rmtree(self.path)
+        for name in (r"\.log", r"\.ldb", r"MANIFEST-\d+"):
+            self.assertRegex("\n".join(messages), f"{name}: No space left on device")
 
     def test_every_file(self) -> None:
         """After space was freed, the log is complete, and the state is as it was at some index."""
