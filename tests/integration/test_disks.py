@@ -1,4 +1,4 @@
-"""Disks that are full or cannot be written to: real ones, in memory."""
+"""Disks that are full or read-only (real ones, in memory), and a sync that fails."""
 
 from __future__ import annotations
 
@@ -8,10 +8,24 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest
 
 from contrib import RaftClient, UringServer
-from tests.integration.base import ProcessTestCase, free_ports
+from tests.integration.base import START_SECONDS, ProcessTestCase, free_ports
+from uring.client import Client
 from uring.errors import DiskFull, UringError
 
 MIB = 1 << 20
+FAILING_SYNC = """
+import errno, os, pathlib
+
+def fdatasync(file, real=os.fdatasync, here=pathlib.Path(__file__).parent):
+    trigger = here / "fail"
+    if trigger.exists() and os.path.samestat(os.fstat(file), trigger.stat()):
+        trigger.unlink()
+        raise OSError(errno.EIO, os.strerror(errno.EIO))
+    real(file)
+
+os.fdatasync = fdatasync
+"""
+"""A sitecustomize module: the next sync of the file that the link ``fail`` points to fails."""
 
 
 class SmallDiskTestCase(ProcessTestCase):
@@ -115,6 +129,32 @@ class SmallDiskTests(SmallDiskTestCase):
         server, _ = await self.node(1)
         self.assertNotEqual(await server.ended(), 0)
         self.assertIn("mount it read-write", server.output())
+
+
+class FailedSyncTests(ProcessTestCase):
+    async def test_fails_once(self) -> None:
+        """The node ends without an acknowledgement, although the next sync would succeed."""
+        (self.directory / "sitecustomize.py").write_text(FAILING_SYNC)
+        cluster = self.cluster(1)
+        (server,), (client,) = cluster.servers, cluster.clients
+        server.environment = {"PYTHONPATH": str(self.directory)}
+        await cluster.start(START_SECONDS)
+        await self.leader(client)
+        await client.put("before", "v")
+        (self.directory / "fail").symlink_to(server.data_dir / "journal")
+        once = Client(server.address, reactor=self.reactor, retry=False)
+        try:
+            with self.assertRaises(UringError):
+                await once.put("failed", "v")
+        finally:
+            await once.close()
+        self.assertEqual(await server.ended(), 1)
+        self.assertIn("Input/output error", server.output())
+        server.start()
+        await self.leader(client)
+        self.assertEqual(await client.get("before"), "v")
+        self.assertIn(await client.get("failed"), (None, "v"))
+        await client.put("after", "v")
 
 
 def _fill(path: Path) -> None:
