@@ -19,6 +19,7 @@ from uring.store import directory as directory_module
 from uring.store.binding import plyvel
 from uring.store.directory import open_directory
 from uring.store.failures import DirectoryError
+from uring.store.journal import PAGE
 from uring.store.leveldb import flush
 from uring.store.records import FORMAT, encode
 
@@ -179,6 +180,17 @@ class RefusalTests(DirectoryTestCase):
         (self.path / "journal").unlink()
         self.assertIn("journal is missing", self.refused(self.path))
         self.assertFalse((self.path / "journal").exists())
+
+    def test_hole_in_journal(self) -> None:
+        """A record of zeros is not the end of the journal if a complete record follows it."""
+        log = self.open().log
+        for index in (1, 2, 3):
+            write(log, run(index, index))
+        copy = self.crash()
+        with (copy / "journal").open("r+b") as file:
+            file.seek(file.read().index(b"data 2") // PAGE * PAGE)
+            file.write(bytes(PAGE))
+        self.assertRegex(self.refused(copy), "is damaged .*of the journal is missing")
 
     def test_other_journal(self) -> None:
         """The journal of another directory, and one that was cut off, are refused."""

@@ -223,6 +223,18 @@ class CompactionTests(DirectoryTestCase):
         for path in crashed:
             self.assertEqual(self.open(path).log.entries(2, 5, BIG), run(2, 2) + run(3, 4, term=2))
 
+    def test_conflict_in_journal(self) -> None:
+        """Replaced entries stay in the journal, but are not read, even after a crash."""
+        self.path = self.base / "conflict"
+        log = self.open().log
+        for first in (1, 3, 5):
+            write(log, run(first, first + 1))
+        write(log, run(2, 4, term=2))
+        for each in (log, self.open(self.crash()).log):
+            each.forget_recent()
+            self.assertEqual(each.last_index(), 4)
+            self.assertEqual(each.entries(1, 5, BIG), run(1, 1) + run(2, 4, term=2))
+
     def test_full_journal(self) -> None:
         """A full journal must wait for a flush, after which old entries can be overwritten."""
         directory = self.open(journal_bytes=6 * PAGE)
