@@ -11,6 +11,7 @@ import errno
 import fcntl
 import os
 import struct
+from contextlib import suppress
 from pathlib import Path
 
 from attrs import define, field
@@ -48,7 +49,8 @@ class Folder:
     def write_back(self) -> None:
         """Begin to write what was not synced, as the kernel does from time to time."""
         for path in filter(Path.is_file, self.path.rglob("*")):
-            with path.open("rb") as file:
+            # A running node may have deleted the file meanwhile.
+            with suppress(FileNotFoundError), path.open("rb") as file:
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
     def shut_down(self) -> None:
