@@ -15,6 +15,7 @@ from contrib.disks import Folder
 from tests.faults import disk_faults, network_faults, process_faults  # noqa: F401  they enter KINDS
 from tests.faults.checks import by_key, check_key
 from tests.faults.clients import HistoryClient, RestDoor
+from tests.faults.digests import compare_digests
 from tests.faults.history import Call, History, now
 from tests.faults.injector import KINDS, PROCESSES, SURROUNDINGS, Injector, Kind
 from tests.faults.network import Network
@@ -28,6 +29,9 @@ PAUSE = 0.012
 """Mean seconds that a client waits before it goes on."""
 RING = 32
 WATCHERS = 2
+RAPID_SCALE = 0.05
+RAPID_WRITES = 10
+"""The number of writes that a rapid run waits for before each fault."""
 
 
 @define
@@ -41,9 +45,13 @@ class Plan:
     options: tuple[str, ...]
     secret: bool
     """Whether peers prove by a secret who they are."""
+    rapid: bool
+    """Whether pauses and elections are short."""
 
 
-def plan(seed: int, seconds: float, only: Iterable[str], nodes: int, able: set[str]) -> Plan:
+def plan(
+    seed: int, seconds: float, only: Iterable[str], nodes: int, able: set[str], rapid: bool
+) -> Plan:
     """Return the plan of a seed; kinds that need what is not possible here are left out."""
     random = Random(f"plan {seed}")
     every, keep = random.choice(((100_000, 10_000), (2000, 200), (400, 40), (400, 0)))
@@ -58,8 +66,9 @@ def plan(seed: int, seconds: float, only: Iterable[str], nodes: int, able: set[s
         f"--snapshot-entries={every}",
         f"--trailing-entries={keep}",
         f"--request-timeout-ms={timeout}",
+        *(("--election-ms=300", "--heartbeat-ms=50") if rapid else ()),
     )
-    return Plan(seed, seconds, kinds, chosen, options, random.random() < 0.5)
+    return Plan(seed, seconds, kinds, chosen, options, random.random() < 0.5, rapid)
 
 
 @define(eq=False)
@@ -111,6 +120,8 @@ class Campaign:
             await self._work()
             await self._compare()
             await self._catch_up()
+            if not self.stuck:
+                await compare_digests(self.cluster)
         except Stuck as problem:
             self.stuck = True
             self.history.violated(str(problem))
@@ -169,8 +180,9 @@ class Campaign:
 
     async def _rounds(self) -> None:
         random = self._random("rounds")
+        scale = RAPID_SCALE if self.plan.rapid else 1.0
         injectors = {
-            lane: Injector(self.cluster, self.history, self._random(f"lane {lane}"), lane)
+            lane: Injector(self.cluster, self.history, self._random(f"lane {lane}"), lane, scale)
             for lane in (PROCESSES, SURROUNDINGS)
         }
         await self.cluster.sleep(1.0)
@@ -199,6 +211,8 @@ class Campaign:
         weights = [kind.weight for kind in kinds]
         while kinds and now() < until and not self.stuck:
             (kind,) = injector.random.choices(kinds, weights)
+            if self.plan.rapid:
+                await injector.writes(RAPID_WRITES)
             await kind.inject(injector)
             await injector.pause(0.3, 2.5)
 

@@ -40,6 +40,7 @@ def parser() -> argparse.ArgumentParser:
     found.add_argument("--seed", type=int, help="choose the same faults as another run did")
     found.add_argument("--only", default="", help="kinds of faults, with commas between them")
     found.add_argument("--nodes", type=int, default=0, choices=(0, 3, 5), help="0: by the seed")
+    found.add_argument("--rapid", action="store_true", help="short pauses and elections")
     found.add_argument("--plain", action="store_true", help="no sandbox, even if there could be")
     found.add_argument("--preload", default="", help="a library that all nodes load (LD_PRELOAD)")
     found.add_argument("--keep", action="store_true", help="keep the nodes' logs in any case")
@@ -109,7 +110,7 @@ async def _session(
     seed = random.SystemRandom().randrange(2**31) if asked.seed is None else asked.seed
     network, disk, able = _surroundings(directory, lacking)
     only = list(filter(None, asked.only.split(",")))
-    planned = plan(seed, asked.minutes * 60, only, asked.nodes, able)
+    planned = plan(seed, asked.minutes * 60, only, asked.nodes, able, asked.rapid)
     for kind in KINDS.values():
         if kind.needs not in able and (not only or kind.name in only):
             print(f"SKIPPED {kind.name}: {WHY[kind.needs]}", flush=True)
@@ -118,6 +119,7 @@ async def _session(
     again = f"python -m tests.faults --minutes {asked.minutes:g} --seed {seed}"
     again += f" --only {asked.only}" if only else ""
     again += f" --nodes {asked.nodes}" if asked.nodes else ""
+    again += " --rapid" if asked.rapid else ""
     again += " --plain" if asked.plain else ""
     again += f" --preload {asked.preload}" if asked.preload else ""
     print(f"to choose the same faults again: {again}", flush=True)

@@ -15,18 +15,29 @@ from uring.errors import UringError
 @kind("power", PROCESSES, needs="power", weight=2)
 async def power(faults: Injector) -> None:
     """The power is cut: what was not synced is gone, whichever of the node's files it is in."""
+    await _cut_power(faults, "power", faults.victims("one", "leader", "two", "all"))
+
+
+@kind("blackout", PROCESSES, needs="power", weight=0.5)
+async def blackout(faults: Injector) -> None:
+    """All nodes lose power at the same time, so that no node can restore the data of another."""
+    await _cut_power(faults, "blackout", faults.victims("all"))
+
+
+async def _cut_power(faults: Injector, name: str, slots: list[Slot]) -> None:
     cluster = faults.cluster
-    slots = faults.victims("one", "leader", "two", "all")
     sees = faults.random.random() < 0.3
     detail = "the disk is gone, then the process" if sees else "all at once"
     writes_back = faults.random.random() < 0.7
-    with faults.doing("power", detail, slots):
+    with faults.doing(name, detail, slots):
         for slot in slots:
             slot.excused = True
             if not sees:
                 cluster.freeze(slot)
-            if writes_back:
+        if writes_back:
+            for slot in slots:
                 slot.disk.write_back()
+        for slot in slots:
             slot.disk.shut_down()
         if sees:
             await faults.pause(0.0, 0.5)

@@ -23,6 +23,8 @@ class Injector:
     history: History
     random: Random
     lane: int
+    scale: float = 1.0
+    """The factor for the length of all pauses."""
 
     @contextmanager
     def doing(
@@ -62,7 +64,17 @@ class Injector:
 
     async def pause(self, low: float, high: float) -> None:
         """Let some time pass."""
-        await self.cluster.sleep(self.random.uniform(low, high))
+        await self.cluster.sleep(self.scale * self.random.uniform(low, high))
+
+    async def writes(self, count: int) -> None:
+        """Wait until ``count`` writes that begin from now on have been acknowledged."""
+        calls = self.history.calls
+        start = len(calls)
+
+        async def acknowledged() -> bool:
+            return sum(call.known and call.kind == "put" for call in calls[start:]) >= count
+
+        await self.cluster.until(f"the acknowledgement of {count} writes", acknowledged)
 
     async def each(self, slots: Iterable[Slot], do: Callable[[Slot], Awaitable[Any]]) -> None:
         """Do something to several at the same time."""

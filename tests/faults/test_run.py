@@ -10,6 +10,8 @@ from pathlib import Path
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import TestCase
 
+from contrib import SOURCE
+
 ROOT = Path(__file__).parents[2]
 
 
@@ -20,7 +22,7 @@ class RunTests(TestCase):
 
     async def run_faults(self, *words: str) -> tuple[str, int]:
         directory = Path(self.mktemp()).absolute()
-        paths = [str(ROOT / "src"), str(ROOT)]
+        paths = [str(SOURCE), str(ROOT)]
         environment = {**os.environ, "PYTHONPATH": os.pathsep.join(paths)}
         arguments = ["-m", "tests.faults", *words, "--directory", str(directory)]
         out, err, code = await getProcessOutputAndValue(
@@ -32,6 +34,7 @@ class RunTests(TestCase):
     def passed(self, output: str, code: int) -> None:
         self.assertEqual(code, 0, output)
         self.assertIn("violations: 0", output)
+        self.assertIn("3 equal digests", output)
         compared = re.search(r"compared on all nodes at the end: (\d+)", output)
         self.assertTrue(compared and int(compared[1]), output)
 
@@ -55,6 +58,17 @@ class RunTests(TestCase):
         self.assertRegex(output, r"power +\d+ ")
         if "SKIPPED partition" not in output:
             self.assertRegex(output, r"partition +\d+ ")
+
+    async def test_blackout(self) -> None:
+        """No acknowledged write is lost when all nodes lose power at the same time."""
+        # With this seed, the first cut loses everything that was not synced.
+        output, code = await self.run_faults(
+            "--rapid", "--minutes=0.01", "--seed=4", "--nodes=3", "--only=blackout"
+        )
+        if "SKIPPED blackout" in output:
+            self.skipTest("no namespaces, or no loop devices")
+        self.passed(output, code)
+        self.assertRegex(output, r"blackout +[1-9]")
 
     async def test_fault_that_does_not_exist(self) -> None:
         """An unknown kind is refused, and the known ones are named."""
