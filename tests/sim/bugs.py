@@ -29,15 +29,20 @@ class Edit:
     old: list[str] = field(factory=list)
     new: list[str] = field(factory=list)
 
-    def compiled(self) -> tuple[Any, CodeType]:
-        """Return the function and the code that it has with the bug."""
+    def changed(self) -> tuple[Any, str]:
+        """Return the function and the source that it has with the bug."""
         found = resolve_name(self.function)
         function: Any = found.fget if isinstance(found, property) else found
         source = textwrap.dedent(inspect.getsource(function))
         old, new = "\n".join(self.old), "\n".join(self.new)
         if source.count(old) != 1:
             raise LookupError(f"{old!r} is {source.count(old)} times in {self.function}")
-        module = compile(source.replace(old, new), self.function, "exec", dont_inherit=True)
+        return function, source.replace(old, new)
+
+    def compiled(self) -> tuple[Any, CodeType]:
+        """Return the function and the code that it has with the bug."""
+        function, source = self.changed()
+        module = compile(source, self.function, "exec", dont_inherit=True)
         codes = (each for each in module.co_consts if isinstance(each, CodeType))
         return function, next(code for code in codes if code.co_name == function.__name__)
 
