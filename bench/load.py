@@ -23,6 +23,8 @@ from bench.protocols import PROTOCOLS, Connection, LoadFailed
 
 PREPARED_BYTES = 64 << 20
 """Limit of the values in prepared requests, so that they fit into memory."""
+RECEIVED_BYTES = 1 << 16
+"""The size of a read.  For a much larger buffer, malloc needs three system calls each time."""
 TIMEOUT_SECONDS = 20.0
 
 
@@ -87,7 +89,7 @@ class Load:
                 raise LoadFailed(f"{self._sent - answered} requests were not answered")
             for number, _ in ready:
                 connection = self._connections[number]
-                data = connection.sock.recv(1 << 18)
+                data = connection.sock.recv(RECEIVED_BYTES)
                 if not data:
                     raise LoadFailed("the server closed a connection")
                 now = time.perf_counter()
