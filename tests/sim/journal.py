@@ -115,7 +115,7 @@ class Descriptor:
 class JournalOs:
     """The part of ``os`` that the journal uses."""
 
-    O_RDWR = POSIX_FADV_DONTNEED = 0
+    O_RDWR, POSIX_FADV_DONTNEED, POSIX_FADV_RANDOM = range(3)
 
     def open(self, place: Any, flags: int) -> Descriptor:
         place.files.touch(writes=False)
@@ -147,7 +147,8 @@ class JournalOs:
             file.written = b""
 
     def posix_fadvise(self, file: Descriptor, offset: int, size: int, advice: int) -> None:
-        file.files.drop_cache()
+        if advice == self.POSIX_FADV_DONTNEED:
+            file.files.drop_cache()
 
     def close(self, file: Descriptor) -> None:
         return None

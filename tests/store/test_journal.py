@@ -126,7 +126,9 @@ class JournalTests(SynchronousTestCase):
         self.patch(os, "fdatasync", lambda file: calls.append("sync"))
         self.patch(os, "posix_fadvise", lambda file, *rest: calls.append(rest))
         self.open(Position())
-        self.assertEqual(calls, ["sync", (0, 0, os.POSIX_FADV_DONTNEED)])
+        self.assertEqual(
+            calls, ["sync", (0, 0, os.POSIX_FADV_DONTNEED), (0, 0, os.POSIX_FADV_RANDOM)]
+        )
 
     def test_failed_sync(self) -> None:
         """A failed sync is not tried again: the kernel does not write the same pages again."""

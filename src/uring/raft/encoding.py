@@ -6,7 +6,8 @@ The leader encodes an entry once.  Every log and every Append contain the same b
 from __future__ import annotations
 
 import struct
-import zlib
+
+from zlib_ng.zlib_ng import crc32
 
 from uring.raft.types import Entry, EntryKind
 
@@ -22,7 +23,7 @@ class DecodeError(ValueError):
 
 def seal(term: int, index: int, kind: EntryKind, data: bytes) -> Entry:
     """Return an entry with its record: a head of 21 bytes, then ``data``."""
-    crc = zlib.crc32(data, zlib.crc32(_CHECKED.pack(term, index, kind)))
+    crc = crc32(data, crc32(_CHECKED.pack(term, index, kind)))
     return Entry(term, index, kind, data, _HEAD.pack(term, index, kind, crc) + data)
 
 
@@ -32,7 +33,7 @@ def decode_entry(record: bytes) -> Entry:
         raise DecodeError(f"an entry of {len(record)} bytes is cut off")
     term, index, kind, crc = _HEAD.unpack_from(record)
     data = record[_HEAD.size :]
-    if crc != zlib.crc32(data, zlib.crc32(record[: _CHECKED.size])):
+    if crc != crc32(data, crc32(record[: _CHECKED.size])):
         raise DecodeError(f"the entry at index {index} fails its checksum")
     if kind not in _KINDS:
         raise DecodeError(f"the entry at index {index} is of unknown kind {kind}")

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import os
 import struct
-import zlib
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -20,6 +19,7 @@ from typing import Protocol
 
 from attrs import define, field
 from msgspec import Struct
+from zlib_ng.zlib_ng import crc32
 
 from uring.raft.types import HardState
 from uring.store.failures import StoreDamaged, StoreFailed
@@ -92,6 +92,8 @@ class JournalFile:
         # the sync, or the sync has failed, and the kernel does not write the record again.
         os.fdatasync(self._descriptor)
         os.posix_fadvise(self._descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+        # Readahead fills the cache with large pages, which make small writes slower.
+        os.posix_fadvise(self._descriptor, 0, 0, os.POSIX_FADV_RANDOM)
 
     def read(self, offset: int, size: int) -> bytes:
         return os.pread(self._descriptor, size, offset)
@@ -208,7 +210,7 @@ class Journal:
         body = b"".join((struct.pack(f">{len(entries)}I", *map(len, entries)), *entries))
         numbers = (position.sequence, hard.term, hard.vote, hard.commit, record.first, len(entries))
         rest = _HEAD.pack(0, len(body), *numbers)[_CRC_BYTES:]
-        checksum = zlib.crc32(body, zlib.crc32(rest, self._secret)).to_bytes(_CRC_BYTES)
+        checksum = crc32(body, crc32(rest, self._secret)).to_bytes(_CRC_BYTES)
         padding = bytes(-(_HEAD.size + len(body)) % PAGE)
         self.file.write(position.offset, b"".join((checksum, rest, body, padding)))
 
@@ -324,7 +326,7 @@ class Journal:
             return None
         if end > PAGE:
             block += self.file.read(position.offset + PAGE, end - PAGE)
-        if zlib.crc32(memoryview(block)[_CRC_BYTES:end], self._secret) != checksum:
+        if crc32(memoryview(block)[_CRC_BYTES:end], self._secret) != checksum:
             return None
         entries, at = [], _HEAD.size + 4 * count
         for size in struct.unpack_from(f">{count}I", block, _HEAD.size):

@@ -12,13 +12,13 @@ from __future__ import annotations
 import os
 import struct
 import weakref
-import zlib
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
 from attrs import define, field
+from zlib_ng.zlib_ng import crc32
 
 from uring.store.cache import RECORD_OVERHEAD
 from uring.store.failures import StoreDamaged
@@ -63,7 +63,7 @@ class ValueFile:
         """Return the value that ``pointer`` stands for.  Raises :exc:`StoreDamaged`."""
         _, offset, length, checksum = _POINTER.unpack(pointer)
         value = os.pread(self._descriptor, length, offset)
-        if zlib.crc32(value) != checksum:
+        if crc32(value) != checksum:
             raise StoreDamaged(f"{self.path.name}: the value at {offset} is damaged")
         return value
 
@@ -115,7 +115,7 @@ class ValueLog:
             self.files = (*self.files, last)
         pointers, offset = [], last.size
         for key, value in values.items():
-            pointers.append((key, _POINTER.pack(MARK, offset, len(value), zlib.crc32(value))))
+            pointers.append((key, _POINTER.pack(MARK, offset, len(value), crc32(value))))
             offset += len(value)
         last.append(b"".join(values.values()))
         return pointers
