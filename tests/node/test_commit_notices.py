@@ -66,6 +66,24 @@ class CommitNoticesTests(SynchronousTestCase):
         self.clock.advance(HOLD_SECONDS)
         self.assertEqual(self.late, [(3, [append(5, to=3)])])
 
+    def test_whole_time(self) -> None:
+        """The timer of a notice that was replaced by entries does not send a later one early."""
+        self.notices.outgoing([append(5)])
+        self.clock.advance(HOLD_SECONDS / 2)
+        self.notices.outgoing([append(5, Entry(term=1, index=10))])
+        self.notices.outgoing([append(6)])
+        self.clock.advance(HOLD_SECONDS / 2)
+        self.assertEqual(self.late, [])
+        self.clock.advance(HOLD_SECONDS / 2)
+        self.assertEqual(self.late, [(2, [append(6)])])
+
+    def test_newer_notice_keeps_the_time(self) -> None:
+        """A notice that replaces another one does not make the follower wait longer."""
+        for commit in (5, 6):
+            self.notices.outgoing([append(commit)])
+            self.clock.advance(HOLD_SECONDS / 2)
+        self.assertEqual(self.late, [(2, [append(6)])])
+
     def test_other_messages_take_it_along(self) -> None:
         """A notice goes before anything else that is sent the same way."""
         beat = Heartbeat(to=2, from_=1, term=1)

@@ -33,6 +33,8 @@ class CommitNotices:
     """When entries were sent last."""
     _is_busy: bool = field(default=False, init=False)
     """Whether more entries will probably be sent soon."""
+    _due: float = field(default=0.0, init=False)
+    """When the notices that wait must be sent."""
     _call: IDelayedCall | None = field(default=None, init=False)
 
     def awaited(self, by: int, index: int) -> None:
@@ -57,6 +59,8 @@ class CommitNotices:
                 held = self._held.pop(to, None)
                 if held is not None and commits.get(to, -1) < held.commit:
                     batch.insert(0, held)
+        elif commits:
+            self._due = self._clock.seconds() + HOLD_SECONDS
         for to, commit in commits.items():
             if self._is_busy and len(frames[to]) == 1 and self._can_wait(frames[to][0]):
                 self._hold(*frames.pop(to))
@@ -74,6 +78,11 @@ class CommitNotices:
 
     def _release(self) -> None:
         self._call = None
+        # The notices for which the timer was started may have been replaced by entries long ago.
+        left = self._due - self._clock.seconds()
+        if self._held and left > HOLD_SECONDS / 100:
+            self._call = self._clock.callLater(left, self._guarded, self._release)
+            return
         held, self._held = self._held, {}
         for to, append in held.items():
             self._send(to, [append])
