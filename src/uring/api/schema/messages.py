@@ -17,6 +17,7 @@ from uring.api.schema.decode import decode
 from uring.errors import BadRequest
 
 RID_MIN, RID_MAX = -(1 << 63), (1 << 64) - 1
+_FIELDS = dict[str, Raw]
 
 Channel: TypeAlias = Literal["kv", "mring", "uring"]
 Protocol: TypeAlias = Literal["KV", "MRing", "URing", "Status", "Version"]
@@ -119,7 +120,7 @@ def decode_message(data: bytes | Raw, commands: Commands) -> Any:
 
 def _split(data: bytes | Raw) -> tuple[str, Raw]:
     """Return the name of a command and its arguments, not decoded yet.  Raises BadRequest."""
-    fields = decode(data, dict[str, Raw])
+    fields = decode(data, _FIELDS)
     if len(fields) != 1:
         raise BadRequest(
             'a command must be an object with one field, such as {"Get": {"rid": 1, "key": "k"}}'

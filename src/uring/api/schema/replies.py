@@ -122,7 +122,7 @@ def refusal(rid: int | None, error: UringError) -> bytes:
 
 def result_reply(arguments: Any, result: Any) -> bytes:
     """Return the reply to a command or query with the engine's ``result``."""
-    if isinstance(result, UringError | Refused):
+    if isinstance(result, (UringError, Refused)):
         return refusal(getattr(arguments, "rid", None), to_error(result))
     return outcome_reply(arguments, arguments.outcome(result))
 

@@ -19,7 +19,9 @@ from uring.api.schema.arguments import Read, Task, Write
 from uring.api.schema.decode import decode_list
 from uring.api.schema.messages import Commands
 from uring.api.schema.values import dumps
+from uring.api.websocket import fast_commands
 from uring.api.websocket.subscriptions import Subscriptions
+from uring.engine.callbacks import Done
 from uring.engine.interface import Engine
 from uring.errors import BadRequest, UringError
 
@@ -29,6 +31,7 @@ SendAll: TypeAlias = Callable[[Sequence[bytes]], None]
 READS_MAX = 16
 """Reads that are answered together: their values are in memory at the same time."""
 
+_KV = messages.PROTOCOLS["KV"]
 _log = Logger(namespace="uring.websocket")
 
 
@@ -71,6 +74,8 @@ class Session:
 
     def received(self, *texts: bytes) -> None:
         self.gateway.measures.messages += len(texts)
+        if self._commands is _KV and not self._closed and self._run_fast(texts):
+            return
         for text in texts:
             if self._closed:
                 break
@@ -112,7 +117,7 @@ class Session:
         reply = send or self.send
         try:
             arguments = messages.decode_message(text, commands)
-            if isinstance(arguments, Write | Read):
+            if isinstance(arguments, (Write, Read)):
                 self._queue(arguments, send)
                 return
             rid: Any = getattr(arguments, "rid", None)
@@ -166,6 +171,29 @@ class Session:
 
     # -- requests to the engine ------------------------------------------------------------------
 
+    def _run_fast(self, texts: Sequence[bytes]) -> bool:
+        """Run ``texts`` if all are plain puts or all are plain gets; otherwise return False."""
+        found = fast_commands.decode(texts)
+        if found is None:
+            return False
+        is_read, rids, requests = found
+        count = READS_MAX if is_read else len(rids)
+        for start in range(0, len(rids), count):
+            done = partial(self._reply_fast, rids[start : start + count])
+            self._ask(requests[start : start + count], done, is_read)
+        return True
+
+    def _reply_fast(self, rids: Sequence[int], results: Sequence[Any]) -> None:
+        self._finished(len(rids))
+        self._send_all(fast_commands.encode(rids, results))
+
+    def _send_all(self, answers: Sequence[bytes]) -> None:
+        if self.send_all is not None:
+            self.send_all(answers)
+        else:
+            for answer in answers:
+                self.send(answer)
+
     def _queue(self, arguments: Any, send: Any) -> None:
         """Let a request wait for others of its kind, until :meth:`_submit`."""
         request = arguments.request()
@@ -190,17 +218,16 @@ class Session:
                 replies.result_reply(arguments, result)
                 for (arguments, _, _), result in zip(queued, results, strict=True)
             ]
-            if queued[0][2] is None and self.send_all is not None:
-                self.send_all(answers)
+            if queued[0][2] is None:
+                self._send_all(answers)
                 return
             for (_, _, send), answer in zip(queued, answers, strict=True):
-                if send is None:
-                    self.send(answer)
-                else:
-                    send(answer, is_read)
+                send(answer, is_read)
 
-        self._started(len(queued))
-        requests = [request for _, request, _ in queued]
+        self._ask([request for _, request, _ in queued], done, is_read, is_stale)
+
+    def _ask(self, requests: list[Any], done: Done, is_read: bool, is_stale: bool = False) -> None:
+        self._started(len(requests))
         try:
             if is_read:
                 self.gateway.query(requests, done, is_stale)
@@ -208,7 +235,7 @@ class Session:
                 self.gateway.submit(requests, done)
         except Exception:
             _log.failure("a request failed")
-            done([replies.INTERNAL] * len(queued))
+            done([replies.INTERNAL] * len(requests))
 
     def _started(self, count: int) -> None:
         self.in_flight += count

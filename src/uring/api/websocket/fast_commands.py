@@ -1,0 +1,90 @@
+"""A fast decoder and encoder for the most common commands: Put and Get without options.
+
+All other messages, including invalid ones, are left to :mod:`uring.api.schema.messages`.  The
+requests and the replies are the same as those of :mod:`uring.api.schema.kv`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Annotated, Any, TypeAlias
+
+import msgspec
+from msgspec import Meta, Struct
+
+from uring.api.schema.arguments import Number, Value
+from uring.api.schema.replies import refusal, reply, to_error
+from uring.api.schema.values import text_or_bytes
+from uring.keyspace.commands import Put, PutResult, Range, RangeResult
+from uring.keyspace.limits import KEY_BYTES_MAX
+from uring.keyspace.records import CLIENT, value_start
+
+_ShortKey: TypeAlias = Annotated[str, Meta(min_length=1, max_length=KEY_BYTES_MAX // 4)]
+"""A key that is valid even if each of its characters has four bytes."""
+
+
+class _Strict(Struct, forbid_unknown_fields=True, gc=False):
+    pass
+
+
+class _Get(_Strict):
+    rid: Number
+    key: _ShortKey
+
+
+class _Put(_Get):
+    store: Value
+
+
+class _GetMessage(_Strict):
+    Get: _Get
+
+
+class _PutMessage(_Strict):
+    Put: _Put
+
+
+_decode_get = msgspec.json.Decoder(_GetMessage).decode
+_decode_put = msgspec.json.Decoder(_PutMessage).decode
+
+
+def decode(texts: Sequence[bytes]) -> tuple[bool, list[int], list[Any]] | None:
+    """Return whether the messages are reads, their rids, and their requests to the engine.
+
+    Return None unless all messages are plain puts, or all are plain gets.
+    """
+    start, rids = texts[0][:6], []
+    requests: list[Any] = []
+    try:
+        if start == b'{"Put"':
+            for text in texts:
+                put = _decode_put(text).Put
+                rids.append(put.rid)
+                requests.append(Put(CLIENT + put.key.encode(), put.store.encode()))
+            return False, rids, requests
+        if start == b'{"Get"':
+            for text in texts:
+                get = _decode_get(text).Get
+                rids.append(get.rid)
+                requests.append(Range(CLIENT + get.key.encode()))
+            return True, rids, requests
+    except (msgspec.DecodeError, UnicodeError):
+        pass
+    return None
+
+
+def encode(rids: Sequence[int], results: Sequence[Any]) -> list[bytes]:
+    """Return the replies with the engine's ``results`` for the requests of :func:`decode`."""
+    replies = []
+    for place, rid in enumerate(rids):
+        result = results[place]
+        if type(result) is PutResult:
+            code, item = 201, result.previous
+        elif type(result) is RangeResult:
+            code, item = (200, result.items[0]) if result.items else (404, None)
+        else:
+            replies.append(refusal(rid, to_error(result)))
+            continue
+        value = None if item is None else text_or_bytes(item.record[value_start(item.record) :])
+        replies.append(reply(rid, code, value))
+    return replies
