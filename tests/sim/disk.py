@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
 
@@ -30,7 +31,8 @@ class SimDisk:
     _jobs: deque[Job] = field(factory=deque)
     _since: float | None = None
     """By the node's clock, when the running job began."""
-    _free_at: float = 0.0
+    _seconds: float = 0.0
+    """The duration of the running job."""
 
     def submit(self, fn: Callable[[], Any], done: Callable[[Any], None]) -> None:
         """Queue a job."""
@@ -42,6 +44,12 @@ class SimDisk:
     def pending(self) -> int:
         """Jobs that were not reported yet."""
         return len(self._jobs)
+
+    def wait(self, seconds: float) -> None:
+        """End the job that was just submitted, if it does not take longer than ``seconds``."""
+        assert len(self._jobs) == 1
+        if self._seconds <= seconds:
+            self._report(self._call())
 
     def busy_since(self) -> float | None:
         """Return when the running job began, or None."""
@@ -60,18 +68,22 @@ class SimDisk:
 
     def _begin(self) -> None:
         self._since = self.life.clock.seconds()
-        seconds = self._duration()
+        seconds = self._seconds = self._duration()
         written = seconds * self.random.random()
-        self.life.later(written, f"disk {self.name}: write", lambda: self._run(seconds - written))
+        run = partial(self._run, self._jobs[0], seconds - written)
+        self.life.later(written, f"disk {self.name}: write", run)
 
-    def _run(self, remaining: float) -> None:
+    def _run(self, job: Job, remaining: float) -> None:
         """Do the job; between this and the report the process may end."""
-        fn = self._jobs[0][0]
+        if self._jobs and self._jobs[0] is job:  # otherwise the node has waited for it
+            report = partial(self._report, self._call())
+            self.life.later(remaining, f"disk {self.name}: report", report)
+
+    def _call(self) -> Any:
         try:
-            result = fn()
+            return self._jobs[0][0]()
         except Exception:
-            result = Failure()
-        self.life.later(remaining, f"disk {self.name}: report", lambda: self._report(result))
+            return Failure()
 
     def _report(self, result: Any) -> None:
         done = self._jobs.popleft()[1]

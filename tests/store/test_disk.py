@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+import queue
 import subprocess
 import sys
 import threading
 from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
 from twisted.internet import reactor
@@ -91,6 +93,32 @@ class DiskThreadTests(TestCase):
         await disk.stop()
         self.assertEqual(disk.last_duration, 0.0)
         self.assertIsNone(disk.busy_since())
+
+    async def test_wait(self) -> None:
+        """A job that ends during a wait is reported at once, and a later one by the reactor."""
+        disk, results, release = DiskThread(reactor), list[Any](), threading.Event()
+        self.addCleanup(disk.stop)
+        disk.submit(lambda: "quick", results.append)
+        disk.wait(60)
+        self.assertEqual((results, disk.pending), (["quick"], 0))
+        slow = Deferred[bool]()
+        disk.submit(lambda: release.wait(60), slow.callback)
+        disk.wait(0.001)
+        self.assertNoResult(slow)
+        release.set()
+        self.assertTrue(await slow)
+        self.assertEqual((results, disk.pending), (["quick"], 0))
+
+    def test_one_result_for_each_call(self) -> None:
+        """Results that are ready do not keep the reactor from its other work."""
+        calls, results = queue.SimpleQueue[Any](), list[Any]()
+        disk = DiskThread(SimpleNamespace(callFromThread=calls.put))
+        for number in range(2):
+            disk.submit(partial(int, number), results.append)
+        disk.stop()
+        first, *_ = [calls.get(timeout=60) for _ in range(3)]
+        first()
+        self.assertEqual(results, [0])
 
     async def test_stop(self) -> None:
         """Stopping waits for what is queued; afterwards nothing is taken."""

@@ -33,6 +33,9 @@ class ManualDisk:
         """Jobs that have not run yet."""
         return len(self._jobs)
 
+    def wait(self, seconds: float) -> None:
+        """Do nothing: no job ends by itself."""
+
     def busy_since(self) -> float | None:
         """Never busy: jobs take no time."""
         return None

@@ -67,7 +67,7 @@ class PeerEvents:
             elif from_ not in self.node.admission.unproven or not isinstance(message, RESPONSES):
                 self.context.raft.step(message)
         if self.context.raft.has_ready():  # not after most acknowledgements
-            self.loop.schedule()  # other nodes and clients may send more in this iteration
+            self.loop.run_soon()
 
     def _join_cluster(self, peer: int) -> bool:
         """Join the cluster of ``peer``, for good; return False if it belongs to none.

@@ -24,6 +24,9 @@ LOG_FAILED = "the log could not be written"
 
 TURN_SECONDS = 0.02
 """After this time a turn lets the reactor handle other events."""
+WAIT_SECONDS = 0.001
+"""The time for which an idle node blocks for a write, if the last write was faster than this.  That
+saves an iteration of the reactor, and the disk thread gets the interpreter lock at once."""
 
 
 @define(eq=False)
@@ -64,15 +67,34 @@ class RaftLoop:
                 self.node.proposer.propose_new()
             self._request_read_index()
             self._take_ready()
-            # Other nodes wait for this write, and the disk works while this thread applies.
-            more = self._write()
-            more = self._apply() or more
+            more = self._write()  # first, because other nodes wait for it
+            if self.node.applier.waiting and runner.is_running:
+                more = self._apply() or more
+            more = more and self._has_work()
             if more and context.clock.seconds() - began > TURN_SECONDS:
                 self.schedule()  # such as for a long log after a restart
                 break
         applied = context.directory.state.applied_index
-        if not context.installing and (reads := self.node.reads.ready(applied)):
+        if (
+            runner.is_running
+            and not context.installing
+            and (reads := self.node.reads.ready(applied))
+        ):
             self.node.queries.run_all(reads)
+
+    def run_soon(self) -> None:
+        """Run a turn now, unless clients are likely to send more in this reactor iteration."""
+        node = self.node
+        if self._call is None and node.proposals.waiting + node.reads.waiting <= 1:
+            self.run()
+        else:
+            self.schedule()
+
+    def _has_work(self) -> bool:
+        node = self.node
+        if self._appends or node.proposals.waiting or node.reads.waiting:
+            return True
+        return self.context.raft.has_ready() or not self._is_only_commit(self._unwritten_commit)
 
     def _take_ready(self) -> None:
         raft = self.context.raft
@@ -136,7 +158,7 @@ class RaftLoop:
     def _write(self) -> bool:
         """Let the disk thread write all appended entries as one synced batch.
 
-        Return whether there were responses that did not have to wait for it.
+        Return whether responses were delivered already.
         """
         if self._is_writing or not (
             self._appends or not self._is_only_commit(self._unwritten_commit)
@@ -160,7 +182,7 @@ class RaftLoop:
             self._deliver(responses)
             return bool(responses)
         self._write_batch(hard_state, entries, responses)
-        return False
+        return not self._is_writing
 
     def _write_batch(
         self, hard_state: HardState | None, entries: list[Entry], responses: list[Any]
@@ -181,9 +203,20 @@ class RaftLoop:
             measures.batch_entries.observe(len(entries))
             batch.done()
             self._deliver(responses)
-            self.run()
+            if not is_awaited:
+                self.run()
 
+        is_awaited = disk.last_duration < WAIT_SECONDS and self._can_block()
         context.runner.run_in_thread(disk, batch, LOG_FAILED, written)
+        if is_awaited:
+            disk.wait(WAIT_SECONDS)
+            is_awaited = False
+
+    def _can_block(self) -> bool:
+        """Tell whether no request of this node's clients can be answered before the write ends."""
+        node = self.node
+        allowed = 1 if self.context.raft.is_leader and not node.applier.waiting else 0
+        return node.proposals.waiting <= allowed and not node.reads.waiting
 
     def _wait_for_flush(
         self, hard_state: HardState | None, entries: list[Entry], responses: list[Any]

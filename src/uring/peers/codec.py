@@ -50,6 +50,8 @@ def _struct(tag: int, cls: type) -> type[msgspec.Struct]:
 
 _TAGS = {cls: tag for tag, cls in enumerate(_CLASSES)}
 _STRUCTS = {_struct(tag, cls): cls for tag, cls in enumerate(_CLASSES)}
+_ENTRIES = 1 + Append.__struct_fields__.index("entries")
+"""The position of the entries in an encoded Append, which begins with its tag."""
 _ENCODER = msgspec.msgpack.Encoder()
 _DECODER: msgspec.msgpack.Decoder[Any] = msgspec.msgpack.Decoder(
     tuple[int, list[typing.Union[tuple(_STRUCTS)]]]  # type: ignore[misc]  # noqa: UP007
@@ -57,17 +59,14 @@ _DECODER: msgspec.msgpack.Decoder[Any] = msgspec.msgpack.Decoder(
 
 
 def encode_messages(messages: Iterable[PeerMessage]) -> bytes:
-    return _ENCODER.encode((VERSION, [_to_wire(message) for message in messages]))
+    return _ENCODER.encode((VERSION, [*map(_to_wire, messages)]))
 
 
-def _to_wire(message: PeerMessage) -> tuple[Any, ...]:
-    cls = type(message)
-    values: Iterable[Any] = msgspec.structs.astuple(message)
-    if cls is Append:
-        values = [
-            [entry.record for entry in each] if type(each) is tuple else each for each in values
-        ]
-    return (_TAGS[cls], *values)
+def _to_wire(message: PeerMessage) -> list[Any]:
+    values = [_TAGS[type(message)], *msgspec.structs.astuple(message)]
+    if type(message) is Append and message.entries:
+        values[_ENTRIES] = [entry.record for entry in message.entries]
+    return values
 
 
 def decode_messages(payload: bytes) -> list[PeerMessage]:
@@ -78,7 +77,7 @@ def decode_messages(payload: bytes) -> list[PeerMessage]:
         raise DecodeError(f"undecodable messages: {problem}") from None
     if version != VERSION:
         raise DecodeError(f"messages of version {version}; this node speaks {VERSION}")
-    return [_from_wire(struct) for struct in structs]
+    return [*map(_from_wire, structs)]
 
 
 def _from_wire(struct: msgspec.Struct) -> PeerMessage:

@@ -150,7 +150,7 @@ def _on_acknowledgement(state: State, peer: Progress, index: int) -> None:
         broadcast_append(state)
     elif is_other and peer.can_bump_commit(state.log.committed):
         maybe_send_append(state, peer)
-    if is_other:
+    if is_other and peer.next != state.log.last_index + 1:
         # The window can have room for several messages now.
         while maybe_send_append(state, peer, send_if_empty=False):
             pass

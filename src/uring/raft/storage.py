@@ -62,7 +62,10 @@ def entry_size(entry: Entry) -> int:
 
 def data_size(entries: Sequence[Entry]) -> int:
     """Return the size of the data in ``entries``."""
-    return sum([len(entry.data) for entry in entries])
+    size = 0
+    for entry in entries:
+        size += len(entry.data)
+    return size
 
 
 def entries_size(entries: Sequence[Entry]) -> int:

@@ -6,6 +6,7 @@ import queue
 import threading
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 from attrs import define, field
@@ -40,6 +41,8 @@ class DiskThread:
     """The duration of the last job in seconds."""
     _started: float | None = field(default=None, init=False)
     _jobs: queue.SimpleQueue[Any] = field(factory=queue.SimpleQueue, init=False)
+    _results: queue.SimpleQueue[Any] = field(factory=queue.SimpleQueue, init=False)
+    _is_awaited: bool = field(default=False, init=False)
     pending: int = field(default=0, init=False)
     """The number of submitted jobs whose ``done`` has not been called yet."""
     _thread: threading.Thread | None = field(default=None, init=False)
@@ -58,6 +61,14 @@ class DiskThread:
             self._thread.start()
         self.pending += 1
         self._jobs.put((fn, done))
+
+    def wait(self, seconds: float) -> None:
+        """Block until the only pending job has ended and call its ``done``, or for ``seconds``."""
+        self._is_awaited = True
+        with suppress(queue.Empty):
+            self._results.put(self._results.get(timeout=seconds))
+        self._is_awaited = False
+        self._finish()
 
     def busy_since(self) -> float | None:
         """Return when the running job began, by the clock, or None when idle."""
@@ -83,12 +94,16 @@ class DiskThread:
                 result = Failure()
             self.last_duration = self._clock() - started
             self._started = None
-            self._reactor.callFromThread(self._finish, done, result)
+            self._results.put((done, result))
+            if not self._is_awaited:
+                self._reactor.callFromThread(self._finish)
         self._reactor.callFromThread(self._end)
 
-    def _finish(self, done: Done, result: Any) -> None:
-        self.pending -= 1
-        done(result)
+    def _finish(self) -> None:
+        if not self._results.empty():
+            done, result = self._results.get()
+            self.pending -= 1
+            done(result)
 
     def _end(self) -> None:
         if self._thread is not None:

@@ -96,9 +96,9 @@ class Hub:
         if not self._may_send(events[0].revision + (type(events[0]) is not Change)):
             return
         now = self.clock.seconds()
-        watched = self._live.candidates(events)
-        for subscription, batch in self._live.match(notifications(watched)):
-            self._send_live(subscription, batch, now)
+        if watched := self._live.candidates(events):
+            for subscription, batch in self._live.match(notifications(watched)):
+                self._send_live(subscription, batch, now)
         for subscription in list(self._waiting):
             if subscription.next <= self.history.next:
                 del self._waiting[subscription]
