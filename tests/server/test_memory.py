@@ -11,7 +11,7 @@ from typing import Any
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.server.memory import CHECK_SECONDS, RELEASES, MemoryReleaser, release
+from uring.server.memory import CACHE_SECONDS, CHECK_SECONDS, RELEASES, MemoryReleaser, release
 
 
 class MemoryReleaserTests(SynchronousTestCase):
@@ -20,8 +20,13 @@ class MemoryReleaserTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock, self.used, self.costs, self.released = Clock(), 0.0, 0.0, 0
         self.cost = 0.0
+        self.dropped: list[float] = []
         self.releaser = MemoryReleaser(
-            self.clock, self.release, lambda: self.used, lambda: self.costs
+            self.clock,
+            self.release,
+            lambda: self.used,
+            lambda: self.costs,
+            drop_caches=lambda: self.dropped.append(self.clock.seconds()),
         )
 
     def release(self) -> None:
@@ -56,10 +61,22 @@ class MemoryReleaserTests(SynchronousTestCase):
         """While the load goes up and down, nothing is released."""
         self.assertEqual(sum(self.spend(share) for share in (0.9, 0.6, 0.8, 0.5) * 20), 0)
 
+    def test_caches(self) -> None:
+        """Caches are kept during short pauses, and dropped on time even if releases are rare."""
+        self.cost = 1.0
+        for _ in range(5):
+            self.spend(0.9)
+            self.spend(0.0, 6)
+        self.spend(0.9)
+        end = self.clock.seconds()
+        self.spend(0.0, RELEASES)
+        self.assertEqual(self.dropped, [end + CACHE_SECONDS])
+
     def test_dear(self) -> None:
-        """Releasing takes at most a thousandth of the time."""
+        """Releasing takes at most a thousandth of the time, once the caches are dropped."""
         self.cost = 0.1
         self.spend(0.9)
+        self.spend(0.1, int(CACHE_SECONDS / CHECK_SECONDS))
         self.assertEqual(self.spend(0.1, int(200 / CHECK_SECONDS)), 2)
 
 

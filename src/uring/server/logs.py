@@ -21,6 +21,7 @@ from twisted.logger import (
     formatEvent,
     globalLogBeginner,
 )
+from twisted.python import log as legacy_log
 from twisted.python.failure import Failure
 
 _OWN = ("time", "level", "system", "message", "traceback")
@@ -130,3 +131,20 @@ def _set_format(observer: Any, json: bool | None) -> None:
         isatty = getattr(observer._outFile, "isatty", lambda: False)  # twistd's LogFile has none
         is_json = not isatty() if json is None else json
         observer.formatEvent = json_line if is_json else text_line
+
+
+def disable_contexts() -> None:
+    """Let the reactor handle events without creating a context for Twisted's old logging API.
+
+    uring does not use this API, and the contexts cost seven function calls for each event.
+    """
+    legacy_log.callWithLogger = _call_without_context
+
+
+def _call_without_context(logger: object, func: Any, *args: Any, **kw: Any) -> Any:
+    try:
+        return func(*args, **kw)
+    except KeyboardInterrupt:
+        raise
+    except BaseException:
+        return legacy_log.err()

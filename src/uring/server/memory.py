@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ctypes
 import gc
+import math
 import time
 from collections.abc import Callable
 from typing import Any
@@ -22,15 +23,18 @@ IDLE_RATIO = 0.5
 """A load is over when the usage is below this part of its peak."""
 RELEASES = 24
 """Releases after a load, one for each check.  Idle connections end within these two minutes."""
+CACHE_SECONDS = 60.0
+"""The time for which caches are kept after a load, because the next load often follows soon."""
 COST_SHARE = 0.001
 """The share of the time for releases: after one that took 0.1 s, there is none for 100 s."""
 
 _MALLOC_OPTIONS = {
     -8: 1,  # M_ARENA_MAX: one region for all threads
-    -3: 128 << 10,  # M_MMAP_THRESHOLD: larger blocks are returned as soon as they are free
-    -1: 1 << 20,  # M_TRIM_THRESHOLD: the free end of the heap is returned from this size on
+    -3: 4 << 20,  # M_MMAP_THRESHOLD: larger blocks are returned as soon as they are free
+    -1: 16 << 20,  # M_TRIM_THRESHOLD: the free end of the heap is returned from this size on
 }
-"""Options of glibc, from its ``malloc.h``.  Other C libraries ignore them."""
+"""Options of glibc, from its ``malloc.h``.  Other C libraries ignore them.  With lower thresholds,
+each copy of a large batch would need new pages from the kernel."""
 
 
 @define
@@ -43,6 +47,9 @@ class MemoryReleaser:
     """Returns the processor time of this process."""
     _cost: Callable[[], float] = time.perf_counter
     """Measures the duration of a release."""
+    _drop_caches: Callable[[], None] = field(default=lambda: None, kw_only=True)
+    """Is called once, CACHE_SECONDS after a load."""
+    _drop_at: float = field(default=math.inf, init=False)
     _peak: float = field(default=0.0, init=False)
     _left: int = field(default=0, init=False)
     _not_before: float = field(default=0.0, init=False)
@@ -59,6 +66,11 @@ class MemoryReleaser:
         share = (used - used_before) / max(now - before, CHECK_SECONDS)
         if share >= max(BUSY_SHARE, IDLE_RATIO * self._peak):
             self._peak, self._left = max(self._peak, share), RELEASES
+            self._drop_at = now + CACHE_SECONDS
+        elif now >= self._drop_at:
+            self._drop_caches()
+            # A thread frees a part of the memory, so it is released at the next check.
+            self._drop_at, self._not_before = math.inf, now
         elif self._left and now >= self._not_before:
             began = self._cost()
             self._release()

@@ -41,6 +41,7 @@ def makeService(options: Options) -> IService:
     memory.configure_malloc()
     logs.install(json=options.settings.json_logs)
     use_monotonic_time(reactor)
+    logs.disable_contexts()
     gc.set_threshold(*GC_THRESHOLDS)
     if options.settings.engine is not None:
         from uring.server.etcd_service import EtcdProcess
@@ -70,17 +71,15 @@ class Process(ApiService):
 
     def _create(self) -> None:
         super()._create()
-        releaser = memory.MemoryReleaser(self.reactor, self._release_memory)
+        releaser = memory.MemoryReleaser(
+            self.reactor, memory.release, drop_caches=self.release_caches
+        )
         timer = TimerService(memory.CHECK_SECONDS, releaser.check)
         timer.clock = self.reactor
         self.addService(timer)
         self.addService(Watchdog(self.reactor, self._on_hang))
         status = f"node {self.settings.node_id} serves at {self._address}"
         self.addService(SystemdNotifier(self.reactor, status))
-
-    def _release_memory(self) -> None:
-        self.release_caches()
-        memory.release()
 
     def _handle_signals(self) -> None:
         """Let the process exit with code 0 on SIGTERM, and read certificates again on SIGHUP."""
