@@ -144,6 +144,7 @@ class Life:
         try:
             self.directory = open_files(host.files, host.id)
             self.directory.state.gather_bytes = self.world.gather_bytes
+            self.directory.state.cache.limit = self.world.cache_bytes
             host.instance = self.directory.identity.instance_id
             self._build()
         except ProgramTooOld as error:

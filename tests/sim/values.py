@@ -94,7 +94,7 @@ class Descriptor:
 class ValueOs:
     """The part of ``os`` that the value log uses."""
 
-    O_RDWR = O_CREAT = 0
+    O_RDWR = O_CREAT = POSIX_FADV_DONTNEED = 0
 
     def open(self, path: ValuePath, flags: int, mode: int) -> Descriptor:
         disk = path.parent.files
@@ -113,6 +113,9 @@ class ValueOs:
             raise Violation(f"the value log is written at {offset}, which is not its end")
         file.content.cache += data
         return len(data)
+
+    def posix_fadvise(self, file: Descriptor, offset: int, size: int, advice: int) -> None:
+        """Do nothing: a power cut may keep any unsynced data in any case."""
 
     def fdatasync(self, file: Descriptor) -> None:
         try:

@@ -37,6 +37,7 @@ from uring.node.member import Member, encode_member
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change
 from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle, EntryKind, HardState
+from uring.store.cache import CACHE_BYTES
 from uring.store.pending import PENDING_BYTES
 
 SPARES = 2
@@ -129,6 +130,7 @@ class World:
         self.registrars = [Registrar(self)] if self.random("registrars").random() < 0.5 else []
         self.clients = [Client(self, i) for i in range(choices.choice((2, 3, 5)))]
         self.history_entries = choices.choice((8, 40, 100_000))
+        self.cache_bytes = self.random("cache").choice((1, 2000, CACHE_BYTES))
         self.gather_bytes = self.random("gather").choice((1, 1000, 10_000, PENDING_BYTES))
         self.watchers = [Watcher(self, i) for i in range(choices.choice((1, 2, 3)))]
 

@@ -7,25 +7,59 @@ import random
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.store.base import DirectoryTestCase
-from uring.store.cache import RECORD_OVERHEAD, RecordCache
+from uring.store.cache import ABSENT_MAX, RECORD_OVERHEAD, RECORDS_MAX, RecordCache
 
 
 class RecordCacheTests(SynchronousTestCase):
     def test_absence_is_known(self) -> None:
         """That a key was deleted or not found is remembered as well as its value."""
         recent = RecordCache()
-        recent.update({b"a": b"1", b"b": None}, 2 * RECORD_OVERHEAD)
-        recent.update({b"c": None}, RECORD_OVERHEAD)
+        recent.update({b"a": b"1", b"b": None})
+        recent.update({b"c": None})
         self.assertEqual(recent.records, {b"a": b"1", b"b": None, b"c": None})
         recent.clear()
         self.assertEqual(recent.records, {})
 
     def test_full(self) -> None:
-        """A full cache begins again with the newest record."""
-        recent = RecordCache(10 * RECORD_OVERHEAD)
+        """A full cache evicts its oldest records."""
+        cache = RecordCache(3 * (RECORD_OVERHEAD + 1))
         for number in range(10):
-            recent.update({b"%d" % number: b""}, RECORD_OVERHEAD + 1)
-            self.assertEqual(len(recent.records), number % 9 + 1)
+            cache.update({b"%d" % number: b""})
+        self.assertEqual(list(cache.records), [b"7", b"8", b"9"])
+
+    def test_many_small_records(self) -> None:
+        """The number of records is limited, even if they need little memory."""
+        cache = RecordCache()
+        cache.update({b"%d" % number: b"" for number in range(RECORDS_MAX + 1)})
+        self.assertTrue(0.9 * RECORDS_MAX < len(cache.records) <= RECORDS_MAX)
+
+    def test_replaced(self) -> None:
+        """Only the present value of a key counts for the size."""
+        cache = RecordCache(2 * (RECORD_OVERHEAD + 1) + 100)
+        cache.update({b"a": None})
+        for value in (bytes(100), None, None, b"", bytes(100), bytes(100)):
+            cache.update({b"b": value})
+            self.assertEqual(cache.records, {b"a": None, b"b": value})
+        cache.update({b"b": bytes(101)})
+        self.assertEqual(list(cache.records), [b"b"])
+
+    def test_deleted_keys(self) -> None:
+        """Keys that were deleted do not fill the cache."""
+        cache = RecordCache(2 * ABSENT_MAX * RECORD_OVERHEAD)
+        cache.update({b"kept": None})
+        cache.update({b"kept": b"1"})
+        for number in range(5 * ABSENT_MAX):
+            cache.update({b"%d" % number: b"held"})
+            cache.update({b"%d" % number: None})
+            self.assertLessEqual(len(cache.records), ABSENT_MAX + 1)
+        self.assertEqual(cache.records[b"kept"], b"1")
+
+    def test_too_large(self) -> None:
+        """If a new value does not fit, the cache does not keep the old one."""
+        cache = RecordCache(1000)
+        cache.update({b"a": b"old"})
+        cache.update({b"a": bytes(1000)})
+        self.assertEqual(cache.records, {})
 
 
 class StateTests(DirectoryTestCase):

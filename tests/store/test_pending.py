@@ -12,7 +12,6 @@ from hypothesis import given, settings
 from tests.store.base import DirectoryTestCase, commit, gather, run, sync, write
 from uring.store.cache import RECORD_OVERHEAD, RecordCache
 from uring.store.directory import DataDirectory
-from uring.store.pending import OVERWRITTEN_FACTOR, REPLACED_FACTOR
 from uring.store.state import StateStore
 
 
@@ -26,6 +25,7 @@ class PendingTests(DirectoryTestCase):
         super().setUp()
         self.directory = self.open()
         self.state = self.directory.state
+        self.state.cache.limit = 0  # so that the pending changes are read
         write(self.directory.log, run(1, 20))
 
     def test_seen_at_once(self) -> None:
@@ -106,7 +106,6 @@ class PendingTests(DirectoryTestCase):
         """A full generation asks to be written; where that does not happen, the next one waits."""
         self.state.gather_bytes = 1000
         gather(self.state, 1, {b"a": b"x" * 800})
-        gather(self.state, 2, {b"a": b"y" * 800})
         self.assertFalse(self.state.wants_write)
         gather(self.state, 3, dict.fromkeys((b"b", b"c", b"d", b"e"), b"x" * 800))
         self.assertTrue(self.state.wants_write)
@@ -118,44 +117,17 @@ class PendingTests(DirectoryTestCase):
         keys = [b"a", b"b", b"c", b"d", b"e", b"f", b"g"]
         self.assertEqual(sorted(stored(self.state)), keys)
 
-    def test_overwritten(self) -> None:
-        """What is overwritten over and over may become larger before it is written, up to a point:
-        what is not would only take memory."""
-        self.state.gather_bytes = 1000
-        size = 100 + 4 + RECORD_OVERHEAD
-        few, many = 1000 // size, OVERWRITTEN_FACTOR * 1000 // size
-        keys = [b"k%03d" % number for number in range(many + 1)]
-        index = 0
-
-        def put(key: bytes) -> bool:
-            nonlocal index
-            index += 1
-            gather(self.state, index, {key: b"x" * 100})
-            return self.state.wants_write
-
-        for key in keys[:few]:
-            self.assertFalse(put(key))
-        for key in keys[:many]:
-            self.assertFalse(put(key) or put(key))
-        self.assertTrue(put(keys[many]))
-        job = self.state.write()
-        job.write()
-        job.done()
-        for key in keys[:few]:
-            self.assertFalse(put(key))
-        self.assertTrue(put(keys[few]))
-
     def test_replaced_again_and_again(self) -> None:
         """Few records that change often are written, too: the log must not grow for ever."""
-        self.state.gather_bytes = 1300
-        times = REPLACED_FACTOR * 1300 // (901 + RECORD_OVERHEAD) + 1
+        self.state.gather_bytes = 10_000
+        times = 10_000 // (901 + RECORD_OVERHEAD) + 1
         for index in range(1, times + 1):
             self.assertFalse(self.state.wants_write)
             gather(self.state, index, {b"a": b"x" * 900})
         self.assertTrue(self.state.wants_write)
 
-    def test_snapshot_installed_while_a_write_ends(self) -> None:
-        """What is let go of after a write is of the state that was written, not of a newer one."""
+    def test_snapshot_installed_during_a_read(self) -> None:
+        """The cache does not keep a record that was read from the replaced state."""
         source = self.open(self.base / "source").state
         commit(source, 9, {b"a": b"new"})
         reader, writer = source.snapshot_reader(), self.state.snapshot_writer()
@@ -165,6 +137,7 @@ class PendingTests(DirectoryTestCase):
         gather(self.state, 1, {b"a": b"old"})
         job, install = self.state.write(), self.directory.install(writer)
         job.write()
+        self.state.cache.limit = 1000
         thread = threading.Thread(target=install.write)
         update = self.state.cache.update
 
@@ -174,8 +147,9 @@ class PendingTests(DirectoryTestCase):
             update(*about)
 
         with mock.patch.object(RecordCache, "update", side_effect=overtaken):
-            job.done()
+            self.assertEqual(self.state.get(b"a"), b"old")
         thread.join()
+        job.done()
         self.assertEqual((self.state.applied_index, self.state.get(b"a")), (9, b"new"))
 
 
@@ -199,6 +173,7 @@ class ModelTests(DirectoryTestCase):
         jobs: list[Any] = []
         for number, step in enumerate(steps):
             state = directory.state
+            state.cache.limit = 3 * RECORD_OVERHEAD
             if isinstance(step, dict):
                 gather(state, len(moments), step)
                 changed = {**moments[-1], **step}

@@ -44,13 +44,14 @@ class TransactionTests(DirectoryTestCase):
         """Keys that were read together have the values that were written since."""
         commit(self.state, 1, {b"a": b"1", b"b": b"2"})
         transaction = self.state.begin()
-        transaction.fetch([b"a", b"b", b"c"])
+        transaction.get_all([b"a", b"b", b"c"])
         transaction.put(b"a", b"9")
         transaction.delete(b"b")
         with mock.patch.object(state_module, "read", side_effect=AssertionError):
             self.assertEqual(
                 [transaction.get(key) for key in (b"a", b"b", b"c")], [b"9", None, None]
             )
+            self.assertEqual(transaction.get_all([b"a", b"b"]), {b"a": b"9", b"b": None})
 
     def test_iterate_prefix(self) -> None:
         """Only keys with the prefix come, ascending, whatever their bytes and number."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from attrs import define, field
 
@@ -19,14 +19,23 @@ class MemoryState:
         """Return the value under ``key``, or None."""
         return self._values.get(key)
 
-    def fetch(self, keys: Sequence[bytes]) -> None:
-        """Do nothing: the state is in memory."""
+    def get_all(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
+        """Return the values under ``keys``."""
+        return {key: self.get(key) for key in keys}
 
     def put(self, key: bytes, value: bytes) -> None:
         """Store ``value`` under ``key``."""
         if key not in self._values:
             insort(self._keys, key)
         self._values[key] = value
+
+    def put_all(self, values: Mapping[bytes, bytes | None]) -> None:
+        """Store several values; None deletes a key."""
+        for key, value in values.items():
+            if value is None:
+                self.delete(key)
+            else:
+                self.put(key, value)
 
     append = put
 
@@ -62,12 +71,17 @@ class MemoryTransaction:
         """Return the value under ``key``, or None."""
         return self._written[key] if key in self._written else self._state.get(key)
 
-    def fetch(self, keys: Sequence[bytes]) -> None:
-        """Do nothing: the state is in memory."""
+    def get_all(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
+        """Return the values under ``keys``."""
+        return {key: self.get(key) for key in keys}
 
     def put(self, key: bytes, value: bytes) -> None:
         """Store ``value`` under ``key``."""
         self._written[key] = value
+
+    def put_all(self, values: Mapping[bytes, bytes | None]) -> None:
+        """Store several values; None deletes a key."""
+        self._written.update(values)
 
     append = put
 
@@ -93,9 +107,4 @@ class MemoryTransaction:
 
     def commit(self) -> None:
         """Make everything that was written part of the state."""
-        for key, value in self._written.items():
-            if value is None:
-                self._state.delete(key)
-            else:
-                self._state.put(key, value)
-        self._written.clear()
+        self._state.put_all(self._written)

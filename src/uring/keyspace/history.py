@@ -88,9 +88,14 @@ def _set_present(transaction: Transaction, revision: int, size: int) -> None:
 
 
 def _split(changes: list[Change]) -> list[Record]:
-    data, first, last = encode(changes), changes[0].revision, changes[-1].revision
-    if len(data) <= RECORD_BYTES or first == last:
-        return [Record(first, last, data)]
+    first, last = changes[0].revision, changes[-1].revision
+    if first == last:
+        return [Record(first, last, encode(changes))]
+    # Large values are counted first, so that they are not encoded again for each split.
+    if sum([len(each.new) + len(each.old) for each in changes]) <= RECORD_BYTES:
+        data = encode(changes)
+        if len(data) <= RECORD_BYTES:
+            return [Record(first, last, data)]
     middle = bisect_right(changes, (first + last) // 2, key=attrgetter("revision"))
     return [*_split(changes[:middle]), *_split(changes[middle:])]
 

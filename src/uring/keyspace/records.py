@@ -15,10 +15,11 @@ from msgspec import Struct
 CLIENT, SYSTEM = b"k", b"s"
 KEY_SPACES = CLIENT + SYSTEM
 
-_LEASED = 0x80
+LEASED = 0x80
 _HEAD = struct.Struct(">QQI")
 _HEAD_BYTES = _HEAD.size
 _LEASE = struct.Struct(">Q")
+_REVISION_MAX = (LEASED << 56) - 1
 _VERSION_MAX = (1 << 32) - 1
 
 
@@ -38,7 +39,7 @@ class KeyValue(Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def create_revision(self) -> int:
-        return int.from_bytes(self.record[:8]) & ~(_LEASED << 56)
+        return int.from_bytes(self.record[:8]) & _REVISION_MAX
 
     @property
     def mod_revision(self) -> int:
@@ -61,12 +62,12 @@ MISSING = KeyValue(b"", bytes(_HEAD_BYTES))
 
 def lease_of(record: bytes) -> int:
     """Return the ID of the lease that the key is attached to, 0 without one."""
-    return int.from_bytes(record[20:28]) if record[0] & _LEASED else 0
+    return int.from_bytes(record[20:28]) if record[0] & LEASED else 0
 
 
 def value_start(record: bytes) -> int:
     """Return where the value begins."""
-    return _HEAD_BYTES + _LEASE.size if record[0] & _LEASED else _HEAD_BYTES
+    return _HEAD_BYTES + _LEASE.size if record[0] & LEASED else _HEAD_BYTES
 
 
 def new_record(old: bytes | None, revision: int, value: bytes, lease: int = 0) -> bytes:
@@ -75,14 +76,18 @@ def new_record(old: bytes | None, revision: int, value: bytes, lease: int = 0) -
         created, version = revision, 1
     else:
         created, _, version = _HEAD.unpack_from(old)
-        created &= ~(_LEASED << 56)
-        version += version < _VERSION_MAX
-    return make_record(created, revision, version, value, lease)
+        if created > _REVISION_MAX:
+            created &= _REVISION_MAX
+        if version < _VERSION_MAX:
+            version += 1
+    if lease:
+        return make_record(created, revision, version, value, lease)
+    return _HEAD.pack(created, revision, version) + value  # saves a call for most puts
 
 
 def make_record(created: int, revision: int, version: int, value: bytes, lease: int = 0) -> bytes:
     """Return the record with these fields."""
     if lease:
-        head = _HEAD.pack(created | _LEASED << 56, revision, version)
+        head = _HEAD.pack(created | LEASED << 56, revision, version)
         return head + _LEASE.pack(lease) + value
     return _HEAD.pack(created, revision, version) + value

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Protocol
 
 
@@ -22,11 +22,14 @@ class Readable(Protocol):
 class Transaction(Readable, Protocol):
     """A transaction, whose reads see its own writes."""
 
-    def fetch(self, keys: Sequence[bytes]) -> None:
-        """Read keys together, which takes less time than one by one.  Get returns them later."""
+    def get_all(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
+        """Return a new dictionary of the values under ``keys``; faster than one by one."""
 
     def put(self, key: bytes, value: bytes) -> None:
         """Store ``value`` under ``key``."""
+
+    def put_all(self, values: Mapping[bytes, bytes | None]) -> None:
+        """Store several values; None deletes a key."""
 
     def append(self, key: bytes, value: bytes) -> None:
         """Store ``value`` under a new key that no command will read."""

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import hashlib
 import struct
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
+from itertools import groupby
 from typing import Any
 
 from attrs import frozen
@@ -32,6 +33,7 @@ from uring.keyspace.commands import (
     PutResult,
     Query,
     Range,
+    RangeResult,
     Refused,
     Result,
     Revoke,
@@ -41,10 +43,11 @@ from uring.keyspace.encoding import ProposalError, decode
 from uring.keyspace.history import Record
 from uring.keyspace.keys import Batch
 from uring.keyspace.limits import DELETED_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX
-from uring.keyspace.records import KeyValue, new_record
+from uring.keyspace.records import CLIENT, LEASED, KeyValue, lease_of, new_record
 from uring.keyspace.sessions import is_first_time
 from uring.keyspace.state import Readable, Transaction
 
+_CLIENT = CLIENT[0]
 _PAIR = struct.Struct(">II")
 
 
@@ -89,16 +92,7 @@ class StateMachine:
             return Applied(*identity, [])
         before, size = history.present(transaction)
         outcome = Batch(before)
-        results: list[Result] = []
-        if len(batch.commands) > 1:
-            transaction.fetch([each.key for each in batch.commands if type(each) is Put])
-        for command in batch.commands:
-            if type(command) is Put and not command.lease and command.value is not None:
-                results.append(_put(transaction, command, outcome))
-            else:
-                results.append(_apply(transaction, command, outcome))
-            if outcome.auth_changed:
-                break  # the other commands were checked against the old tokens
+        results = _apply_all(transaction, batch.commands, outcome)
         records: list[Record] = []
         if outcome.revision != before:
             records = history.append(transaction, outcome.revision, size, outcome.events)
@@ -112,10 +106,15 @@ class StateMachine:
             outcome.floor,
         )
 
-    def fetch(self, transaction: Transaction, queries: Iterable[Query]) -> None:
-        """Read what queries of single keys need together, before the queries are answered."""
-        keys = [each.key for each in queries if type(each) is Range and not each.end]
-        transaction.fetch([history.PRESENT, *keys])
+    def get_keys(self, transaction: Transaction, names: Sequence[bytes]) -> list[RangeResult]:
+        """Return the answer to ``Range(name)`` for each name, faster than :meth:`query`."""
+        revision, records = self.revision(transaction), transaction.get_all(names)
+        return [
+            RangeResult(revision, (KeyValue(name, record),), 1)
+            if (record := records[name])
+            else RangeResult(revision, (), 0)
+            for name in names
+        ]
 
     def query(self, state: Readable, query: Query) -> Any:
         """Answer ``query`` from ``state``; see the queries for the types of their answers.
@@ -156,29 +155,47 @@ class StateMachine:
         return digest.digest()
 
 
-def _put(transaction: Transaction, command: Put, batch: Batch) -> Result:
-    """Apply the most frequent command: a put of a client's key that has no lease.
+def _apply_all(transaction: Transaction, commands: list[Command], batch: Batch) -> list[Result]:
+    """Apply commands until one changes the tokens that all of them were checked against."""
+    results: list[Result] = []
+    for is_plain, run in groupby(commands, _is_plain_put):
+        if is_plain:
+            results += _put_all(transaction, list(run), batch)
+            continue
+        for command in run:
+            results.append(_apply(transaction, command, batch))
+            if batch.auth_changed:
+                return results
+    return results
 
-    It does the same as _apply(), with fewer calls.
-    """
-    name, value = command.key, command.value or b""
-    is_valid = 1 < len(name) <= KEY_BYTES_MAX + 1 and len(value) <= VALUE_BYTES_MAX
-    if not is_valid or name[0] != 0x6B:
-        return _apply(transaction, command, batch)
-    old = transaction.get(name)
-    if old is not None and old[0] & 0x80:
-        return _apply(transaction, command, batch)
-    batch.revision = revision = batch.revision + 1
-    if old is None:
-        head = revision.to_bytes(8)
-        record = b"%b%b\0\0\0\1%b" % (head, head, value)
-        transaction.put(name, record)
-        batch.events.append(Change(revision, name, record, b""))
-        return PutResult(revision, None)
-    record = new_record(old, revision, value)
-    transaction.put(name, record)
-    batch.events.append(Change(revision, name, record, old))
-    return PutResult(revision, KeyValue(name, old))
+
+def _is_plain_put(command: Command) -> bool:
+    """Tell whether ``command`` is a valid put of a client's key, without a lease."""
+    return (
+        type(command) is Put
+        and not command.lease
+        and command.value is not None
+        and len(command.value) <= VALUE_BYTES_MAX
+        and 0 < len(command.key) - 1 <= KEY_BYTES_MAX
+        and command.key[0] == _CLIENT
+    )
+
+
+def _put_all(transaction: Transaction, puts: list[Any], batch: Batch) -> list[Result]:
+    """Apply plain puts, the most frequent commands, as :func:`_apply` does, with fewer calls."""
+    records = transaction.get_all([put.key for put in puts])
+    results: list[Result] = []
+    for put in puts:
+        name = put.key
+        old = records[name]
+        if old and old[0] >= LEASED:
+            leases.detach(transaction, lease_of(old), name)
+        batch.revision = revision = batch.revision + 1
+        records[name] = record = new_record(old, revision, put.value)
+        batch.events.append(Change(revision, name, record, old or b""))
+        results.append(PutResult(revision, KeyValue(name, old) if old else None))
+    transaction.put_all(records)
+    return results
 
 
 def _apply(transaction: Transaction, command: Command, batch: Batch) -> Result:

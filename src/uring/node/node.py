@@ -96,7 +96,7 @@ class Node(Components):
         directory = self.context.directory
 
         def release() -> None:
-            directory.state.forget_recent()
+            directory.state.cache.clear()
             directory.log.forget_recent()
             self.hub.history.release_memory()
             self.compaction.flush()

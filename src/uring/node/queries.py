@@ -9,8 +9,9 @@ from __future__ import annotations
 import sys
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import partial
+from itertools import groupby, islice
 from typing import Any, TypeVar
 
 from attrs import define
@@ -20,7 +21,6 @@ from twisted.python.failure import Failure
 from uring.engine.callbacks import Done, call_back
 from uring.errors import Unavailable
 from uring.keyspace.commands import Query, Range
-from uring.keyspace.state import Readable
 from uring.node.context import Context
 from uring.node.reads import WaitingRead
 from uring.store.failures import StoreFailed
@@ -29,6 +29,8 @@ T = TypeVar("T")
 SWITCH_SECONDS = 0.0001
 QUICK_KEYS = 100
 """Ranges with a higher limit are read in a thread."""
+READS_AT_ONCE = 16
+"""The number of requests whose values are in memory at the same time."""
 
 USUAL_SECONDS = sys.getswitchinterval()
 
@@ -58,6 +60,11 @@ def _is_slow(query: Query) -> bool:
     return query.revision > 0 or (bool(query.end) and not 0 < query.limit <= QUICK_KEYS)
 
 
+def _reads_single_keys(read: WaitingRead) -> bool:
+    """Tell whether each query reads the present record of one key, without options."""
+    return not [each for each in read.queries if type(each) is not Range or each != Range(each.key)]
+
+
 def _unreadable(queries: Sequence[Query], why: str) -> list[Any]:
     return [Unavailable(f"the state could not be read: {why}")] * len(queries)
 
@@ -67,20 +74,30 @@ class QueryRunner:
     context: Context
 
     def run_all(self, reads: Sequence[WaitingRead]) -> None:
-        """Run the queries of several requests.  The keys are read from LevelDB together."""
-        state: Readable = self.context.directory.state
-        if len(reads) > 1:
-            with suppress(StoreFailed):  # the first query reports it
-                transaction = self.context.directory.state.begin()
-                queries = [query for read in reads for query in read.queries]
-                self.context.state_machine.fetch(transaction, queries)
-                state = transaction
-        for read in reads:
-            self.run(read.queries, read.done, state)
+        """Run the queries of several requests.  Single keys are read together."""
+        for is_plain, run in groupby(reads, _reads_single_keys):
+            if not is_plain:
+                for read in run:
+                    self.run(read.queries, read.done)
+                continue
+            while part := list(islice(run, READS_AT_ONCE)):
+                self._get_keys(part)
 
-    def run(self, queries: Sequence[Query], done: Done, state: Readable | None = None) -> None:
-        """Run the queries of one request; ``state`` is the present state by default."""
-        machine, state = self.context.state_machine, state or self.context.directory.state
+    def _get_keys(self, reads: Sequence[WaitingRead]) -> None:
+        machine, state = self.context.state_machine, self.context.directory.state
+        queries: list[Any] = [query for read in reads for query in read.queries]
+        try:
+            answers = machine.get_keys(state.begin(), [query.key for query in queries])
+        except StoreFailed as problem:  # the node stops with its next write
+            answers = _unreadable(queries, str(problem))
+        end = 0
+        for read in reads:
+            start, end = end, end + len(read.queries)
+            call_back(read.done, answers[start:end])
+
+    def run(self, queries: Sequence[Query], done: Done) -> None:
+        """Run the queries of one request."""
+        machine, state = self.context.state_machine, self.context.directory.state
         if not any(map(_is_slow, queries)):
             try:
                 answers = [machine.query(state, query) for query in queries]

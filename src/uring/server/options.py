@@ -86,6 +86,7 @@ class Settings:
         5000, 1, MILLISECONDS_MAX, "Time before a client is told that the outcome is unknown"
     )
     journal_mb: int = _number(64, 16, 2**20, "Size of the journal of a new data directory, in MiB")
+    cache_mb: int = _number(128, 1, 1024, "Memory for recently used keys and values, in MiB")
     snapshot_entries: int = _number(
         100_000, 1, 2**40, "Flush the database and compact the log after this many entries"
     )

@@ -32,6 +32,7 @@ def open_data(settings: Settings) -> DataDirectory:
     """Open the data directory of a node.  Raises DirectoryError or ValueError."""
     size = settings.journal_mb << 20
     directory = open_directory(settings.data_dir, settings.node_id, journal_bytes=size)
+    directory.state.cache.limit = settings.cache_mb << 20
     try:
         require_finished(directory)
         require_support(directory.state.level, VERSION)

@@ -2,34 +2,60 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Iterable, Mapping
+from itertools import islice
 
 from attrs import define, field
 
-RECENT_BYTES = 9 << 20
-"""The size at which the cache is full.  The largest generation of pending changes fits into it."""
+CACHE_BYTES = 128 << 20
+RECORDS_MAX = 170_000
+"""The limit for the number of records.  Rebuilding a larger dictionary would block the reactor."""
+ABSENT_MAX = 2048
+"""The limit for keys that do not exist.  Otherwise, the keys of old locks would fill the cache."""
 RECORD_OVERHEAD = 128
 """The estimated memory of a record in addition to its key and value, in bytes."""
 
 
 @define(eq=False)
 class RecordCache:
-    """A cache of records, because LevelDB takes several microseconds for each read.
+    """A cache that evicts records in the order in which they were added.
 
-    It forgets everything when it is full.  The records that are in use are soon there again.
+    Each put needs the old record.  Reading it from LevelDB takes longer than the rest of the put,
+    and frequent reads make LevelDB merge its tables more often.
     """
 
-    limit: int = RECENT_BYTES
+    limit: int = CACHE_BYTES
     records: dict[bytes, bytes | None] = field(factory=dict, init=False)
-    """The values; None for keys that do not exist."""
+    """The present values; None for keys that do not exist."""
+    _absent: list[bytes] = field(factory=list, init=False)
     _size: int = field(default=0, init=False)
 
-    def update(self, writes: Mapping[bytes, bytes | None], size: int) -> None:
-        """Add records that were written or read, with ``size`` bytes together."""
-        if self._size + size > self.limit:
-            self.clear()
-        self._size += size
-        self.records.update(writes)
+    def update(self, writes: Mapping[bytes, bytes | None]) -> None:
+        """Add records that were committed or read."""
+        records, size = self.records, self._size
+        for key, value in writes.items():
+            old = records.get(key)
+            if old is None and key not in records:
+                size += len(key) + RECORD_OVERHEAD
+            size += len(value or b"") - len(old or b"")
+            records[key] = value
+            if value is None:
+                self._absent.append(key)
+        self._size = size
+        if len(self._absent) > ABSENT_MAX:
+            self._evict({key for key in self._absent if records.get(key, b"") is None})
+            self._absent.clear()
+        while self._size > self.limit or len(records) > RECORDS_MAX:
+            # Finding the first key of a dictionary is slow after deletions, so many go at once.
+            self._evict(list(islice(records, len(records) // 64 + 1)))
+
+    def _evict(self, keys: Collection[bytes]) -> None:
+        self._size -= size_of(keys, map(self.records.pop, keys))
 
     def clear(self) -> None:
-        self.records, self._size = {}, 0
+        self.records, self._absent, self._size = {}, [], 0
+
+
+def size_of(keys: Collection[bytes], values: Iterable[bytes | None]) -> int:
+    """Return the estimated memory of records in bytes."""
+    return sum(map(len, keys)) + sum(map(len, filter(None, values))) + len(keys) * RECORD_OVERHEAD

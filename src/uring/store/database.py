@@ -78,17 +78,18 @@ def iterate(
 
     The gate is released after every few hundred items, or earlier if they are large.
     """
+    bytes_max = _CHUNK_BYTES // 256  # many callers need only the first items
     while True:
         with source.gate, source.health:
-            items, is_last = _read_chunk(source, start, stop)
+            items, is_last = _read_chunk(source, start, stop, bytes_max)
         yield from items
         if is_last:
             return
-        start = items[-1][0] + b"\x00"
+        start, bytes_max = items[-1][0] + b"\x00", _CHUNK_BYTES
 
 
 def _read_chunk(
-    source: Database | StateView, start: bytes, stop: bytes
+    source: Database | StateView, start: bytes, stop: bytes, bytes_max: int
 ) -> tuple[list[tuple[bytes, bytes]], bool]:
     """Return some items, and whether no others follow."""
     items: list[tuple[bytes, bytes]] = []
@@ -98,7 +99,7 @@ def _read_chunk(
             value = resolve(source.files, key, stored)
             items.append((key, value))
             size += len(value)
-            if len(items) == _CHUNK or size > _CHUNK_BYTES:
+            if len(items) == _CHUNK or size > bytes_max:
                 return items, False
     return items, True
 

@@ -138,17 +138,10 @@ def _checksums(data: bytes) -> Iterator[int]:
     value = 0xFFFFFFFF
     for byte in data:
         value = _TABLE[(value ^ byte) & 0xFF] ^ (value >> 8)
-        yield _mask(value)
+        crc = value ^ 0xFFFFFFFF
+        yield ((crc >> 15 | crc << 17) + 0xA282EAD8) & 0xFFFFFFFF
 
 
 def checksum(data: bytes) -> int:
     """Return the masked CRC-32C of a fragment's type and content."""
-    value = 0xFFFFFFFF
-    for byte in data:
-        value = _TABLE[(value ^ byte) & 0xFF] ^ (value >> 8)
-    return _mask(value)
-
-
-def _mask(value: int) -> int:
-    value ^= 0xFFFFFFFF
-    return ((value >> 15 | value << 17) + 0xA282EAD8) & 0xFFFFFFFF
+    return list(_checksums(data))[-1]

@@ -13,19 +13,11 @@ from collections.abc import Mapping
 
 from attrs import define, field
 
-from uring.store.cache import RECORD_OVERHEAD
+from uring.store.cache import size_of
 from uring.store.records import Covered
 
-PENDING_BYTES = 2 << 20
-"""The size from which a generation is written, which takes a thread some 12 ms."""
-OVERWRITTEN_FACTOR = 4
-"""A generation may become this many times as large if most commits overwrite its records.  A few
-thousand keys that change all the time are then rarely written."""
-OVERWRITTEN_RATIO = 1.25
-"""Most commits overwrite records if their total size is this many times that of the generation."""
-REPLACED_FACTOR = 16
-"""The total size of the commits may be this many times as large as PENDING_BYTES.  This limits what
-must be applied again after a crash."""
+PENDING_BYTES = 4 << 20
+"""The size from which a generation is written, which takes a thread some 15 ms."""
 
 
 @define(eq=False)
@@ -33,16 +25,13 @@ class Generation:
     """The changes of several commits, which are written together or not at all."""
 
     writes: dict[bytes, bytes | None] = field(factory=dict)
-    size: int = 0
-    """The size of ``writes``."""
     appended: dict[bytes, bytes] = field(factory=dict)
     """The new records that are not read before they are written."""
-    appended_bytes: int = 0
     covered: Covered | None = None
     """The last log entry of this generation; None while more commits are added to it."""
     is_empty: bool = True
     """Whether nothing was committed, not even that an entry without effect was applied."""
-    committed: int = 0
+    size: int = 0
     """The size of all committed records, including those that were replaced."""
     written: bool = False
     """Whether the generation was written; set in any thread."""
@@ -51,18 +40,8 @@ class Generation:
         """Add the changes of one commit."""
         self.is_empty = False
         self.appended.update(appended)
-        self.appended_bytes += size_of(appended)
-        size = size_of(writes)
-        self.committed += size
-        self.size += size - size_of({key: self.writes[key] for key in writes if key in self.writes})
         self.writes.update(writes)
-
-    def is_full(self, limit: int) -> bool:
-        """Tell whether to write the generation; ``limit`` is usually PENDING_BYTES."""
-        size, committed = self.size + self.appended_bytes, self.committed + self.appended_bytes
-        if size >= OVERWRITTEN_FACTOR * limit or committed >= REPLACED_FACTOR * limit:
-            return True
-        return size >= limit and committed < OVERWRITTEN_RATIO * size
+        self.size += size_of(writes, writes.values()) + size_of(appended, appended.values())
 
 
 @define(eq=False)
@@ -79,12 +58,10 @@ class Pending:
         self.writing.append(self.current)
         self.current = Generation()
 
-    def written(self) -> list[Generation]:
-        """Remove the generations that were written, and return them, the oldest first."""
-        done = []
+    def forget_written(self) -> None:
+        """Remove the generations that were written."""
         while self.writing and self.writing[0].written:
-            done.append(self.writing.popleft())
-        return done
+            self.writing.popleft()
 
     def clear(self) -> None:
         """Discard all changes, also those that a thread has not written yet."""
@@ -92,8 +69,3 @@ class Pending:
             generation.written = True
         self.writing.clear()
         self.current = Generation()
-
-
-def size_of(writes: Mapping[bytes, bytes | None]) -> int:
-    size = sum(map(len, writes)) + sum(map(len, filter(None, writes.values())))
-    return size + len(writes) * RECORD_OVERHEAD

@@ -9,23 +9,22 @@ from __future__ import annotations
 
 import contextlib
 import threading
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import chain, islice
-from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
 from attrs import define, field
 
 from uring.raft.types import ConfState, SnapshotMeta
-from uring.store.cache import RECORD_OVERHEAD, RecordCache
+from uring.store.cache import RECORD_OVERHEAD, RecordCache, size_of
 from uring.store.database import Database, StateView, iterate_state
 from uring.store.disk import Job
 from uring.store.failures import Health, StoreDamaged, StoreFailed
 from uring.store.identity import Identity
 from uring.store.leveldb import end_of_part, flush, open_database, read
 from uring.store.log import STORED_BYTES, LogStore
-from uring.store.pending import PENDING_BYTES, Generation, Pending, size_of
+from uring.store.pending import PENDING_BYTES, Generation, Pending
 from uring.store.records import COVERED, DATA, DATA_END, IDENTITY, INSTALLED, Covered, encode, load
 from uring.store.snapshots import (
     DATABASE,
@@ -67,7 +66,6 @@ class StateStore:
     """The size of the pending changes above which they are written."""
     _pending: Pending = field(factory=Pending, init=False)
     cache: RecordCache = field(factory=RecordCache, init=False)
-    """Records that were read, or that were written and have left :attr:`_pending`."""
     # LevelDB must not be closed while another thread uses it.  The locks are taken in this order.
     _flushing: threading.Lock = field(factory=threading.Lock, init=False)
     _writing: threading.Lock = field(factory=threading.Lock, init=False)
@@ -100,34 +98,29 @@ class StateStore:
     def get(self, key: bytes) -> bytes | None:
         """Return the value under ``key``, or None.  Raises :exc:`StoreFailed`."""
         self.database.health.check()
-        if found := self._pending.current.writes.get(key):
-            return found  # such as the counters, which every commit changes
-        for records in self._newest_first():
-            if key in records:
-                return records[key]
-        with self.database.gate, self.health:
-            record = {key: read(self.db, DATA + key)}
-            self.cache.update(record, size_of(record))  # an installation waits for the gate
-        return record[key]
-
-    def _newest_first(self) -> tuple[Mapping[bytes, bytes | None], ...]:
-        """Return the records in memory."""
-        pending = self._pending
-        older = map(attrgetter("writes"), reversed(pending.writing))
-        return pending.current.writes, *older, self.cache.records
+        try:
+            return self.cache.records[key]
+        except KeyError:
+            return self._read([key])[key]
 
     def get_all(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
         """Return the values under ``keys``, or None where there is none.  Raises StoreFailed."""
+        cached = self.cache.records
+        found = {key: cached[key] for key in keys if key in cached}
+        if len(found) < len(keys) and (missing := [key for key in keys if key not in found]):
+            found |= self._read(missing)
+        return found
+
+    def _read(self, keys: list[bytes]) -> dict[bytes, bytes | None]:
+        """Read records that the cache lacks, and add them to it."""
         found: dict[bytes, bytes | None] = {}
-        missing = keys
-        for writes in self._newest_first():
-            found |= {key: writes[key] for key in missing if key in writes}
-            missing = [key for key in missing if key not in writes]
-        if missing:
-            with self.database.gate, self.health:
-                # Neighbours are in the same block, and near to each other in the memtable.
-                for key in sorted(missing):
-                    found[key] = read(self.db, DATA + key)
+        with self.database.gate, self.health:  # an installation waits for the gate
+            for each in (*self._pending.writing, self._pending.current):
+                found |= {key: each.writes[key] for key in keys if key in each.writes}
+            # Neighbours are in the same block, and near to each other in the memtable.
+            db = self.db
+            found |= {key: read(db, DATA + key) for key in sorted(keys) if key not in found}
+            self.cache.update(found)
         return found
 
     def iterate(self, prefix: bytes, start: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
@@ -157,6 +150,7 @@ class StateStore:
             raise ValueError(f"applied index falls from {self.applied_index} to {index}")
         current = self._pending.current
         current.add(transaction.writes, transaction.appended)
+        self.cache.update(transaction.writes)
         self.applied_index, self.applied_term = index, term
         if transaction.conf_state is not None:
             self.conf_state = transaction.conf_state
@@ -165,13 +159,13 @@ class StateStore:
         if transaction.level is not None:
             self.level = transaction.level
         # The thread that writes is too slow, so commits must wait for it.
-        if self._pending.writing and current.is_full(self.gather_bytes):
+        if self._pending.writing and current.size >= self.gather_bytes:
             self.write_all()
 
     @property
     def wants_write(self) -> bool:
         """Whether there are so many pending changes that :meth:`write` should be called."""
-        return not self._pending.writing and self._pending.current.is_full(self.gather_bytes)
+        return not self._pending.writing and self._pending.current.size >= self.gather_bytes
 
     def write(self) -> Job:
         """Return the job that writes all pending changes to LevelDB.  Raises :exc:`StoreFailed`."""
@@ -233,10 +227,6 @@ class StateStore:
         while start < DATA_END:
             yield Job(write)
 
-    def forget_recent(self) -> None:
-        """Release the memory of records that LevelDB has, too."""
-        self.cache.clear()
-
     def _write(self, generation: Generation) -> None:
         """Write ``generation`` in any thread, unless it was written already."""
         with self._writing:
@@ -244,10 +234,12 @@ class StateStore:
                 return
             with self.health:
                 covered = encode(COVERED, generation.covered)
-                size = generation.size + len(covered)
+                size = size_of(generation.writes, generation.writes.values()) + len(covered)
                 appended = self.database.values.store(generation.appended, size)
+                keys = sorted(generation.writes)  # LevelDB inserts them faster in this order
+                writes = zip(keys, map(generation.writes.get, keys), strict=True)
                 with self.db.write_batch(transaction=True) as batch:
-                    for key, value in chain(generation.writes.items(), appended):
+                    for key, value in chain(writes, appended):
                         if value is None:
                             batch.delete(DATA + key)
                         else:
@@ -256,10 +248,8 @@ class StateStore:
             generation.written = True
 
     def _forget_written(self) -> None:
-        # The gate keeps an installation from replacing the state between these two steps.
-        with self.database.gate:
-            for generation in self._pending.written():
-                self.cache.update(generation.writes, generation.size)
+        with self.database.gate:  # an installation clears the pending changes in another thread
+            self._pending.forget_written()
 
     # -- durability ----------------------------------------------------------------------------
 

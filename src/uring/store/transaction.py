@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from operator import itemgetter
 from typing import Any
 
@@ -21,7 +21,6 @@ class StateTransaction:
     generation: int
     writes: dict[bytes, bytes | None] = field(factory=dict, init=False)
     appended: dict[bytes, bytes] = field(factory=dict, init=False)
-    _fetched: dict[bytes, bytes | None] = field(factory=dict, init=False)
     # The new membership, addresses of the members, and cluster version; None for no change.
     conf_state: ConfState | None = field(default=None, init=False)
     addresses: dict[int, str] | None = field(default=None, init=False)
@@ -29,19 +28,22 @@ class StateTransaction:
 
     def get(self, key: bytes) -> bytes | None:
         """Return the value under ``key``, or None.  Raises :exc:`StoreFailed`."""
-        if key in self.writes:
-            return self.writes[key]
-        if key in self._fetched:
-            return self._fetched[key]
-        return self._store.get(key)
+        return self.writes[key] if key in self.writes else self._store.get(key)
 
-    def fetch(self, keys: Sequence[bytes]) -> None:
-        """Read ``keys`` together, for :meth:`get`.  Raises :exc:`StoreFailed`."""
-        self._fetched = self._store.get_all(keys)
+    def get_all(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
+        """Return the values under ``keys``, or None where there is none.  Raises StoreFailed."""
+        found = self._store.get_all(keys)
+        for key in found.keys() & self.writes.keys():
+            found[key] = self.writes[key]
+        return found
 
     def put(self, key: bytes, value: bytes) -> None:
         """Store ``value`` under ``key``."""
         self.writes[key] = value
+
+    def put_all(self, values: Mapping[bytes, bytes | None]) -> None:
+        """Store several values; None deletes a key."""
+        self.writes.update(values)
 
     def append(self, key: bytes, value: bytes) -> None:
         """Store ``value`` under a new key, which only iterators, views and snapshots will read.

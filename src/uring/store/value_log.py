@@ -50,6 +50,8 @@ class ValueFile:
         end = self.size + len(data)
         while self.size < end:
             self.size += os.pwrite(self._descriptor, data[self.size - end :], self.size)
+        # This starts the writeback.  A sync of all values at once would delay the journal's syncs.
+        os.posix_fadvise(self._descriptor, end - len(data), 0, os.POSIX_FADV_DONTNEED)
 
     def sync(self) -> None:
         size = self.size

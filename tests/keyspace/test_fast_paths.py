@@ -1,0 +1,40 @@
+"""The fast code for plain puts and gets, compared with the code for all commands."""
+
+from __future__ import annotations
+
+from typing import Any
+from unittest.mock import patch
+
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from tests.keyspace.base import KeyspaceTestCase
+from uring.keyspace import state_machine
+from uring.keyspace.commands import KEEP_LEASE, Command, DeleteRange, Grant, Put, Range, Revoke
+from uring.keyspace.keys import AUTH
+from uring.keyspace.limits import KEY_BYTES_MAX
+
+NAMES = [b"ka", b"kb", b"k", b"", AUTH, b"k" * (KEY_BYTES_MAX + 1), b"k" * (KEY_BYTES_MAX + 2)]
+KEYS = st.just(b"ka") | st.sampled_from(NAMES)
+COMMANDS = st.one_of(
+    st.builds(Put, KEYS, st.binary(max_size=2), st.just(0)),
+    st.builds(Put, KEYS, st.sampled_from([b"v", None]), st.sampled_from([1, 0, KEEP_LEASE])),
+    st.sampled_from([DeleteRange(b"ka"), Revoke(1)]),
+)
+
+
+class FastPathTests(KeyspaceTestCase):
+    def outcome(self, commands: list[Command]) -> Any:
+        self.setUp()
+        self.apply(Grant(1000), Put(b"ka", b"leased", 1))
+        return self.apply(*commands), dict(self.state.iterate(b""))
+
+    @settings(deadline=None)
+    @given(st.lists(COMMANDS, max_size=12))
+    def test_same_outcome(self, commands: list[Command]) -> None:
+        """The results, the events, the state and the answers to reads are the same."""
+        with patch.object(state_machine, "_is_plain_put", lambda command: False):
+            expected = self.outcome(commands)
+        self.assertEqual(self.outcome(commands), expected)
+        answers = [self.query(Range(name)) for name in NAMES]
+        self.assertEqual(self.machine.get_keys(self.state, NAMES), answers)
