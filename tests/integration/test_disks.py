@@ -116,6 +116,9 @@ class SmallDiskTests(SmallDiskTestCase):
         self.assertRegex(full.output(), "is on a disk that is full|No space left on device")
         filler.unlink()
         (self.disk / "rest").unlink()
+        # If the journal has become full, its values need space in the value log, in LevelDB's log
+        # and in a table at the same time.
+        self.mount("-o", f"remount,size={160 * MIB}")
         _, again = await self.node(1)
         await self.up(again)
         self.assertEqual(await again.get("k"), "v")
