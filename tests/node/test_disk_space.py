@@ -92,6 +92,35 @@ class ReserveTests(NodeTestCase):
         self.assertIsNone(value(self.answer(bench, put("l", "v"))))
         self.assertEqual(bench.node.engine.status()["faults"], [])
 
+    def test_quota(self) -> None:
+        """Above the quota, puts are refused until enough keys are deleted."""
+        bench = self.leader(quota=1 << 20)
+        keys = [f"k{number}" for number in range(20)]
+        for key in keys:
+            self.answer(bench, put(key, "x" * 100_000))
+        bench.node.compaction.flush()
+        for part in (keys[:5], keys[5:15]):
+            for _ in range(3):
+                self.look(bench)
+            self.assertIsInstance(self.answer(bench, put("l", "v")), DiskFull)
+            self.assertIn("--quota-mb (1)", bench.node.engine.status()["faults"][0])
+            for key in part:
+                self.assertEqual(value(self.answer(bench, delete(key))), "x" * 100_000)
+        for _ in range(3):
+            self.look(bench)
+        self.assertIsNone(value(self.answer(bench, put("l", "v"))))
+
+    def test_quota_and_old_values(self) -> None:
+        """If only replaced values exceed the quota, the node releases their space by itself."""
+        bench = self.leader(quota=1 << 20)
+        for _ in range(20):
+            self.answer(bench, put("k", "x" * 100_000))
+            bench.directory.state.write_all()
+        bench.node.compaction.flush()
+        for _ in range(4):
+            self.look(bench)
+        self.assertIsNone(value(self.answer(bench, put("l", "v"))))
+
     def test_space_of_deleted_keys(self) -> None:
         """Below the reserve, LevelDB releases the space of deleted keys at once."""
         bench = self.watched()

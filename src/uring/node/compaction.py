@@ -75,13 +75,13 @@ class Compaction:
             context.background, job, "the database could not be flushed", done
         )
 
-    def release_space(self) -> None:
-        """Release the space of deleted keys and old changes at once, because the disk is full.
+    def release_space(self, share: int) -> None:
+        """Release the space of deleted keys and old changes at once, because space is short.
 
         This reads the whole state, and writes much of it again.  So it is repeated only when the
-        history was compacted, or has grown by a tenth of the reserve, which includes deleted keys.
+        history was compacted, or has grown by ``share`` bytes, which includes deleted keys.
         """
-        state, share = self.context.directory.state, self.context.settings.disk_reserve // 10
+        state = self.context.directory.state
         changed = floor(state), present(state)[1] // share
         if not (self._is_busy or self._is_merging) and changed != self._released:
             self._released = changed

@@ -1,4 +1,4 @@
-"""The disk reserve: commands that may grow the state are refused before the disk is full.
+"""The disk reserve and the quota: commands that may grow the state are refused if space is short.
 
 LevelDB may lose later writes after one has failed for lack of space, so the first failed write ends
 the process (docs/DISK.md).  Below the reserve the log is still written, and commands that free
@@ -14,12 +14,14 @@ from attrs import define, field
 
 from uring.errors import DiskFull
 from uring.keyspace.commands import Command, Grant, Once, Op, Put, Txn
+from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT
 from uring.node.context import Context
+from uring.store.records import DATA
 
 CHECK_SECONDS = 1.0
 CLEAR_FACTOR = 1.1
-"""How much more than the reserve must be free before commands are accepted again."""
+"""The margin to the reserve and to the quota at which commands are accepted again."""
 
 
 def grows(command: Command | Op) -> bool:
@@ -39,31 +41,45 @@ def grows(command: Command | Op) -> bool:
 @define(eq=False)
 class DiskSpace:
     context: Context
-    _release: Callable[[], None]
-    """Releases the space of deleted keys."""
+    _release: Callable[[int], None]
+    """Releases the space of deleted keys, once for each so many bytes of changes."""
     low: set[int] = field(factory=set, init=False)
     """The nodes whose disks are low."""
     _next: float = field(default=0.0, init=False)
 
     def tick(self, now: float) -> None:
-        reserve, faults = self.context.settings.disk_reserve, self.context.faults
-        if not reserve or now < self._next:
+        if now < self._next:
             return
         self._next = now + CHECK_SECONDS
-        free = int(self.context.facts()["disk_free"])
-        was_low = "space" in faults
-        is_low = free < reserve * (CLEAR_FACTOR if was_low else 1)
-        if is_low:
-            self._release()
-        if is_low == was_low:
+        faults = self.context.faults
+        before = faults.get("space", "")
+        factor = CLEAR_FACTOR if before else 1
+        problem = self._check_reserve(factor) or self._check_quota(factor)
+        if problem == before:
             return
-        if is_low:
-            self.context.log.error("only {free} MiB are free", free=free >> 20)
-            faults["space"] = "the disk has less than its reserve left: no new data is taken"
+        if problem:
+            self.context.log.error("{problem}", problem=problem)
+            faults["space"] = problem
         else:
-            self.context.log.warn("{free} MiB are free again", free=free >> 20)
+            self.context.log.warn("there is space for new data again")
             del faults["space"]
-        self.reported(self.context.id, is_low)
+        self.reported(self.context.id, bool(problem))
+
+    def _check_reserve(self, factor: float) -> str:
+        """If the disk is nearly full, release space and return the problem."""
+        reserve = self.context.settings.disk_reserve
+        if not reserve or self.context.facts()["disk_free"] >= reserve * factor:
+            return ""
+        self._release(reserve // 10)
+        return "the disk has less than its reserve left: no new data is taken"
+
+    def _check_quota(self, factor: float) -> str:
+        """If the keys of clients exceed the quota, release space and return the problem."""
+        quota, database = self.context.settings.quota, self.context.directory.state.database
+        if not quota or database.size(DATA + CLIENT, DATA + after(CLIENT)) * factor <= quota:
+            return ""
+        self._release(quota // 50)
+        return f"the keys exceed --quota-mb ({quota >> 20}): no new data is taken"
 
     def reported(self, node_id: int, is_low: bool) -> None:
         (self.low.add if is_low else self.low.discard)(node_id)
@@ -75,6 +91,6 @@ class DiskSpace:
             return None
         whose = "this node" if own in self.low else f"the leader, node {leader}"
         return DiskFull(
-            f"the disk of {whose} is nearly full, so that nothing was written; free some space, or "
-            "delete keys: reads and deletes still work"
+            f"the disk of {whose} is nearly full, or its --quota-mb is used up, so that nothing "
+            "was written; add space, or delete keys: reads and deletes still work"
         )

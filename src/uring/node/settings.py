@@ -42,3 +42,5 @@ class NodeSettings:
     """The shell command that starts this node again; empty if it is unknown."""
     disk_reserve: int = 0
     """Bytes that must be free for new data to be accepted; 0 to check nothing."""
+    quota: int = 0
+    """The size of the keys on disk above which no new data is accepted; 0 for no limit."""

@@ -63,6 +63,7 @@ def node_settings(settings: Settings, address: str, data_dir: Path) -> NodeSetti
         waiting_commands=settings.limits.node.waiting_commands,
         waiting_bytes=settings.limits.node.waiting_bytes,
         disk_reserve=settings.disk_reserve_mb << 20,
+        quota=settings.quota_mb << 20,
         history_entries=settings.history_entries,
         history_bytes=settings.history_bytes,
         host=socket.gethostname(),

@@ -104,6 +104,9 @@ class Settings:
     disk_reserve_mb: int = _number(
         128, 0, 2**30, "Take no new data when less is free on the disk, in MiB; 0 to watch nothing"
     )
+    quota_mb: int = _number(
+        0, 0, 2**30, "Take no new data when the keys need more space, in MiB; 0 for no limit"
+    )
     json_logs: bool | None
     """Whether log lines are JSON.  None: text on a terminal, otherwise JSON."""
     peers: tuple[str, ...]

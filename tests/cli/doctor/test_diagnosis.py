@@ -167,6 +167,12 @@ class MemberTests(SynchronousTestCase):
         self.assertFalse(is_nearly_full(-1, -1, 0))
         self.assertFalse(is_nearly_full(2 * GIB, 1000 * GIB, 0))
 
+    def test_quota(self) -> None:
+        """The advice for an exceeded quota is not to add disk space."""
+        full = line(3, fault_codes=["space"], faults=["the keys exceed --quota-mb (1)"])
+        (found,) = findings([answer(1, line(1, age=0.0), line(2), full)])
+        self.assertIn("a higher --quota-mb", found.next[0])
+
     def test_clock(self) -> None:
         """A clock that differs from most is a finding, also if only other nodes report it."""
         ahead = evolve(answer(2), clock=(3600.0, 0.01))

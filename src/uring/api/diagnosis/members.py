@@ -80,7 +80,10 @@ def check_member(view: ClusterView, cluster: Cluster, member: Member) -> Iterato
         yield _slow_disk(cluster, member)
     else:
         yield _down(cluster, member)
-    if _is_full(member):
+    if exceeded := [each for each in member.latest.get("faults") or () if "--quota-mb" in each]:
+        advice = ["delete keys, or restart the nodes with a higher --quota-mb"]
+        yield Finding(Kind.DISK_FULL, member.name, "its quota is used up", exceeded, advice)
+    elif _is_full(member):
         free, total, reserve = _space(member)
         data_dir = str(member.latest.get("data_dir") or "DIR")
         yield disk_full(member.name, free, total, reserve, data_dir)

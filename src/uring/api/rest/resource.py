@@ -62,13 +62,14 @@ def ready(status: dict[str, Any], disk_free: float) -> Checks:
     # Clients without a token can see here whether this is the right cluster.
     member = f"node {status['id']} of cluster {status['cluster']}" if is_member else unavailable
     faults = f"{', '.join(status['fault_codes'])}: {'; '.join(status['faults'])}"
+    space = "; ".join([f"{int(disk_free)} bytes left", *status["faults"]])
     return {
         "member": (is_member, member),
         "leader": (status["leader"] is not None, "" if status["leader"] else "none known"),
         "caught-up": (unavailable is None, (is_member and unavailable) or ""),
         "applied": (behind <= BEHIND_MAX, f"{behind} behind" if behind > BEHIND_MAX else ""),
         "faults": (not is_faulty, faults if is_faulty else ""),
-        "disk": (not is_full, f"{int(disk_free)} bytes left" if is_full else ""),
+        "disk": (not is_full, space if is_full else ""),
     }
 
 
