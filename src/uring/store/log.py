@@ -3,7 +3,7 @@
 New entries are written to the journal.  A flush of the database also stores those entries that the
 log still needs.  Then the journal can be overwritten.
 
-Writing takes three steps, so that the reactor never waits: ``prepare`` (reactor thread) decides
+Writing takes three steps, so the reactor need not wait: ``prepare`` (reactor thread) decides
 what goes into one batch, ``write`` of its job (disk thread) writes it synced, and ``done`` (reactor
 thread) lets readers see it.  Each step handles the batches in the order they were prepared.
 """
