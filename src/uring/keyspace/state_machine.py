@@ -156,7 +156,7 @@ class StateMachine:
 
 
 def _apply_all(transaction: Transaction, commands: list[Command], batch: Batch) -> list[Result]:
-    """Apply commands until one changes the tokens that all of them were checked against."""
+    """Apply commands.  Stop after a token change: the rest were checked against the old tokens."""
     results: list[Result] = []
     for is_plain, run in groupby(commands, _is_plain_put):
         if is_plain:

@@ -78,7 +78,7 @@ class CommitNotices:
 
     def _release(self) -> None:
         self._call = None
-        # The notices for which the timer was started may have been replaced by entries long ago.
+        # The timer may belong to earlier notices.  Restart it if the current ones are not due yet.
         left = self._due - self._clock.seconds()
         if self._held and left > HOLD_SECONDS / 100:
             self._call = self._clock.callLater(left, self._guarded, self._release)

@@ -21,7 +21,7 @@ from uring.store.records import DATA
 
 CHECK_SECONDS = 1.0
 CLEAR_FACTOR = 1.1
-"""The margin to the reserve and to the quota at which commands are accepted again."""
+"""Writes resume when the free space and the size of the data are this factor within the limits."""
 
 
 def grows(command: Command | Op) -> bool:
@@ -42,7 +42,7 @@ def grows(command: Command | Op) -> bool:
 class DiskSpace:
     context: Context
     _release: Callable[[int], None]
-    """Releases the space of deleted keys, once for each so many bytes of changes."""
+    """Releases the space of deleted keys if the history has grown by the given number of bytes."""
     low: set[int] = field(factory=set, init=False)
     """The nodes whose disks are low."""
     _next: float = field(default=0.0, init=False)

@@ -25,7 +25,7 @@ LOG_FAILED = "the log could not be written"
 TURN_SECONDS = 0.02
 """After this time a turn lets the reactor handle other events."""
 WAIT_SECONDS = 0.001
-"""The time for which an idle node blocks for a write, if the last write was faster than this.  That
+"""An idle node waits up to this long for a disk write if the previous one took less time.  Waiting
 saves an iteration of the reactor, and the disk thread gets the interpreter lock at once."""
 
 
@@ -213,7 +213,7 @@ class RaftLoop:
             is_awaited = False
 
     def _can_block(self) -> bool:
-        """Tell whether no request of this node's clients can be answered before the write ends."""
+        """Tell whether the reactor can wait for the write without delaying a client's reply."""
         node = self.node
         allowed = 1 if self.context.raft.is_leader and not node.applier.waiting else 0
         return node.proposals.waiting <= allowed and not node.reads.waiting

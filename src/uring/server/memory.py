@@ -69,7 +69,7 @@ class MemoryReleaser:
             self._drop_at = now + CACHE_SECONDS
         elif now >= self._drop_at:
             self._drop_caches()
-            # A thread frees a part of the memory, so it is released at the next check.
+            # Another thread frees some of this memory, so release it at the next check.
             self._drop_at, self._not_before = math.inf, now
         elif self._left and now >= self._not_before:
             began = self._cost()

@@ -105,7 +105,7 @@ class Settings:
         128, 0, 2**30, "Take no new data when less is free on the disk, in MiB; 0 to watch nothing"
     )
     quota_mb: int = _number(
-        0, 0, 2**30, "Take no new data when the keys need more space, in MiB; 0 for no limit"
+        0, 0, 2**30, "Refuse new data when keys and values exceed this size, in MiB; 0 for no limit"
     )
     json_logs: bool | None
     """Whether log lines are JSON.  None: text on a terminal, otherwise JSON."""

@@ -46,7 +46,7 @@ class RecordCache:
             self._evict({key for key in self._absent if records.get(key, b"") is None})
             self._absent.clear()
         while self._size > self.limit or len(records) > RECORDS_MAX:
-            # Finding the first key of a dictionary is slow after deletions, so many go at once.
+            # Evict in batches, because finding a dictionary's first key is slow after deletions.
             self._evict(list(islice(records, len(records) // 64 + 1)))
 
     def _evict(self, keys: Collection[bytes]) -> None:

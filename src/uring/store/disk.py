@@ -63,7 +63,7 @@ class DiskThread:
         self._jobs.put((fn, done))
 
     def wait(self, seconds: float) -> None:
-        """Block until the only pending job has ended and call its ``done``, or for ``seconds``."""
+        """Wait up to ``seconds`` for the only pending job.  If it finishes, call its ``done``."""
         self._is_awaited = True
         with suppress(queue.Empty):
             self._results.put(self._results.get(timeout=seconds))
