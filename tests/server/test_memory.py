@@ -70,7 +70,7 @@ class MemoryReleaserTests(SynchronousTestCase):
         self.spend(0.9)
         end = self.clock.seconds()
         self.spend(0.0, RELEASES)
-        self.assertEqual(self.dropped, [end + CACHE_SECONDS])
+        self.assertEqual(self.dropped, [end + CACHE_SECONDS, end + CACHE_SECONDS + CHECK_SECONDS])
 
     def test_dear(self) -> None:
         """Releasing takes at most a thousandth of the time, once the caches are dropped."""

@@ -48,7 +48,7 @@ class MemoryReleaser:
     _cost: Callable[[], float] = time.perf_counter
     """Measures the duration of a release."""
     _drop_caches: Callable[[], None] = field(default=lambda: None, kw_only=True)
-    """Is called once, CACHE_SECONDS after a load."""
+    """Is called CACHE_SECONDS after a load, and before each later release."""
     _drop_at: float = field(default=math.inf, init=False)
     _peak: float = field(default=0.0, init=False)
     _left: int = field(default=0, init=False)
@@ -73,6 +73,8 @@ class MemoryReleaser:
             self._drop_at, self._not_before = math.inf, now
         elif self._left and now >= self._not_before:
             began = self._cost()
+            if self._drop_at == math.inf:  # the remaining clients have filled the caches again
+                self._drop_caches()
             self._release()
             self._not_before = now + (self._cost() - began) / COST_SHARE
             self._left -= 1
