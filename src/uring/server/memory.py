@@ -30,8 +30,8 @@ COST_SHARE = 0.001
 
 _MALLOC_OPTIONS = {
     -8: 1,  # M_ARENA_MAX: one region for all threads
-    -3: 4 << 20,  # M_MMAP_THRESHOLD: larger blocks are returned as soon as they are free
-    -1: 16 << 20,  # M_TRIM_THRESHOLD: the free end of the heap is returned from this size on
+    -3: 2 << 20,  # M_MMAP_THRESHOLD: larger blocks are returned as soon as they are free
+    -1: 4 << 20,  # M_TRIM_THRESHOLD: the free end of the heap is returned from this size on
 }
 """Options of glibc, from its ``malloc.h``.  Other C libraries ignore them.  With lower thresholds,
 each copy of a large batch would need new pages from the kernel."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import sys
 
 from attrs import asdict
@@ -38,10 +37,8 @@ class Options(of_a_node.Options):
 
 def makeService(options: Options) -> IService:
     """Return the node as a Twisted service.  Called by ``twist`` and ``twistd``."""
-    gc.disable()  # imports leave little garbage, and collections would delay each start
     with without_extras(wants_tls(options.settings)):
         from twisted.internet import reactor  # noqa: F401 # it takes TLS along where it can
 
         from uring.server import process
-    gc.enable()
     return process.makeService(options)

@@ -16,8 +16,8 @@ from attrs import define, field
 from uring.store.cache import size_of
 from uring.store.records import Covered
 
-PENDING_BYTES = 4 << 20
-"""The size from which a generation is written, which takes a thread some 15 ms."""
+PENDING_BYTES = 2 << 20
+"""The size from which a generation is written, which takes a thread some 12 ms."""
 
 
 @define(eq=False)
