@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import fcntl
 import json
+import os
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -18,19 +20,30 @@ from uring.cli.local.server import UringServer
 
 Item = TypeVar("Item")
 
+PORTS = range(10_000, 32_000)
+"""These ports are below those that the kernel assigns to clients."""
+_NEXT_PORT = Path(f"/tmp/uring-next-port-{os.getuid()}")
+
 
 def free_ports(count: int) -> list[int]:
-    """Return free ports in a row.
+    """Return consecutive ports that are free, and were not returned recently.
 
-    They are below the ports that the kernel gives to clients, which could take them before a node
-    listens, and random, so that tests can run at the same time.
+    A port also looks free while its node is starting or stopped.  So all processes of a user share
+    a counter, and a port is returned again only after all others.
     """
-    while True:
-        first = SystemRandom().randrange(10_000, 32_000)
-        ports = list(range(first, first + count))
-        with suppress(PortTaken):
-            require_free("127.0.0.1", ports)
-            return ports
+    descriptor = os.open(_NEXT_PORT, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        end = int.from_bytes(os.read(descriptor, 2)) or SystemRandom().choice(PORTS)
+        while True:
+            first = end if end + count in PORTS else PORTS.start
+            end = first + count
+            with suppress(PortTaken):
+                require_free("127.0.0.1", range(first, end))
+                os.pwrite(descriptor, end.to_bytes(2), 0)
+                return list(range(first, end))
+    finally:
+        os.close(descriptor)
 
 
 class ConfigError(Exception):

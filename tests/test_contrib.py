@@ -22,7 +22,7 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from contrib import Cluster, Node, UringServer, read_config, rotate
 from contrib.acceptance import main
-from contrib.cluster import ConfigError, PortTaken, require_free
+from contrib.cluster import ConfigError, PortTaken, free_ports, require_free
 from contrib.coyote import FileError, Outcome, load, parse, run_entry, seconds
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -205,6 +205,11 @@ class ConfigTests(SynchronousTestCase):
         self.assertFalse(data.exists())
         self.assertRaises(ValueError, UringServer(1, 1, data_dir=place).reset)
         self.assertTrue(place.exists())
+
+    def test_ports_are_not_repeated(self) -> None:
+        """A port is not returned twice, even if nothing listens on it yet."""
+        ports = [port for _ in range(400) for port in free_ports(3)]
+        self.assertEqual(len(set(ports)), len(ports))
 
     def test_taken_port(self) -> None:
         """A port in use is named before anything is started."""
