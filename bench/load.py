@@ -14,6 +14,7 @@ import random
 import select
 import signal
 import socket
+import struct
 import sys
 import time
 from collections import Counter
@@ -25,7 +26,8 @@ PREPARED_BYTES = 64 << 20
 """Limit of the values in prepared requests, so that they fit into memory."""
 RECEIVED_BYTES = 1 << 16
 """The size of a read.  For a much larger buffer, malloc needs three system calls each time."""
-TIMEOUT_SECONDS = 20.0
+TIMEOUT_SECONDS = 20
+_TIMEVAL = struct.pack("ll", TIMEOUT_SECONDS, 0)
 
 
 def key_name(number: int, size: int) -> str:
@@ -51,6 +53,9 @@ def connect(options: argparse.Namespace) -> list[Connection]:
         names = [key_name(number, options.value) for number in numbers[first::count]]
         requests = [protocol.request(name, value) for name in names]
         connections.append(protocol(sock, requests))
+        # Python's time-out would add a system call to each read and write.
+        sock.settimeout(None)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, _TIMEVAL)
     return connections
 
 
