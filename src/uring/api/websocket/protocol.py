@@ -65,6 +65,7 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
             lambda reply: self._reply_all((reply,)),
             self._set_busy,
             send_all=self._reply_all,
+            send_now=self._reply_now,
             full=lambda: self._full,
             hang_up=self._hang_up,
             authenticate=lambda token: factory.authenticator.authenticate(token, peer).guard,
@@ -134,10 +135,6 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
             self._fail_connection(POLICY, "a message in too many fragments")
         super().onMessageFrameBegin(length)
 
-    def dataReceived(self, data: bytes) -> None:
-        # Autobahn's method formats a debug message each time.
-        self._dataReceived(data)
-
     def _dataReceived(self, data: bytes) -> None:
         """Handle received data until the turn of this client is over."""
         if self._is_queued:
@@ -153,6 +150,8 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
             turns.leave()
         if rest and self.state != self.STATE_CLOSED:
             self._queue(rest, False)
+
+    dataReceived = _dataReceived  # autobahn's method formats a debug message each time
 
     def _queue(self, data: bytes, is_new: bool) -> None:
         """Continue with ``data`` when it is this client's turn again."""
@@ -206,6 +205,13 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
         return missing
 
     # -- out -------------------------------------------------------------------------------------
+
+    def _reply_now(self, replies: Sequence[bytes]) -> None:
+        """Send replies at once, unless earlier ones are still queued."""
+        if self._replies or self._full:
+            self._reply_all(replies)
+        elif self.session is not None and self.state == self.STATE_OPEN:
+            write_now(self.transport, text_frames(replies))
 
     def _reply_all(self, replies: Sequence[bytes]) -> None:
         """Queue replies; those of one reactor turn are sent with one write."""

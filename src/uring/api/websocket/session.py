@@ -51,6 +51,8 @@ class Session:
     """Is called with True when too many commands wait for replies, and later with False."""
     send_all: SendAll | None = field(default=None, kw_only=True)
     """Sends several replies at once."""
+    send_now: SendAll | None = field(default=None, kw_only=True)
+    """Sends replies without waiting for more, because no other command is in flight."""
     full: Callable[[], bool] = field(default=lambda: False, kw_only=True)
     """Tells whether the client reads too slowly; see :meth:`.Subscriptions.resume`."""
     hang_up: Callable[[str], None] = field(default=lambda reason: None, kw_only=True)
@@ -177,15 +179,16 @@ class Session:
         if found is None:
             return False
         is_read, rids, requests = found
-        count = READS_MAX if is_read else len(rids)
-        for start in range(0, len(rids), count):
-            done = partial(self._reply_fast, rids[start : start + count])
-            self._ask(requests[start : start + count], done, is_read)
+        while is_read and len(rids) > READS_MAX:
+            self._ask(requests[:READS_MAX], partial(self._reply_fast, rids[:READS_MAX]), True)
+            del rids[:READS_MAX], requests[:READS_MAX]
+        self._ask(requests, partial(self._reply_fast, rids), is_read)
         return True
 
     def _reply_fast(self, rids: Sequence[int], results: Sequence[Any]) -> None:
         self._finished(len(rids))
-        self._send_all(fast_commands.encode(rids, results))
+        send = self.send_now if self.send_now and not self.in_flight else self._send_all
+        send(fast_commands.encode(rids, results))
 
     def _send_all(self, answers: Sequence[bytes]) -> None:
         if self.send_all is not None:
