@@ -35,6 +35,10 @@ from uring.raft.encoding import DecodeError
 UNACKNOWLEDGED_MILLISECONDS = 5000
 """The kernel closes a connection if the peer does not acknowledge sent bytes within this time."""
 
+BUFFER_BYTES = 1 << 20
+"""The size of a read or a write.  With Twisted's 64 and 128 KiB, a large batch would need many
+iterations of the reactor."""
+
 _TLS_RECORD = b"\x16\x03"
 """The first bytes of a TLS handshake."""
 
@@ -267,6 +271,8 @@ class PeerConnection(Protocol):
         self._decoder.limit = self.owner.limits.frame_bytes
         self._on_frame = self._on_message_frame
         self._hellos.clear()
+        transport: Any = self.transport
+        transport.bufferSize = transport.SEND_LIMIT = BUFFER_BYTES
         self.owner.ready(self, hello)
 
     def _refuse(self, refusal: HelloRefused) -> None:

@@ -29,10 +29,11 @@ def write_now(transport: Any, data: bytes) -> None:
         and transport.connected
         and not transport.disconnecting
     ):
-        sent = transport.writeSomeData(data)
-        if isinstance(sent, int):
-            if sent == len(data):
+        try:
+            data = data[transport.socket.send(data) :]
+        except OSError:
+            pass  # Twisted waits for a full socket, and closes the connection after other errors
+        else:
+            if not data:
                 return
-            data = data[sent:]
-    # After an error, Twisted gets the same error when it writes, and closes the connection.
     transport.write(data)
