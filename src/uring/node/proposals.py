@@ -17,6 +17,7 @@ from operator import attrgetter
 from typing import Any
 
 from attrs import define, field
+from msgspec import Struct
 
 from uring.engine.callbacks import Check, Done, call_back, one_by_one, with_refusals
 from uring.engine.metrics import Measures
@@ -34,8 +35,7 @@ BATCH_BYTES_MAX = 1024 * 1024
 """Bytes of encoded commands in one entry, unless a single command is larger."""
 
 
-@define(eq=False)  # frozen would take three times as long to create
-class QueuedCommands:
+class QueuedCommands(Struct, eq=False):
     """Commands of one request, which are proposed in the same batch."""
 
     data: bytes
@@ -46,8 +46,7 @@ class QueuedCommands:
     """None for commands of the node itself, which need no token."""
 
 
-@define
-class Batch:
+class Batch(Struct):
     """One entry that has no answer yet.  Its deadline is that of the newest command."""
 
     sequence: int

@@ -6,6 +6,7 @@ import math
 from collections.abc import Sequence
 
 from attrs import define, field
+from msgspec import Struct
 
 from uring.engine.callbacks import Check, Done, call_back, with_refusals
 from uring.errors import Overloaded, Unavailable
@@ -13,8 +14,7 @@ from uring.keyspace.commands import Query
 from uring.node.settings import NodeSettings
 
 
-@define
-class WaitingRead:
+class WaitingRead(Struct):
     """The queries of one request.  ``deadline`` is in seconds of the node's clock."""
 
     queries: Sequence[Query]

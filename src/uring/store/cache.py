@@ -32,16 +32,13 @@ class RecordCache:
 
     def update(self, writes: Mapping[bytes, bytes | None]) -> None:
         """Add records that were committed or read."""
-        records, size = self.records, self._size
-        for key, value in writes.items():
-            old = records.get(key)
-            if old is None and key not in records:
-                size += len(key) + RECORD_OVERHEAD
-            size += len(value or b"") - len(old or b"")
-            records[key] = value
-            if value is None:
-                self._absent.append(key)
-        self._size = size
+        records, count = self.records, len(self.records)
+        self._size -= sum(map(len, filter(None, map(records.get, writes))))
+        records.update(writes)
+        added = list(islice(reversed(records), len(records) - count))
+        self._size += size_of(added, writes.values())
+        if not all(writes.values()):
+            self._absent += [key for key, value in writes.items() if value is None]
         if len(self._absent) > ABSENT_MAX:
             self._evict({key for key in self._absent if records.get(key, b"") is None})
             self._absent.clear()

@@ -207,12 +207,14 @@ class Journal:
     def write(self, position: Position, record: Record) -> None:
         """Write and sync a record at its allocated place.  Raises :exc:`OSError`."""
         entries, hard = record.entries, record.hard_state
-        body = b"".join((struct.pack(f">{len(entries)}I", *map(len, entries)), *entries))
+        parts = [struct.pack(f">{len(entries)}I", *map(len, entries)), *entries]
+        length, checksum = sum(map(len, parts)), self._secret
         numbers = (position.sequence, hard.term, hard.vote, hard.commit, record.first, len(entries))
-        rest = _HEAD.pack(0, len(body), *numbers)[_CRC_BYTES:]
-        checksum = crc32(body, crc32(rest, self._secret)).to_bytes(_CRC_BYTES)
-        padding = bytes(-(_HEAD.size + len(body)) % PAGE)
-        self.file.write(position.offset, b"".join((checksum, rest, body, padding)))
+        parts.insert(0, _HEAD.pack(0, length, *numbers)[_CRC_BYTES:])
+        for part in parts:
+            checksum = crc32(part, checksum)
+        padding = bytes(-(_HEAD.size + length) % PAGE)
+        self.file.write(position.offset, b"".join((checksum.to_bytes(_CRC_BYTES), *parts, padding)))
 
     def add(self, position: Position, record: Record, term_before: int) -> None:
         """Let readers see a record that was written."""

@@ -26,7 +26,7 @@ from uring.store.journal import Extent, Journal, Position, Record
 from uring.store.records import CHECKPOINT, ENTRY, ENTRY_END, Checkpoint, encode, entry_key
 from uring.store.window import EntryWindow
 
-WINDOW_BYTES = 2 << 20
+WINDOW_BYTES = 6 << 20
 """The memory for the newest entries, including their encoded form."""
 STORED_BYTES = 1 << 20
 """The size of the newest entries that a flush stores in the database.  A restarted node needs them

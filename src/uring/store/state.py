@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from itertools import chain, islice
+from itertools import chain, filterfalse, islice
 from pathlib import Path
 from typing import Any
 
@@ -116,10 +116,10 @@ class StateStore:
         found: dict[bytes, bytes | None] = {}
         with self.database.gate, self.health:  # an installation waits for the gate
             for each in (*self._pending.writing, self._pending.current):
-                found |= {key: each.writes[key] for key in keys if key in each.writes}
+                found |= {key: each.writes[key] for key in filter(each.writes.__contains__, keys)}
             # Neighbours are in the same block, and near to each other in the memtable.
-            db = self.db
-            found |= {key: read(db, DATA + key) for key in sorted(keys) if key not in found}
+            get, missing = self.db.get, sorted(filterfalse(found.__contains__, keys))
+            found |= {key: get(DATA + key, verify_checksums=True) for key in missing}
             self.cache.update(found)
         return found
 
