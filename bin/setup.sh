@@ -31,14 +31,16 @@ set_up() { # checkout extras-or-empty
         python=$(find_python) || return 1
         "$python" -m venv --clear "$venv" || return 1
     fi
-    if ! "$venv/bin/python" -m pip install --quiet --disable-pip-version-check \
+    if ! "$venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-compile \
         --editable "$root${extras:+[$extras]}"; then
         echo "The installation failed.  If plyvel could not be compiled: use CPython 3.12 to 3.14, for" >&2
         echo "which wheels exist (set PYTHON to it), or install a C++ compiler and LevelDB's headers" >&2
         echo "(Debian: apt install g++ python3-dev libleveldb-dev)." >&2
         return 1
     fi
-    # Otherwise each command compiles them again where PYTHONDONTWRITEBYTECODE is set.
-    "$venv/bin/python" -m compileall -q "$root/src" || true
+    # Otherwise each command compiles them again where PYTHONDONTWRITEBYTECODE is set.  This is faster
+    # than pip, because it uses all processors and leaves out the tests of the dependencies.
+    "$venv/bin/python" -m compileall -qq -j0 -x 'site-packages/.*/tests?/' \
+        "$venv/lib" "$root/src" "$root/contrib" "$root/tests" || true
     echo "$wanted $root" >"$stamp"
 }
