@@ -44,8 +44,9 @@ class InstallTests(TestCase):
         }
 
     def pip(self, python: Path | str, *words: str) -> None:
+        pip = [sys.executable, "-m", "pip", "--disable-pip-version-check"]
         done = subprocess.run(
-            [str(python), "-m", "pip", "--disable-pip-version-check", *words],
+            [*pip, "--python", str(python), *words],
             env=self.environment,
             cwd=self.place,
             capture_output=True,
@@ -66,10 +67,10 @@ class InstallTests(TestCase):
         return [link for link in re.findall(r"\]\(([^)]+)\)", description) if "://" not in link]
 
     def new_environment(self) -> Path:
-        venv.create(self.place / "venv", with_pip=True)
+        venv.create(self.place / "venv")
         python = self.place / "venv" / "bin" / "python"
         # Only what listing plugins needs: uring itself is installed without its dependencies.
-        self.pip(python, "install", "--quiet", "twisted")
+        self.pip(python, "install", "--quiet", "--no-compile", "twisted")
         return python
 
     def assert_listed(self, python: Path) -> None:

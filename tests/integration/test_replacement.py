@@ -33,9 +33,10 @@ class ReplacementTests(ProcessTestCase):
                     await clients[members[number % len(members)]].put(f"k{number}", str(number))
                 except UringError as error:
                     failures.append(error)
-                    await deferLater(self.reactor, 0.02)
                 else:
                     acknowledged.append(number)
+                # Without a pause, the writes would take the processors from the starting nodes.
+                await deferLater(self.reactor, 0.02)
 
         writing = Deferred.fromCoroutine(write())
         try:

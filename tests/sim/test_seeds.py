@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterable
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -34,13 +33,13 @@ class SeedTests(SynchronousTestCase):
     def test_scripts(self) -> None:
         """Every scenario is played in some seed: one that never begins tests nothing.
 
-        A scenario that these seeds do not play is tried alone.
+        Each seed plays only scenarios that no earlier seed has played.
         """
-        played = sum((each.faults for each in self.simulate(range(15, 45))), Counter[str]())
-        for name in sorted(SCRIPTS.keys() - played.keys()):
-            others = frozenset(SCRIPTS.keys() - {name})
-            worlds = (
-                World(seed, Options(nodes=5 - seed % 2 * 2, without=others)) for seed in range(100)
-            )
-            runs = (world.run().faults[name] for world in worlds if world.stage.is_open)
-            self.assertTrue(any(runs), name)
+        played: set[str] = set()
+        for seed in range(15, 300):
+            options = Options(nodes=5 - seed % 2 * 2, without=frozenset(played))
+            if played != SCRIPTS.keys() and World(seed, options).stage.is_open:
+                outcome = simulate(seed, options)
+                self.assertEqual(outcome.problem, "", command(seed, options))
+                played |= {name for name in SCRIPTS if outcome.faults[name]}
+        self.assertEqual(played, set(SCRIPTS))
