@@ -8,6 +8,7 @@ from typing import Any
 from uring.errors import Unavailable
 from uring.keyspace import history, leases
 from uring.node.admission import Admission
+from uring.node.append_batching import AppendBatching
 from uring.node.applier import Applier, Outcomes
 from uring.node.backup.running import Backups
 from uring.node.cluster_version import ClusterVersion
@@ -70,10 +71,11 @@ class Components:
         self.space = DiskSpace(context, self.compaction.release_space)
         self.timeline = Timeline(settings.node_id, now)
         self.health = HealthReports(
-            context, self.serving, self.proposals, self.timeline, self.space
+            context, self.serving, self.proposals, self.timeline, self.space, self.hub
         )
         self.applier = Applier(context, self.cluster_version)
-        self.notices = CommitNotices(clock, context.send, context.runner.guard)
+        self.batching = AppendBatching(clock, context.send, context.runner.guard)
+        self.notices = CommitNotices(clock, self.batching.send, context.runner.guard)
         self.proposer = Proposer(context, self.proposals, self.serving, self.notices)
 
     def _open_view(self) -> Any:

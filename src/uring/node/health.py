@@ -14,6 +14,7 @@ from uring.node.proposals import Proposals
 from uring.node.serving import ServingStatus
 from uring.node.timeline import Seen, Timeline
 from uring.peers.messages import Report
+from uring.watch import Hub
 
 EVERY_SECONDS = 1.0
 BODY_BYTES_MAX = 1 << 16
@@ -84,6 +85,7 @@ class HealthReports:
     proposals: Proposals
     timeline: Timeline
     space: DiskSpace
+    hub: Hub
     _received: dict[int, _Received] = field(factory=dict, init=False)
     _sent: float = field(default=float("-inf"), init=False)
     _faults: set[str] = field(factory=set, init=False)
@@ -119,6 +121,7 @@ class HealthReports:
             held=0 if last is None else _micro(now - last.at),
             body=body,
             is_member=not self.serving.is_member or peer in self.context.members,
+            has_watches=self.hub.count(b"") > 0,
         )
 
     def on_report(self, report: Report) -> None:

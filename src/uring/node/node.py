@@ -86,6 +86,7 @@ class Node(Components):
         self.loop.stop()
         self.leadership.stop()
         self.notices.stop()
+        self.batching.stop()
         self.proposals.fail_all("the node is stopping")
         self.reads.fail(Unavailable("the node is stopping"))
         self.membership.fail_all()

@@ -40,10 +40,10 @@ class PeerEvents:
             AdminReply: node.membership.on_reply,
             AdminRequest: node.membership.on_request,
             Announce: node.admission.on_announce,
-            Forward: node.proposer.on_forward,
+            Forward: self._on_forward,
             ForwardRefused: node.proposer.on_forward_refused,
             ReadIndex: node.serving.on_read_index,
-            Report: node.health.on_report,
+            Report: self._on_report,
             SnapshotAck: node.transfers.on_ack,
             SnapshotChunk: node.transfers.on_chunk,
         }
@@ -68,6 +68,14 @@ class PeerEvents:
                 self.context.raft.step(message)
         if self.context.raft.has_ready():  # not after most acknowledgements
             self.loop.run_soon()
+
+    def _on_forward(self, message: Forward) -> None:
+        self.node.batching.has_clients[message.from_] = True
+        self.node.proposer.on_forward(message)
+
+    def _on_report(self, message: Report) -> None:
+        self.node.batching.has_clients[message.from_] = message.has_watches
+        self.node.health.on_report(message)
 
     def _join_cluster(self, peer: int) -> bool:
         """Join the cluster of ``peer``, for good; return False if it belongs to none.

@@ -7,7 +7,7 @@ for the state machine, and the answers.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from attrs import define, field
@@ -108,6 +108,8 @@ class RaftLoop:
                 self._request_read_index()  # for the reads that came in the meantime
             if ready.append is not None:
                 self._appends.append(ready.append)
+                if ready.append.hard_state is not None and raft.is_leader:
+                    self.node.batching.committed(raft.lacking(raft.commit))
             if ready.apply is not None:
                 self.node.applier.waiting.append(ready.apply)
 
@@ -138,20 +140,26 @@ class RaftLoop:
             else:
                 others.append(message)
         for to, batch in self.node.notices.outgoing(others).items():
-            self.context.send(to, batch)
+            self.node.batching.send(to, batch)
 
-    def _deliver(self, responses: Iterable[Any]) -> None:
-        """Send the messages that had to wait for the disk; step those to this node itself."""
+    def _deliver(self, responses: Iterable[Any], done: Callable[[], None] = lambda: None) -> None:
+        """Send the messages that had to wait for the disk, then step those to this node itself.
+
+        ``done`` makes the written entries readable.  Other nodes need not wait for this.
+        """
         outgoing: list[Message] = []
-        own = self.context.id
+        local, own = [], self.context.id
         for message in responses:
             if message.to == own:
-                self.context.raft.step(message)
+                local.append(message)
             else:
                 if outgoing and _includes(message, outgoing[-1]):
                     outgoing.pop()
                 outgoing.append(message)
         self._send(outgoing)
+        done()
+        for message in local:
+            self.context.raft.step(message)
 
     # -- the log ---------------------------------------------------------------------------------
 
@@ -197,12 +205,11 @@ class RaftLoop:
 
         def written() -> None:
             self._is_writing = False
+            self._deliver(responses, batch.done)
             measures = context.measures
             measures.log_write.observe(disk.last_duration)
             measures.recent_log_writes.observe(disk.last_duration, context.clock.seconds())
             measures.batch_entries.observe(len(entries))
-            batch.done()
-            self._deliver(responses)
             if not is_awaited:
                 self.run()
 

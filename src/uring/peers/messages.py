@@ -114,7 +114,7 @@ class Report(_Addressed, frozen=True, kw_only=True):
     ``stamp`` is the time at the sender, ``echo`` the last stamp that it received from the receiver,
     and ``held`` the time since then, all in microseconds: each side can calculate the round trip.
     ``is_member`` is False if the sender is a member and the receiver is not, as of the applied
-    index in ``body``.
+    index in ``body``.  ``has_watches`` tells the leader that the sender needs new entries at once.
     """
 
     stamp: int
@@ -122,6 +122,7 @@ class Report(_Addressed, frozen=True, kw_only=True):
     held: int
     body: bytes
     is_member: bool = True
+    has_watches: bool = True
 
 
 Envelope: TypeAlias = (

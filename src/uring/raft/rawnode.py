@@ -105,6 +105,10 @@ class RawNode:
         progress = dict(sorted(state.progress.items())) if state.role is Role.LEADER else {}
         return Status(progress, state.lead_transferee, state.election_elapsed)
 
+    def lacking(self, index: int) -> list[int]:
+        """As a leader: return the followers that have not acknowledged the entry at ``index``."""
+        return [peer.id for peer in self._state.peers if peer.match < index]
+
     # Input
 
     def tick(self) -> None:

@@ -1,0 +1,169 @@
+"""Appends that are delayed and joined for the followers that a commit does not wait for."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.node.test_membership import MembershipTestCase
+from tests.node.test_serving import ServingTestCase
+from tests.support.commands import put
+from tests.support.node import TICK
+from tests.support.watching import Recorder
+from uring.keyspace.encoding import Proposal, encode
+from uring.node.append_batching import BATCH_BYTES, BATCH_SECONDS, AppendBatching
+from uring.peers.messages import Forward, Report
+from uring.raft.messages import Append, Heartbeat, Message
+from uring.raft.types import Entry
+from uring.watch import Watch
+
+SLOW = 3
+
+
+def append(*indexes: int, commit: int = 0, to: int = SLOW, size: int = 1) -> Append:
+    """Return a leader's Append with the entries at ``indexes``."""
+    entries = tuple(Entry(term=1, index=index, data=bytes(size)) for index in indexes)
+    before = indexes[0] - 1
+    return Append(
+        to=to, from_=1, term=1, prev_index=before, prev_term=1, entries=entries, commit=commit
+    )
+
+
+class AppendBatchingTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.clock = Clock()
+        self.sent: list[Message] = []
+
+        def send(to: int, messages: Sequence[Message]) -> None:
+            self.sent += messages
+
+        self.batching = AppendBatching(self.clock, send, lambda work: work())
+        self.addCleanup(self.batching.stop)
+        for _ in range(2):  # the leader is busy
+            self.batching.committed([SLOW])
+
+    def send(self, *messages: Message) -> None:
+        for message in messages:
+            self.batching.send(message.to, [message])
+
+    def test_joined(self) -> None:
+        """The slow follower gets consecutive entries in one Append, with the highest commit."""
+        self.send(append(5, commit=3), append(6, commit=5))
+        self.clock.advance(BATCH_SECONDS / 2)
+        self.send(append(7, commit=4))
+        self.assertEqual(self.sent, [])
+        self.clock.advance(BATCH_SECONDS / 2)
+        self.assertEqual(self.sent, [append(5, 6, 7, commit=5)])
+        self.assertEqual(self.clock.getDelayedCalls(), [])
+
+    def test_fast_follower(self) -> None:
+        """The follower that the last commit has waited for gets each Append at once."""
+        self.send(append(5, to=2))
+        self.assertEqual(self.sent, [append(5, to=2)])
+
+    def test_overtaken(self) -> None:
+        """A follower gets its entries at once after a commit has waited for it."""
+        self.send(append(5))
+        self.batching.committed([2])
+        self.send(append(6))
+        self.assertEqual(self.sent, [append(5, 6)])
+
+    def test_rare_commits(self) -> None:
+        """An Append is not delayed if no other one is likely to follow soon."""
+        self.clock.advance(BATCH_SECONDS)
+        self.send(append(5))
+        self.batching.committed([SLOW])
+        self.send(append(6))
+        self.assertEqual(self.sent, [append(5), append(6)])
+
+    def test_clients(self) -> None:
+        """A follower with clients gets each Append at once."""
+        self.batching.has_clients[SLOW] = True
+        self.send(append(5))
+        self.assertEqual(self.sent, [append(5)])
+
+    def test_large(self) -> None:
+        """Entries are sent as soon as they have BATCH_BYTES together."""
+        self.send(append(5, size=BATCH_BYTES // 2), append(6, size=BATCH_BYTES // 2))
+        self.assertEqual(self.sent, [append(5, 6, size=BATCH_BYTES // 2)])
+
+    def test_not_consecutive(self) -> None:
+        """A message that does not continue the delayed Append is sent after it, without delay."""
+        others = append(5), append(7), replace(append(6), term=2), Heartbeat(to=3, from_=1, term=1)
+        for other in others:
+            self.sent.clear()
+            self.send(append(5), other)
+            self.assertEqual(self.sent, [append(5), other])
+
+    def test_stopped(self) -> None:
+        """A node that has stopped sends nothing."""
+        self.send(append(5))
+        self.batching.stop()
+        self.clock.advance(1)
+        self.assertEqual(self.sent, [])
+
+
+class LeaderTests(MembershipTestCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.add(2)
+        self.add(SLOW)
+        self.write(2)
+
+    def write(self, count: int) -> list[int]:
+        """Commit puts with node 2; return the number of entries in each Append to the other one."""
+        counts = []
+        for _ in range(count):
+            answers = self.bench.submit(put("k", "v"))
+            self.bench.settle()
+            counts += self.entries_sent()
+            self.acknowledge(2)
+            self.assertEqual(len(answers), 1)
+        return counts
+
+    def entries_sent(self) -> list[int]:
+        appends = [each for to, each in self.bench.mesh.sent if to == SLOW and type(each) is Append]
+        return [len(each.entries) for each in appends if each.entries]
+
+    def report(self, has_watches: bool) -> None:
+        report = Report(
+            to=1, from_=SLOW, stamp=0, echo=0, held=0, body=b"", has_watches=has_watches
+        )
+        self.bench.node.peers.receive(SLOW, [report])
+
+    def test_one_append(self) -> None:
+        """Puts are answered without the slow follower, which then gets them together."""
+        self.assertEqual(self.write(5), [])
+        self.bench.clock.advance(BATCH_SECONDS)
+        self.assertEqual(self.entries_sent(), [5])
+
+    def test_watches(self) -> None:
+        """A follower gets each entry at once while it reports that it has watches."""
+        self.report(has_watches=True)
+        self.assertEqual(self.write(2), [1, 1])
+        self.report(has_watches=False)
+        self.assertEqual(self.write(2), [])
+
+    def test_forwarded(self) -> None:
+        """A follower gets the entry with its own commands at once."""
+        batch = encode(Proposal(SLOW, 1, 1, 1, [put("k", "v")]))
+        self.bench.node.peers.receive(SLOW, [Forward(to=1, from_=SLOW, sequence=1, batch=batch)])
+        self.bench.settle()
+        self.assertEqual(self.entries_sent(), [1])
+
+
+class FollowerTests(ServingTestCase):
+    def test_reports(self) -> None:
+        """The reports of a follower say whether it has watches."""
+        follower = self.follower()
+        follower.serve()
+        for has_watches in (False, True):
+            if has_watches:
+                follower.node.hub.subscribe(Watch(prefix=b"k"), Recorder())
+            follower.node.health.send_soon()
+            follower.bench.pass_time(TICK)
+            reports = [each for _, each in follower.bench.mesh.sent if type(each) is Report]
+            self.assertEqual(reports[-1].has_watches, has_watches)
