@@ -21,7 +21,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.store.base import DirectoryTestCase, commit, entry, gather, run, sync, write
 from uring.raft.storage import Compacted, SnapshotTemporarilyUnavailable
-from uring.raft.types import ConfState, Entry, HardState, Snapshot
+from uring.raft.types import Entry, HardState, Snapshot
 from uring.store.database import iterate
 from uring.store.directory import DataDirectory, open_directory
 from uring.store.failures import DirectoryError, StoreDamaged, StoreFailed
@@ -269,7 +269,7 @@ class CompactionTests(DirectoryTestCase):
         sync(directory.state, 2, 2)
         directory.log.forget_recent()
         write(directory.log, run(4, 4))
-        directory.log.use_state(ConfState(), Snapshot)
+        directory.log.use_state(Snapshot)
         self.assertEqual(directory.log.first_index(), 1)
         directory.log.journal.forget(3)
         write(directory.log, run(5, 5))

@@ -23,14 +23,7 @@ from uring.store.identity import ID_BYTES, Identity
 from uring.store.journal import JOURNAL_BYTES, PAGE, Journal, JournalFile, create_file, title
 from uring.store.leveldb import open_database, sync_directory
 from uring.store.log import WINDOW_BYTES, LogStore
-from uring.store.records import (
-    CHECKPOINT,
-    FORMAT,
-    FORMAT_VERSION,
-    IDENTITY,
-    Checkpoint,
-    load,
-)
+from uring.store.records import CHECKPOINT, FORMAT, FORMAT_VERSION, IDENTITY, Checkpoint, load
 from uring.store.snapshots import (
     DATABASE,
     DATABASE_NEW,
@@ -202,8 +195,7 @@ def _check_applied(log: LogStore, state: StateStore) -> None:
             f"the state stands at {applied} (term {term}), but the log has "
             f"{log.first_index()} to {log.last_index()}"
         )
-    log.raise_commit(applied)
-    log.use_state(state.conf_state, lambda: Snapshot(state.snapshot_meta))
+    log.use_state(lambda: Snapshot(state.snapshot_meta))
 
 
 def _lock(directory: Path) -> BinaryIO:

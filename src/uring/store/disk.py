@@ -106,7 +106,6 @@ class DiskThread:
             done(result)
 
     def _end(self) -> None:
-        if self._thread is not None:
-            self._thread.join()
-        if self._stopped is not None:
-            self._stopped.callback(None)
+        assert self._thread is not None
+        self._thread.join()
+        self.stop().callback(None)

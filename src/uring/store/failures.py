@@ -47,14 +47,15 @@ class Health:
 
     def fail(self, error: BaseException) -> StoreFailed:
         """Record ``error`` if it is the first failure, and return the exception to raise."""
+        # LevelDB cannot map a table into memory if its end is missing.
+        is_cut = isinstance(error, plyvel.IOError) and ".ldb: Invalid argument" in str(error)
         if isinstance(error, StoreFailed):
             failure = error
-        elif isinstance(error, plyvel.CorruptionError) or _is_cut_table(error):
+        elif isinstance(error, plyvel.CorruptionError) or is_cut:
             failure = StoreDamaged(str(error))
         else:
             failure = StoreFailed(f"{type(error).__name__}: {error}")
-        if self.failure is None:
-            self.failure = failure
+        self.failure = self.failure or failure
         return failure
 
     def __enter__(self) -> None:
@@ -63,8 +64,3 @@ class Health:
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         if isinstance(error, FAILURES):
             raise self.fail(error) from error
-
-
-def _is_cut_table(error: BaseException) -> bool:
-    """Tell whether LevelDB could not map a table into memory, because its end is missing."""
-    return isinstance(error, plyvel.IOError) and ".ldb: Invalid argument" in str(error)

@@ -15,7 +15,6 @@ import struct
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Protocol
 
 from attrs import define, field
 from msgspec import Struct
@@ -70,18 +69,6 @@ class Extent(Struct):
     """The bytes of all entries."""
 
 
-class File(Protocol):
-    size: int
-
-    def read(self, offset: int, size: int) -> bytes:
-        """Return up to ``size`` bytes."""
-
-    def write(self, offset: int, data: bytes) -> None:
-        """Write ``data``, and sync it."""
-
-    def close(self) -> None: ...
-
-
 class JournalFile:
     """The file of a journal.  All methods raise :exc:`OSError`."""
 
@@ -99,6 +86,7 @@ class JournalFile:
         return os.pread(self._descriptor, size, offset)
 
     def write(self, offset: int, data: bytes) -> None:
+        """Write ``data``, and sync it."""
         written = os.pwrite(self._descriptor, data, offset)
         while written < len(data):
             written += os.pwrite(self._descriptor, data[written:], offset + written)
@@ -137,7 +125,7 @@ class Journal:
     thread, and :meth:`add` in the reactor thread.  Records take each step in the same order.
     """
 
-    file: File
+    file: JournalFile
     _secret: int
     """The start value of all checksums, so that the value of a client cannot look like a record."""
     _start: Position = field(factory=Position)

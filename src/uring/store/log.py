@@ -76,8 +76,6 @@ class LogStore:
     database: Database
     journal: Journal
     _window_bytes: int = WINDOW_BYTES
-    _conf_state: ConfState = field(factory=ConfState, init=False)
-    """The membership when the directory was opened."""
     _snapshot: Callable[[], Snapshot] = field(default=Snapshot, init=False)
     """Returns the newest snapshot."""
     hard_state: HardState = field(factory=HardState, init=False)
@@ -140,7 +138,7 @@ class LogStore:
 
     def initial_state(self) -> tuple[HardState, ConfState]:
         """Return the hard state on disk and the membership as of the applied index."""
-        return self.hard_state, self._conf_state
+        return self.hard_state, self._snapshot().meta.conf_state
 
     def first_index(self) -> int:
         """Return the first index that :meth:`entries` can return."""
@@ -301,12 +299,9 @@ class LogStore:
         self._window.trim(self._window.end - 2)
         self.journal.release_memory()
 
-    def use_state(self, conf_state: ConfState, snapshot: Callable[[], Snapshot]) -> None:
-        """Set the membership, and the function that returns the newest snapshot."""
-        self._conf_state, self._snapshot = conf_state, snapshot
-
-    def raise_commit(self, index: int) -> None:
-        """Raise the commit index to ``index``, which the state proves to be committed."""
+    def use_state(self, snapshot: Callable[[], Snapshot]) -> None:
+        """Set the source of snapshots, and raise the commit index to that of the present one."""
+        self._snapshot, index = snapshot, snapshot().meta.index
         if index > self.hard_state.commit:
             self.hard_state = self._next_hard_state = replace(self.hard_state, commit=index)
 
