@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections.abc import Iterable, Iterator
+from contextlib import AbstractContextManager
 from itertools import starmap
 from random import Random
 from typing import Any
@@ -204,6 +205,9 @@ class Database:
     ) -> Run:
         return Run(self.files.keys, self.files.view, start, stop, include_value, reverse)
 
+    def raw_iterator(self, **about: object) -> Cursor:
+        return Cursor(self.files.keys, self.files.view)
+
     def snapshot(self) -> View:
         return View(list(self.files.keys), dict(self.files.view))
 
@@ -229,6 +233,30 @@ class Run:
         if not self.include_value:
             return iter(keys)
         return iter(list(zip(keys, map(self.view.__getitem__, keys), strict=True)))
+
+    def __exit__(self, *about: object) -> None:
+        return None
+
+
+@define(eq=False)
+class Cursor(AbstractContextManager["Cursor"]):
+    """A raw iterator."""
+
+    keys: list[bytes]
+    view: dict[bytes, bytes]
+    place: int = 0
+
+    def seek(self, key: bytes) -> None:
+        self.place = bisect_left(self.keys, key)
+
+    def valid(self) -> bool:
+        return self.place < len(self.keys)
+
+    def key(self) -> bytes:
+        return self.keys[self.place]
+
+    def value(self) -> bytes:
+        return self.view[self.key()]
 
     def __exit__(self, *about: object) -> None:
         return None

@@ -38,6 +38,7 @@ LIMITS: tuple[tuple[str, tuple[ModuleType, ...], tuple[int, ...]], ...] = (
     ("PAGE_BYTES", (events,), (1, 500)),
     ("PAGE_MAX", (events,), (1, 2)),
     ("MOVED_MAX", (handoffs,), (0, 3)),
+    ("SEEK_KEYS", (database,), (1,)),
 )
 """A limit, the modules that have it, and its small values."""
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 import errno
 import io
 from collections.abc import Callable, Iterator
+from concurrent.futures import Executor, Future
 from contextlib import ExitStack, contextmanager
 from random import Random
 from typing import Any
@@ -21,6 +22,7 @@ from attrs import define, field, frozen
 from tests.sim.journal import DurableLog, JournalFiles, JournalOs
 from tests.sim.leveldb import Database, DatabaseFiles
 from tests.sim.values import ValueOs, ValuePath
+from uring.store import database as database_module
 from uring.store import directory as directory_module
 from uring.store import journal as journal_module
 from uring.store import leveldb as leveldb_module
@@ -219,11 +221,21 @@ class _Os:
         return self.random.randbytes(count)
 
 
+class _Executor(Executor):
+    """Calls each function at once, instead of in a thread."""
+
+    def submit(self, function: Any, /, *arguments: Any, **keywords: Any) -> Future[Any]:
+        future: Future[Any] = Future()
+        future.set_result(function(*arguments, **keywords))
+        return future
+
+
 @contextmanager
 def simulated_files(random: Random) -> Iterator[None]:
     """Let the stores work on :class:`Files` while this lasts."""
     with (
         patch.object(plyvel, "DB", _open_database),
+        patch.object(database_module, "ThreadPoolExecutor", lambda threads: _Executor()),
         patch.object(journal_module, "os", JournalOs()),
         patch.object(leveldb_module, "sync_directory", _sync_directory),
         patch.object(directory_module, "sync_directory", _sync_directory),

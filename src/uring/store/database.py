@@ -2,17 +2,25 @@
 
 from __future__ import annotations
 
+import math
 import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from time import monotonic, thread_time
 from typing import Any
 
 from attrs import define, field
 
 from uring.store.failures import Health
-from uring.store.leveldb import MIB, read
+from uring.store.leveldb import MIB, read, seek_all
 from uring.store.records import DATA
 from uring.store.value_log import Files, ValueLog, resolve
 
+SEEK_KEYS, SEEK_SECONDS = 4, 0.1
+"""An iterator is used for at least this many keys, and abandoned after this time."""
+KEY_SECONDS = 75e-6
+"""If an iterator needs more time for each key, none is used for 20 times the excess."""
 _CHUNK = 256
 _CHUNK_BYTES = MIB
 
@@ -55,6 +63,8 @@ class Database:
     health: Health
     gate: threading.Lock = field(factory=threading.Lock, init=False)
     """Held by each thread that uses LevelDB, which must not be closed meanwhile."""
+    _thread: ThreadPoolExecutor = field(factory=lambda: ThreadPoolExecutor(1), init=False)
+    _next_seek: float = field(default=0.0, init=False)
 
     @property
     def files(self) -> Files:
@@ -64,6 +74,30 @@ class Database:
         """Return the value at ``key``, or None.  Raises :exc:`StoreFailed`."""
         with self.gate, self.health:
             return read(self.db, key)
+
+    def read_all(self, keys: list[bytes], for_update: bool) -> list[bytes | None]:
+        """Return the values at ascending ``keys``.  The caller must hold the gate.
+
+        Many calls of ``get`` make LevelDB merge its tables, again and again if keys are also
+        written.  An iterator avoids this, but can take seconds to skip deleted keys.
+        """
+        if for_update and len(keys) >= SEEK_KEYS and monotonic() >= self._next_seek:
+            self._next_seek = math.inf
+            with suppress(TimeoutError):
+                return self._thread.submit(self._seek, keys).result(SEEK_SECONDS)
+        return [read(self.db, key) for key in keys]
+
+    def _seek(self, keys: list[bytes]) -> list[bytes | None]:
+        expected = thread_time() + len(keys) * KEY_SECONDS
+        values = list(seek_all(self.db, keys))
+        self._next_seek = monotonic() + 20 * (thread_time() - expected)
+        return values
+
+    def close(self) -> None:
+        """Close LevelDB after the last iterator has ended.  The caller must hold the gate."""
+        self._thread.shutdown()
+        self._thread = ThreadPoolExecutor(1)  # for the database of a snapshot
+        self.db.close()
 
     def size(self, start: bytes = b"", stop: bytes = b"\xff") -> int:
         """Return the approximate size of the tables from ``start`` up to ``stop``."""
@@ -108,11 +142,6 @@ def iterate_state(
     source: Database | StateView, prefix: bytes, start: bytes
 ) -> Iterator[tuple[bytes, bytes]]:
     """Yield the records of the replicated state; see :func:`iterate`."""
-    items = iterate(source, DATA + max(prefix, start), _after(DATA + prefix))
+    stem = (DATA + prefix).rstrip(b"\xff")  # all keys with the prefix sort before its successor
+    items = iterate(source, DATA + max(prefix, start), stem[:-1] + bytes((stem[-1] + 1,)))
     return ((key[len(DATA) :], value) for key, value in items)
-
-
-def _after(prefix: bytes) -> bytes:
-    """Return the first key after all that begin with ``prefix``, which begins with DATA."""
-    stripped = prefix.rstrip(b"\xff")
-    return stripped[:-1] + bytes((stripped[-1] + 1,))

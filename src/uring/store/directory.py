@@ -35,8 +35,6 @@ from uring.store.snapshots import (
 from uring.store.state import StateStore
 from uring.store.value_log import open_values
 
-__all__ = ["DataDirectory", "DirectoryError", "open_directory"]
-
 LOCK = "LOCK"
 JOURNAL = "journal"
 JOURNAL_NEW = "journal.new"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -53,6 +54,17 @@ def read(db: Any, key: bytes) -> bytes | None:
     """Return the value at ``key`` with its block checksum verified, or None."""
     value: bytes | None = db.get(key, verify_checksums=True)
     return value
+
+
+def seek_all(db: Any, keys: Iterable[bytes]) -> Iterator[bytes | None]:
+    """Yield the values at ascending ``keys``, as :func:`read` does, but with an iterator."""
+    with db.raw_iterator(verify_checksums=True) as items:
+        found = b""
+        for key in keys:
+            if found < key:  # otherwise, the last seek has already passed this key
+                items.seek(key)
+                found = items.key() if items.valid() else b"\xff"
+            yield items.value() if found == key else None
 
 
 def flush(db: Any) -> None:

@@ -121,16 +121,13 @@ def _is_torn(data: bytes, at: int) -> bool:
     return at + HEADER.size + length > end == len(data) or _lacks_sector(data, at, end)
 
 
-def _make_table() -> tuple[int, ...]:
-    table = []
-    for value in range(256):
-        for _ in range(8):
-            value = (value >> 1) ^ 0x82F63B78 if value & 1 else value >> 1
-        table.append(value)
-    return tuple(table)
+def _remainder(value: int) -> int:
+    for _ in range(8):
+        value = (value >> 1) ^ 0x82F63B78 if value & 1 else value >> 1
+    return value
 
 
-_TABLE = _make_table()
+_TABLE = tuple(map(_remainder, range(256)))
 
 
 def _checksums(data: bytes) -> Iterator[int]:

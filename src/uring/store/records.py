@@ -42,7 +42,6 @@ ENTRY = b"\x03"
 ENTRY_END = b"\x04"
 
 _CRC_BYTES = 4
-_ENCODER = msgspec.msgpack.Encoder()
 
 
 @frozen
@@ -76,7 +75,7 @@ def entry_key(index: int) -> bytes:
 
 def encode(key: bytes, value: object) -> bytes:
     """Return the record of ``value`` under ``key``."""
-    content = _ENCODER.encode(value)
+    content = msgspec.msgpack.encode(value)
     return zlib.crc32(key + content).to_bytes(_CRC_BYTES) + content
 
 

@@ -225,14 +225,12 @@ def _split(chunk: bytes) -> list[tuple[bytes, bytes, bytes]]:
     found = []
     offset = 0
     while offset < len(chunk):
-        if offset + _LENGTHS.size > len(chunk):
-            raise SnapshotRejected("a chunk ends inside a record")
-        key_length, value_length = _LENGTHS.unpack_from(chunk, offset)
-        middle = offset + _LENGTHS.size + key_length
-        end = middle + value_length
+        start = offset + _LENGTHS.size
+        middle = start + int.from_bytes(chunk[offset : offset + 4])
+        end = middle + int.from_bytes(chunk[offset + 4 : start])
         if end > len(chunk):
             raise SnapshotRejected("a chunk ends inside a record")
-        found.append((chunk[offset:end], chunk[middle - key_length : middle], chunk[middle:end]))
+        found.append((chunk[offset:end], chunk[start:middle], chunk[middle:end]))
         offset = end
     return found
 

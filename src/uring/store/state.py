@@ -103,23 +103,24 @@ class StateStore:
         except KeyError:
             return self._read([key])[key]
 
-    def get_all(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
+    def get_all(self, keys: Sequence[bytes], for_update: bool = False) -> dict[bytes, bytes | None]:
         """Return the values under ``keys``, or None where there is none.  Raises StoreFailed."""
         cached = self.cache.records
         found = {key: cached[key] for key in keys if key in cached}
         if len(found) < len(keys) and (missing := [key for key in keys if key not in found]):
-            found |= self._read(missing)
+            found |= self._read(missing, for_update)
         return found
 
-    def _read(self, keys: list[bytes]) -> dict[bytes, bytes | None]:
+    def _read(self, keys: list[bytes], for_update: bool = False) -> dict[bytes, bytes | None]:
         """Read records that the cache lacks, and add them to it."""
         found: dict[bytes, bytes | None] = {}
         with self.database.gate, self.health:  # an installation waits for the gate
             for each in (*self._pending.writing, self._pending.current):
                 found |= {key: each.writes[key] for key in filter(each.writes.__contains__, keys)}
             # Neighbours are in the same block, and near to each other in the memtable.
-            get, missing = self.db.get, sorted(filterfalse(found.__contains__, keys))
-            found |= {key: get(DATA + key, verify_checksums=True) for key in missing}
+            missing = sorted(filterfalse(found.__contains__, keys))
+            values = self.database.read_all([DATA + key for key in missing], for_update)
+            found.update(zip(missing, values, strict=True))
             self.cache.update(found)
         return found
 
@@ -365,7 +366,7 @@ class StateStore:
         """Swap the directories in a disk thread; reads wait for some 20 ms."""
         with self._flushing, self._writing, self.database.gate, self.health:
             self._generation += 1
-            self.db.close()
+            self.database.close()
             swap_in(self._directory)
             path = self._directory / DATABASE
             self.database.db = open_database(path)
@@ -386,5 +387,5 @@ class StateStore:
         """Flush the present state, and close the database, which no thread may use any more."""
         self.flush_before_close()
         with self._flushing, self._writing, self.database.gate:
-            self.db.close()
+            self.database.close()
             self.database.values.files = ()  # closes them, unless a view still needs them

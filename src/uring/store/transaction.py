@@ -32,7 +32,7 @@ class StateTransaction:
 
     def get_all(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
         """Return the values under ``keys``, or None where there is none.  Raises StoreFailed."""
-        found = self._store.get_all(keys)
+        found = self._store.get_all(keys, for_update=bool(self.writes))
         for key in found.keys() & self.writes.keys():
             found[key] = self.writes[key]
         return found

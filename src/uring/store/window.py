@@ -47,8 +47,6 @@ class EntryWindow:
 
     def extend(self, entries: Sequence[Entry]) -> None:
         """Add entries at the end, after removing those that they replace."""
-        if not entries:
-            return
         first = entries[0].index
         if first <= self.start:
             self.reset(first)
