@@ -51,6 +51,16 @@ class CommitNoticesTests(SynchronousTestCase):
         self.notices.outgoing([append(5, Entry(term=1, index=11))])
         self.assertEqual(self.notices.outgoing([append(6)]), {2: [append(6)]})
 
+    def test_slow_disk(self) -> None:
+        """Notices wait if a client writes again soon after each commit, however long that takes."""
+        self.clock.advance(1)
+        self.notices.outgoing([append(5, Entry(term=1, index=11))])
+        self.clock.advance(1)
+        self.notices.outgoing([append(6)])
+        self.notices.outgoing([append(6, Entry(term=1, index=12))])
+        self.clock.advance(1)
+        self.assertEqual(self.notices.outgoing([append(7)]), {})
+
     def test_newest_counts(self) -> None:
         """Of several notices only the last one is sent."""
         self.notices.outgoing([append(5)])

@@ -16,7 +16,7 @@ from twisted.internet.interfaces import IDelayedCall
 from uring.raft.messages import Append, Message
 
 HOLD_SECONDS = 0.005
-"""The time that a notice waits, if new entries were sent twice within this time."""
+"""The time that a notice waits, if the last entries followed an Append within this time."""
 
 
 @define
@@ -29,8 +29,8 @@ class CommitNotices:
     """The commit index in the last Append to each follower."""
     _awaited: dict[int, int] = field(factory=dict, init=False)
     """The index of the last entry that each follower has forwarded."""
-    _entries_at: float = field(default=float("-inf"), init=False)
-    """When entries were sent last."""
+    _append_at: float = field(default=float("-inf"), init=False)
+    """The time of the last Append, with or without entries."""
     _is_busy: bool = field(default=False, init=False)
     """Whether more entries will probably be sent soon."""
     _due: float = field(default=0.0, init=False)
@@ -51,16 +51,17 @@ class CommitNotices:
             if type(message) is Append:
                 commits[message.to] = message.commit
                 has_entries = has_entries or bool(message.entries)
-        if has_entries:
-            now = self._clock.seconds()
-            self._is_busy, self._entries_at = now - self._entries_at < HOLD_SECONDS, now
+        if commits:
+            before, self._append_at = self._append_at, self._clock.seconds()
+            if has_entries:
+                self._is_busy = self._append_at - before < HOLD_SECONDS
         if self._held:
             for to, batch in frames.items():
                 held = self._held.pop(to, None)
                 if held is not None and commits.get(to, -1) < held.commit:
                     batch.insert(0, held)
         elif commits:
-            self._due = self._clock.seconds() + HOLD_SECONDS
+            self._due = self._append_at + HOLD_SECONDS
         for to, commit in commits.items():
             if self._is_busy and len(frames[to]) == 1 and self._can_wait(frames[to][0]):
                 self._hold(*frames.pop(to))
