@@ -25,8 +25,8 @@ LOG_FAILED = "the log could not be written"
 TURN_SECONDS = 0.02
 """After this time a turn lets the reactor handle other events."""
 WAIT_SECONDS = 0.001
-"""An idle node waits up to this long for a disk write if the previous one took less time.  Waiting
-saves an iteration of the reactor, and the disk thread gets the interpreter lock at once."""
+"""An idle node waits up to this long for a disk write.  The disk thread then gets the interpreter
+lock at once, and with a fast disk, waiting also saves an iteration of the reactor."""
 
 
 @define(eq=False)
@@ -213,7 +213,7 @@ class RaftLoop:
             if not is_awaited:
                 self.run()
 
-        is_awaited = disk.last_duration < WAIT_SECONDS and self._can_block()
+        is_awaited = self._can_block()
         context.runner.run_in_thread(disk, batch, LOG_FAILED, written)
         if is_awaited:
             disk.wait(WAIT_SECONDS)
