@@ -177,8 +177,8 @@ class ReserveTests(NodeTestCase):
         self.free = 0
         bench.pass_time(CHECK_SECONDS + 0.1)
         bench.background.run_one()
-        waits = bench.node.context.measures.journal_waits
-        while bench.node.context.measures.journal_waits == waits:
+        answers: list[Any] = [None]
+        while answers:  # until a write must wait
             answers = bench.submit(delete("k"))
             bench.clock.advance(0)
             bench.disk.run_all()

@@ -21,6 +21,9 @@ from uring.store.records import ENTRY, ENTRY_END
 HELD_BYTES = 1 << 30
 """The size of the log in the database above which a flush does not keep the entries that followers
 need after the snapshots that they are receiving."""
+THROTTLE_SECONDS = 8.0
+"""Writes to the last quarter of the journal are delayed, so that it lasts at least this long.  A
+flush can wait for seconds while LevelDB merges tables, and a full journal would stop all writes."""
 
 
 @define(eq=False)
@@ -33,6 +36,8 @@ class Compaction:
     _released: tuple[int, int] | None = field(default=None, init=False)
     """The floor of the history, and a measure of its size, when space was last released."""
     _is_merging: bool = field(default=False, init=False)
+    _throttled: tuple[int, float] | None = field(default=None, init=False)
+    """The used bytes of the journal and the time when it was first found nearly full."""
 
     def start_if_needed(self) -> None:
         """Write the state if much is in memory, and flush the database if the journal is long."""
@@ -50,6 +55,20 @@ class Compaction:
             or state.database.values.wants_flush
         ):
             self.flush()
+
+    def is_throttled(self) -> bool:
+        """Tell whether the next write of the log must wait.  Ask again at every turn."""
+        journal, now = self.context.directory.log.journal, self.context.clock.seconds()
+        used, quarter = journal.used, journal.file.size // 4
+        if used <= 3 * quarter:
+            self._throttled = None
+            return False
+        if self._throttled is None:
+            self._throttled = used, now
+            self.context.measures.journal_waits += 1
+        self.flush()
+        before, since = self._throttled
+        return (used - before) / quarter > (now - since) / THROTTLE_SECONDS
 
     def flush(self, then: Callable[[], None] | None = None) -> None:
         """Flush the database and compact the log, then call ``then``."""
@@ -70,6 +89,9 @@ class Compaction:
             self._delete_old_changes()
             for callback in waiting:
                 callback()
+            if self._throttled is not None:
+                self._throttled = None
+                context.schedule_turn()
 
         context.runner.run_in_thread(
             context.background, job, "the database could not be flushed", done

@@ -8,6 +8,7 @@ for the state machine, and the answers.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from operator import attrgetter
 from typing import Any
 
 from attrs import define, field
@@ -27,6 +28,7 @@ TURN_SECONDS = 0.02
 WAIT_SECONDS = 0.001
 """An idle node waits up to this long for a disk write.  The disk thread then gets the interpreter
 lock at once, and with a fast disk, waiting also saves an iteration of the reactor."""
+_ENTRIES = attrgetter("entries")
 
 
 @define(eq=False)
@@ -175,6 +177,8 @@ class RaftLoop:
         if self._appends and self._appends[0].snapshot is not None:
             self._apply()  # queries are answered from the old state until it is replaced
             self._install(self._appends.pop(0))
+            return False
+        if any(map(_ENTRIES, self._appends)) and self.node.compaction.is_throttled():
             return False
         hard_state, self._unwritten_commit = self._unwritten_commit, None
         entries: list[Entry] = []

@@ -1,0 +1,51 @@
+"""Writes while a flush of the database takes long."""
+
+from __future__ import annotations
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.support.commands import put
+from tests.support.disk import JOURNAL_BYTES
+from tests.support.node import TICK, make_bench
+from uring.keyspace.commands import PutResult
+from uring.node.compaction import THROTTLE_SECONDS
+
+VALUE = "v" * (JOURNAL_BYTES // 64)
+
+
+class ThrottleTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.bench = make_bench(self.mktemp())
+        self.addCleanup(self.bench.close)
+        self.bench.settle()
+
+    def put(self) -> float:
+        """Return how long a put takes while the thread that flushes does no work."""
+        bench, began = self.bench, self.bench.clock.seconds()
+        answers = bench.submit(put("k", VALUE))
+        bench.clock.advance(0)
+        bench.disk.run_all()
+        while not answers:
+            bench.clock.advance(TICK)
+            bench.disk.run_all()
+        self.assertIsInstance(answers[0], PutResult)
+        return bench.clock.seconds() - began
+
+    def test_long_flush(self) -> None:
+        """Puts become slower, but do not time out, during a flush that is longer than a request."""
+        while self.bench.directory.log.journal.used < JOURNAL_BYTES * 3 // 4:
+            self.assertEqual(self.put(), 0)
+        while self.bench.clock.seconds() < THROTTLE_SECONDS * 3 / 4:
+            self.assertLess(self.put(), 1)
+        self.assertEqual(self.bench.node.context.measures.journal_waits, 1)
+
+    def test_end_of_the_flush(self) -> None:
+        """A delayed put is written as soon as the flush has ended."""
+        while not self.put():
+            pass
+        answers = self.bench.submit(put("k", VALUE))
+        self.bench.clock.advance(0)
+        self.bench.disk.run_all()
+        self.assertEqual(answers, [])
+        self.bench.settle()
+        self.assertIsInstance(answers[0], PutResult)
