@@ -80,9 +80,11 @@ class AppendBatchingTests(SynchronousTestCase):
         self.assertEqual(self.sent, [append(5), append(6)])
 
     def test_clients(self) -> None:
-        """A follower with clients gets each Append at once."""
-        self.batching.has_clients[SLOW] = True
-        self.send(append(5))
+        """Appends are not delayed until a follower has forwarded nothing between two reports."""
+        self.batching.forwarded(SLOW)
+        for index in (5, 6):
+            self.batching.reported(SLOW, has_watches=False)
+            self.send(append(index))
         self.assertEqual(self.sent, [append(5)])
 
     def test_large(self) -> None:

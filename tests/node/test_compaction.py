@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import put
@@ -9,6 +11,7 @@ from tests.support.disk import JOURNAL_BYTES
 from tests.support.node import TICK, make_bench
 from uring.keyspace.commands import PutResult
 from uring.node.compaction import THROTTLE_SECONDS
+from uring.raft.messages import Vote, VoteResponse
 
 VALUE = "v" * (JOURNAL_BYTES // 64)
 
@@ -39,13 +42,31 @@ class ThrottleTests(SynchronousTestCase):
             self.assertLess(self.put(), 1)
         self.assertEqual(self.bench.node.context.measures.journal_waits, 1)
 
-    def test_end_of_the_flush(self) -> None:
-        """A delayed put is written as soon as the flush has ended."""
+    def delayed_put(self) -> list[Any]:
         while not self.put():
             pass
         answers = self.bench.submit(put("k", VALUE))
         self.bench.clock.advance(0)
         self.bench.disk.run_all()
         self.assertEqual(answers, [])
+        return answers
+
+    def test_votes(self) -> None:
+        """Responses to pre-votes and votes do not wait behind delayed entries."""
+        self.delayed_put()
+        node, sent = self.bench.node, self.bench.mesh.sent
+        node.raft.step_down()
+        term = node.raft.term + 1
+        for pre in (True, False):
+            sent.clear()
+            vote = Vote(to=1, from_=2, term=term, last_index=999, last_term=term - 1, pre=pre)
+            node.peers.receive(2, [vote])
+            self.bench.clock.advance(0)
+            self.bench.disk.run_all()
+            self.assertIn(VoteResponse, [type(each) for _, each in sent])
+
+    def test_end_of_the_flush(self) -> None:
+        """A delayed put is written as soon as the flush has ended."""
+        answers = self.delayed_put()
         self.bench.settle()
         self.assertIsInstance(answers[0], PutResult)

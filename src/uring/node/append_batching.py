@@ -30,13 +30,21 @@ class AppendBatching:
     _clock: Any
     _send: Callable[[int, Sequence[Message]], None]
     _guarded: Callable[[Callable[[], None]], None]
-    has_clients: dict[int, bool] = field(factory=dict, init=False)
+    _has_clients: dict[int, bool] = field(factory=dict, init=False)
     """Whether each follower has watches or forwards commands.  Its Appends are then not delayed."""
+    _has_forwarded: dict[int, bool] = field(factory=dict, init=False)
+    """Whether each follower has forwarded commands since its last report."""
     _unneeded: Sequence[int] = field(default=(), init=False)
     """The followers that the last commit did not wait for."""
     _committed_at: float = field(default=float("-inf"), init=False)
     _held: dict[int, Append] = field(factory=dict, init=False)
     _call: IDelayedCall | None = field(default=None, init=False)
+
+    def forwarded(self, by: int) -> None:
+        self._has_clients[by] = self._has_forwarded[by] = True
+
+    def reported(self, by: int, has_watches: bool) -> None:
+        self._has_clients[by] = self._has_forwarded.pop(by, has_watches)
 
     def committed(self, lacking: Sequence[int]) -> None:
         """Record a commit.  The followers in ``lacking`` have not acknowledged its entry yet."""
@@ -57,7 +65,7 @@ class AppendBatching:
     def _can_wait(self, message: Message) -> bool:
         return (
             type(message) is Append
-            and not self.has_clients.get(message.to)
+            and not self._has_clients.get(message.to)
             and data_size(message.entries) < BATCH_BYTES
             and self._clock.seconds() - self._committed_at < BATCH_SECONDS
         )

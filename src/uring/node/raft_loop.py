@@ -16,9 +16,9 @@ from twisted.internet.interfaces import IDelayedCall
 
 from uring.node.components import Components
 from uring.node.context import Context
-from uring.raft.messages import AppendResponse, InstallSnapshot, Message
+from uring.raft.messages import AppendResponse, InstallSnapshot, Message, VoteResponse
 from uring.raft.ready import StorageAppend
-from uring.raft.types import Entry, HardState
+from uring.raft.types import Entry, EntryKind, HardState
 from uring.store.journal import JournalFull
 
 LOG_FAILED = "the log could not be written"
@@ -178,7 +178,7 @@ class RaftLoop:
             self._apply()  # queries are answered from the old state until it is replaced
             self._install(self._appends.pop(0))
             return False
-        if any(map(_ENTRIES, self._appends)) and self.node.compaction.is_throttled():
+        if any(map(_ENTRIES, self._appends)) and self._is_throttled():
             return False
         hard_state, self._unwritten_commit = self._unwritten_commit, None
         entries: list[Entry] = []
@@ -222,6 +222,17 @@ class RaftLoop:
         if is_awaited:
             disk.wait(WAIT_SECONDS)
             is_awaited = False
+
+    def _is_throttled(self) -> bool:
+        """Tell whether the queued entries must wait.  Elections and membership changes do not."""
+        appends = self._appends
+        if not self.node.compaction.is_throttled():
+            return False
+        hard_states = [self._unwritten_commit, *[append.hard_state for append in appends]]
+        has_vote = VoteResponse in [type(each) for append in appends for each in append.responses]
+        kinds = {entry.kind for append in appends for entry in append.entries if entry.data}
+        is_urgent = has_vote or not all(map(self._is_only_commit, hard_states))
+        return kinds == {EntryKind.NORMAL} and not is_urgent
 
     def _can_block(self) -> bool:
         """Tell whether the reactor can wait for the write without delaying a client's reply."""

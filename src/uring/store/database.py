@@ -93,11 +93,10 @@ class Database:
         self._next_seek = monotonic() + 20 * (thread_time() - expected)
         return values
 
-    def close(self) -> None:
-        """Close LevelDB after the last iterator has ended.  The caller must hold the gate."""
+    def wait_for_seek(self) -> None:
+        """Wait until an abandoned iterator has ended, so that LevelDB can be closed."""
         self._thread.shutdown()
         self._thread = ThreadPoolExecutor(1)  # for the database of a snapshot
-        self.db.close()
 
     def size(self, start: bytes = b"", stop: bytes = b"\xff") -> int:
         """Return the approximate size of the tables from ``start`` up to ``stop``."""

@@ -364,9 +364,10 @@ class StateStore:
 
     def _install(self) -> None:
         """Swap the directories in a disk thread; reads wait for some 20 ms."""
+        self.database.wait_for_seek()
         with self._flushing, self._writing, self.database.gate, self.health:
             self._generation += 1
-            self.database.close()
+            self.db.close()
             swap_in(self._directory)
             path = self._directory / DATABASE
             self.database.db = open_database(path)
@@ -386,6 +387,7 @@ class StateStore:
     def close(self) -> None:
         """Flush the present state, and close the database, which no thread may use any more."""
         self.flush_before_close()
+        self.database.wait_for_seek()
         with self._flushing, self._writing, self.database.gate:
-            self.database.close()
+            self.db.close()
             self.database.values.files = ()  # closes them, unless a view still needs them
