@@ -80,7 +80,7 @@ class AppendBatchingTests(SynchronousTestCase):
         self.assertEqual(self.sent, [append(5), append(6)])
 
     def test_clients(self) -> None:
-        """Appends are not delayed until a follower has forwarded nothing between two reports."""
+        """Appends are delayed only after the follower has forwarded nothing between two reports."""
         self.batching.forwarded(SLOW)
         for index in (5, 6):
             self.batching.reported(SLOW, has_watches=False)
@@ -116,7 +116,7 @@ class LeaderTests(MembershipTestCase):
         self.write(2)
 
     def write(self, count: int) -> list[int]:
-        """Commit puts with node 2; return the number of entries in each Append to the other one."""
+        """Let node 2 acknowledge puts; return the number of entries in each Append to SLOW."""
         counts = []
         for _ in range(count):
             answers = self.bench.submit(put("k", "v"))

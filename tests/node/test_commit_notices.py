@@ -52,7 +52,7 @@ class CommitNoticesTests(SynchronousTestCase):
         self.assertEqual(self.notices.outgoing([append(6)]), {2: [append(6)]})
 
     def test_slow_disk(self) -> None:
-        """Notices wait if a client writes again soon after each commit, however long that takes."""
+        """Notices are delayed if a client writes soon after each commit, even after slow ones."""
         self.clock.advance(1)
         self.notices.outgoing([append(5, Entry(term=1, index=11))])
         self.clock.advance(1)

@@ -35,7 +35,7 @@ class ThrottleTests(SynchronousTestCase):
         return bench.clock.seconds() - began
 
     def test_long_flush(self) -> None:
-        """Puts become slower, but do not time out, during a flush that is longer than a request."""
+        """If a flush takes longer than the request time-out, puts slow down but do not fail."""
         while self.bench.directory.log.journal.used < JOURNAL_BYTES * 3 // 4:
             self.assertEqual(self.put(), 0)
         while self.bench.clock.seconds() < THROTTLE_SECONDS * 3 / 4:

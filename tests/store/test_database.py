@@ -90,7 +90,7 @@ class OldValueTests(DirectoryTestCase):
         self.assertEqual(steps, ["open"])
 
     def test_pause(self) -> None:
-        """After an iterator has skipped many deleted keys, none is used for a much longer time."""
+        """After a slow iterator, iterators are disabled for much longer than that one took."""
         clock, seeks = Clock(), []
 
         def slow(db: Any, keys: list[bytes]) -> Iterator[bytes | None]:

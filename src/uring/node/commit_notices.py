@@ -16,7 +16,7 @@ from twisted.internet.interfaces import IDelayedCall
 from uring.raft.messages import Append, Message
 
 HOLD_SECONDS = 0.005
-"""The time that a notice waits, if the last entries followed an Append within this time."""
+"""The delay of a notice, if the latest entries came within this time after the previous Append."""
 
 
 @define

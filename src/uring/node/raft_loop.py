@@ -26,8 +26,8 @@ LOG_FAILED = "the log could not be written"
 TURN_SECONDS = 0.02
 """After this time a turn lets the reactor handle other events."""
 WAIT_SECONDS = 0.001
-"""An idle node waits up to this long for a disk write.  The disk thread then gets the interpreter
-lock at once, and with a fast disk, waiting also saves an iteration of the reactor."""
+"""An idle node waits up to this long for a disk write.  Waiting releases the interpreter lock, so
+the disk thread can run at once.  With a fast disk, it also saves an iteration of the reactor."""
 _ENTRIES = attrgetter("entries")
 
 
@@ -145,7 +145,7 @@ class RaftLoop:
             self.node.batching.send(to, batch)
 
     def _deliver(self, responses: Iterable[Any], done: Callable[[], None] = lambda: None) -> None:
-        """Send the messages that had to wait for the disk, then step those to this node itself.
+        """Send the messages that waited for the disk, then process those addressed to this node.
 
         ``done`` makes the written entries readable.  Other nodes need not wait for this.
         """

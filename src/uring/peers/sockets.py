@@ -32,7 +32,7 @@ def write_now(transport: Any, data: bytes) -> None:
         try:
             data = data[transport.socket.send(data) :]
         except OSError:
-            pass  # Twisted waits for a full socket, and closes the connection after other errors
+            pass  # Twisted retries if the buffer is full, and closes the connection on other errors
         else:
             if not data:
                 return

@@ -18,9 +18,9 @@ from uring.store.records import DATA
 from uring.store.value_log import Files, ValueLog, resolve
 
 SEEK_KEYS, SEEK_SECONDS = 4, 0.1
-"""An iterator is used for at least this many keys, and abandoned after this time."""
+"""The minimum number of keys for which an iterator is used, and the iterator's time-out."""
 KEY_SECONDS = 75e-6
-"""If an iterator needs more time for each key, none is used for 20 times the excess."""
+"""The time limit per key.  If an iterator exceeds it, iterators pause for 20 times the excess."""
 _CHUNK = 256
 _CHUNK_BYTES = MIB
 

@@ -300,7 +300,7 @@ class LogStore:
         self.journal.release_memory()
 
     def use_state(self, snapshot: Callable[[], Snapshot]) -> None:
-        """Set the source of snapshots, and raise the commit index to that of the present one."""
+        """Set the source of snapshots, and advance the commit index to the snapshot's index."""
         self._snapshot, index = snapshot, snapshot().meta.index
         if index > self.hard_state.commit:
             self.hard_state = self._next_hard_state = replace(self.hard_state, commit=index)
