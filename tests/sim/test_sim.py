@@ -19,7 +19,7 @@ from uring.node.engine import NodeEngine
 QUICK_BUGS = {
     "acknowledged before the sync": 0,
     "two votes in a term": 7,
-    "applied twice": 2,
+    "applied twice": 11,
     "a lease that is a tick too short": 19,
 }
 """Planted bugs, and the first seeds to try: those before them do not find the bug."""
