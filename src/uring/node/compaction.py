@@ -68,7 +68,7 @@ class Compaction:
             self.context.measures.journal_waits += 1
         self.flush()
         before, since = self._throttled
-        return (used - before) / quarter > (now - since) / THROTTLE_SECONDS
+        return bool((used - before) / quarter > (now - since) / THROTTLE_SECONDS)
 
     def flush(self, then: Callable[[], None] | None = None) -> None:
         """Flush the database and compact the log, then call ``then``."""
