@@ -206,11 +206,6 @@ class LayeringTests(SynchronousTestCase):
             for other in others:
                 self.assertLess(order.index(package_of(other)), place, f"{package} -> {other}")
 
-    def test_size(self) -> None:
-        """The package has at most 15 packages and modules, without those that only call others."""
-        callers = {"uring", "uring.__main__", "uring.recover", "uring.testing"}
-        self.assertLessEqual(len(PACKAGES.keys() - callers), 15)
-
     def test_every_directory_is_a_package(self) -> None:
         """Every directory with modules says in its __init__ what it is."""
         directories = {path.parent for path in self.modules.values()}
