@@ -34,6 +34,15 @@ PACKAGES: dict[str, tuple[str, ...]] = {
         "uring.store",
         "uring.watch",
     ),
+    "uring.format1": (
+        "uring.auth",
+        "uring.keyspace",
+        "uring.node.backup",
+        "uring.node.member",
+        "uring.raft",
+        "uring.ring",
+        "uring.store",
+    ),
     "uring.api": (
         "uring.auth",
         "uring.engine",
@@ -61,6 +70,7 @@ PACKAGES: dict[str, tuple[str, ...]] = {
         "uring.engine",
         "uring.errors",
         "uring.etcd",
+        "uring.format1",
         "uring.keyspace",
         "uring.node",
         "uring.peers",
