@@ -90,6 +90,9 @@ class Settings:
     snapshot_entries: int = _number(
         100_000, 1, 2**40, "Flush the database and compact the log after this many entries"
     )
+    snapshot_bytes: int | None = _number(
+        None, 4096, 2**50, "Do the same after this many bytes [default: half of the journal]"
+    )
     trailing_entries: int = _number(
         10_000, 0, 2**40, "Entries to keep for followers when compacting, at the most"
     )
