@@ -90,6 +90,12 @@ class Cluster(local.Cluster):
         )
 
     @classmethod
+    def on_free_ports(cls, count: int, directory: Path | str, **more: Any) -> Cluster:
+        """Describe a cluster of ``count`` nodes, which node 1 founds."""
+        ports = enumerate(free_ports(count), 1)
+        return cls([Node(port, id_, id_ == 1) for id_, port in ports], directory, **more)
+
+    @classmethod
     def configure(cls, path: Path | str, directory: Path | str = ".", **more: Any) -> Cluster:
         """Describe the cluster of a cluster file."""
         return cls(read_config(path), directory, **more)

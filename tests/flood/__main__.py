@@ -22,9 +22,7 @@ from twisted.python import usage
 from twisted.python.failure import Failure
 
 from contrib import Cluster, RaftClient, UringServer
-from contrib.cluster import Node
 from tests.flood.attackers import Attack
-from tests.integration.base import free_ports
 from uring.errors import UringError
 
 ROOT = Path(__file__).parents[2]
@@ -138,8 +136,7 @@ async def run(reactor: Any, words: list[str]) -> None:
     options = Options()
     options.parseOptions(words)
     with tempfile.TemporaryDirectory() as directory:
-        nodes = [Node(port, n, n == 1) for n, port in enumerate(free_ports(3), 1)]
-        cluster = Cluster(nodes, directory, reactor=reactor)
+        cluster = Cluster.on_free_ports(3, directory, reactor=reactor)
         await cluster.start()
         await cluster.join()
         try:

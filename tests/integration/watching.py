@@ -17,8 +17,7 @@ from attrs import define, field
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.task import deferLater, react
 
-from contrib.cluster import Cluster, Node
-from tests.integration.base import free_ports
+from contrib.cluster import Cluster
 from uring.client import Change, Client, Snapshot, Watch
 from uring.errors import OutcomeUnknown, Unavailable
 
@@ -126,8 +125,7 @@ class Trial:
 
 async def _main(reactor: Any, asked: argparse.Namespace) -> None:
     directory = Path(tempfile.mkdtemp(prefix="uring-watching-"))
-    nodes = [Node(port, number, number == 1) for number, port in enumerate(free_ports(3), 1)]
-    cluster = Cluster(nodes, directory, reactor=reactor)
+    cluster = Cluster.on_free_ports(3, directory, reactor=reactor)
     try:
         await cluster.start()
         await cluster.join()

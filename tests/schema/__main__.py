@@ -12,8 +12,6 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import react
 
 from contrib import Cluster
-from contrib.cluster import Node
-from tests.integration.base import free_ports
 from tests.schema.runs import EACH, PATIENT, WITH_CONDITIONS, Run, with_conditions, with_tokens
 from uring.api.rest.resource import openapi
 
@@ -34,9 +32,7 @@ def parsed() -> argparse.Namespace:
 async def one(reactor: Any, asked: argparse.Namespace, seed: int) -> list[str]:
     """Run everything with one seed, against the last node of a new cluster; return what failed."""
     directory = Path(tempfile.mkdtemp(prefix="uring-schema-"))
-    ports = enumerate(free_ports(asked.nodes), 1)
-    nodes = [Node(port, node_id, node_id == 1) for node_id, port in ports]
-    cluster = Cluster(nodes, directory, options=PATIENT, reactor=reactor)
+    cluster = Cluster.on_free_ports(asked.nodes, directory, options=PATIENT, reactor=reactor)
     strict = directory / "tokens.json"
     strict.write_bytes(with_tokens(openapi()))
     failed = []
@@ -44,7 +40,7 @@ async def one(reactor: Any, asked: argparse.Namespace, seed: int) -> list[str]:
         await cluster.start()
         await cluster.join()
         client = cluster.clients[-1]
-        port, examples = nodes[-1].port, asked.examples
+        port, examples = cluster.servers[-1].port, asked.examples
         runs = {
             "as it is": Run(port, seed, examples, only="^/(?!watch)", skip=ALONE),
             "streams": Run(port, seed, examples, only="^/watch$", phases=EACH, request_seconds=0.5),
