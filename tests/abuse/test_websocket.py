@@ -10,6 +10,7 @@ from typing import Any
 from twisted.logger import globalLogPublisher
 
 from tests.support.http import SiteTestCase, WebSocketClient, has_code, has_head, masked, parse
+from tests.support.patience import WAIT_SECONDS
 from uring.api.site import SWEEP_SECONDS
 
 VERSION = masked(b'{"Version":{"rid":7}}')
@@ -154,7 +155,9 @@ class FrameTests(SiteTestCase):
         for part in data:
             socket.raw.write(part)
         ended = socket.raw.until(lambda received: socket.close_code is not None)
-        ended.addTimeout(5, self.reactor, lambda *ignored: self.fail(f"{name}: not closed"))
+        ended.addTimeout(
+            WAIT_SECONDS, self.reactor, lambda *ignored: self.fail(f"{name}: not closed")
+        )
         await ended
         self.assertIn(socket.close_code, codes, name)
         socket.raw.transport.abortConnection()  # type: ignore[union-attr]

@@ -11,6 +11,7 @@ from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import TestCase
 
 from contrib import SOURCE
+from tests.support.patience import TEST_SECONDS
 
 ROOT = Path(__file__).parents[2]
 
@@ -18,7 +19,7 @@ ROOT = Path(__file__).parents[2]
 class RunTests(TestCase):
     """Each is a run of some seconds; what is asserted does not depend on their number."""
 
-    timeout = 240
+    timeout = TEST_SECONDS
 
     async def run_faults(self, *words: str) -> tuple[str, int]:
         directory = Path(self.mktemp()).absolute()

@@ -1,4 +1,4 @@
-"""Clusters of real processes, each in a directory and on ports of its own."""
+"""Base classes for tests with nodes and commands in real processes."""
 
 from __future__ import annotations
 
@@ -6,10 +6,12 @@ import json
 import os
 import sys
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from twisted.internet.defer import Deferred, DeferredQueue
+from twisted.internet.error import ProcessExitedAlready
 from twisted.internet.protocol import ProcessProtocol
 from twisted.internet.task import deferLater
 from twisted.internet.utils import getProcessOutputAndValue
@@ -17,22 +19,22 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import TestCase
 
 from contrib import SOURCE, Cluster, RaftClient, UringServer
-from contrib.cluster import Node
 from contrib.cluster import free_ports as free_ports
+from tests.integration import shared_clusters
+from tests.support.patience import TEST_SECONDS, WAIT_SECONDS
 from uring.errors import UringError
 
-START_SECONDS = 60.0
-"""A busy machine takes its time to start several processes."""
-
-
+START_SECONDS = WAIT_SECONDS
+REQUEST_SECONDS = 30.0
+"""The time-out of requests that are expected to get an answer."""
+POLL_SECONDS = 0.02
 SMALL_JOURNAL = "--journal-mb=16"
 
 
 class ProcessTestCase(TestCase):
     """Starts nodes, and sees to it that none outlives its test."""
 
-    timeout = 90
-    poll_seconds = 0.02
+    timeout = TEST_SECONDS
 
     def setUp(self) -> None:
         from twisted.internet import reactor
@@ -52,21 +54,46 @@ class ProcessTestCase(TestCase):
 
     def cluster(self, count: int, *options: str) -> Cluster:
         """Describe a cluster; start and join are up to the test."""
-        nodes = [
-            Node(port, node_id, node_id == 1) for node_id, port in enumerate(free_ports(count), 1)
-        ]
-        cluster = Cluster(
-            nodes, self.directory, options=(SMALL_JOURNAL, *options), reactor=self.reactor
-        )
+        cluster = self._describe(count, options)
         self.servers.extend(cluster.servers)
         self.clients.extend(cluster.clients)
         return cluster
+
+    def _describe(self, count: int, options: Sequence[str] = ()) -> Cluster:
+        return Cluster.on_free_ports(
+            count, self.directory, options=(SMALL_JOURNAL, *options), reactor=self.reactor
+        )
 
     async def formed(self, count: int, *options: str) -> Cluster:
         """Return a running cluster of ``count`` members."""
         cluster = self.cluster(count, *options)
         await cluster.start(START_SECONDS)
-        await cluster.join()
+        await cluster.join(START_SECONDS)
+        return cluster
+
+    async def shared(self, count: int) -> Cluster:
+        """Return a running cluster without keys, which other tests use before and after this one.
+
+        The test may change only keys, leases and the leader, and must not expect certain
+        revisions.  Other tests use :meth:`formed`.
+        """
+        cluster = shared_clusters.take(count)
+        if cluster is None:
+            cluster = self._describe(count)
+            self.addCleanup(shared_clusters.give_back, cluster)
+            await cluster.start(START_SECONDS)
+            await cluster.join(START_SECONDS)
+            return cluster
+        self.addCleanup(shared_clusters.give_back, cluster)
+        client = cluster.clients[0].rest
+
+        async def emptied() -> bool:
+            async for item in client.keys(""):
+                await client.remove(item.key)
+            return True
+
+        await self.until(emptied)
+        await self.leader(*cluster.clients)
         return cluster
 
     def server(
@@ -92,7 +119,7 @@ class ProcessTestCase(TestCase):
         self.servers.append(server)
         return server
 
-    async def until(self, condition: Callable[[], Any], seconds: float = 30.0) -> Any:
+    async def until(self, condition: Callable[[], Any], seconds: float = WAIT_SECONDS) -> Any:
         """Await ``condition()`` again and again until it is true; return what it was."""
         end = self.reactor.seconds() + seconds
         while True:
@@ -106,7 +133,7 @@ class ProcessTestCase(TestCase):
             if found:
                 return found
             self.assertLess(self.reactor.seconds(), end, f"waited too long; last: {last!r}")
-            await deferLater(self.reactor, self.poll_seconds)
+            await deferLater(self.reactor, POLL_SECONDS)
 
     async def leader(self, *clients: RaftClient, after: int = 0) -> int:
         """Return the ID of the leader that all these nodes know, and that succeeds ``after``."""
@@ -132,12 +159,19 @@ class Running(ProcessProtocol):
         from twisted.internet import reactor
 
         clock: Any = reactor
-        return self._lines.get().addTimeout(30, clock)
+        return self._lines.get().addTimeout(WAIT_SECONDS, clock)
 
     def signal(self, name: str) -> None:
         """Send a signal."""
         assert self.transport is not None
         self.transport.signalProcess(name)
+
+    async def end(self, signal: str = "KILL") -> None:
+        """End the process with ``signal``, if it is still running."""
+        if not self.ended.called:
+            with suppress(ProcessExitedAlready):
+                self.signal(signal)
+            await self.ended
 
     def outReceived(self, data: bytes) -> None:
         *lines, self._rest = (self._rest + data).split(b"\n")
@@ -156,7 +190,6 @@ class CommandTestCase(ProcessTestCase):
     """Runs the command line client, as a process of its own."""
 
     endpoints = ""
-    poll_seconds = 0.3  # most conditions start a process
 
     async def uring(self, *words: str, code: int = 0) -> str:
         """Run the client, and return what it printed; its exit code must be ``code``."""
@@ -165,7 +198,7 @@ class CommandTestCase(ProcessTestCase):
             "PYTHONPATH": str(SOURCE),
             "URING_ENDPOINTS": self.endpoints,
             "URING_OUTPUT": "text",
-            "URING_TIMEOUT": "10" if code != 4 else "1",
+            "URING_TIMEOUT": f"{REQUEST_SECONDS:g}" if code != 4 else "1",
         }
         out, err, found = await getProcessOutputAndValue(
             sys.executable, ["-m", "uring", *words], env=environment, path=str(self.directory)
@@ -191,4 +224,5 @@ class CommandTestCase(ProcessTestCase):
         self.reactor.spawnProcess(
             running, sys.executable, command, environment, str(self.directory), usePTY=terminal
         )
+        self.addCleanup(running.end, "TERM")
         return running

@@ -15,8 +15,6 @@ PHONE, DESKTOP = (390, 844), (1440, 900)
 class BrowserTestCase(ProcessTestCase):
     """Looks at nodes with a browser that ends with the test."""
 
-    timeout = 180
-
     def setUp(self) -> None:
         find_browser()
         super().setUp()

@@ -18,7 +18,7 @@ class CommandTests(CommandTestCase):
 
     async def test_same_file(self) -> None:
         """Only a whole backup that is at least as new, of the same cluster, replaces another."""
-        cluster = await self.formed(1)
+        cluster = await self.shared(1)
         ours = cluster.servers[0].address
         stranger = self.server(7, free_ports(1)[0], [])
         foreign = self.server(8, free_ports(1)[0], [], bootstrap=True)
@@ -52,7 +52,7 @@ class CommandTests(CommandTestCase):
 
     async def test_what_was_there(self) -> None:
         """A damaged backup is replaced; a file that is none is not."""
-        cluster = await self.formed(1)
+        cluster = await self.shared(1)
         self.endpoints = cluster.servers[0].address
         path = self.directory / "a.backup"
         await self.uring("backup", str(path))
@@ -69,7 +69,7 @@ class CommandTests(CommandTestCase):
 
     async def test_node_that_hangs(self) -> None:
         """A node that accepts the connection and says nothing costs its time-out, and no more."""
-        cluster = await self.formed(1)
+        cluster = await self.shared(1)
         with socket.socket() as silent:
             silent.bind(("127.0.0.1", 0))
             silent.listen()

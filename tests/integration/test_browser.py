@@ -13,8 +13,8 @@ from twisted.web.server import Site
 from contrib import RaftClient
 from tests.integration.base import ProcessTestCase, free_ports
 from tests.support.browser import Browser, find_browser
+from tests.support.patience import WAIT_SECONDS
 
-BROWSER_SECONDS = 45
 RESOLVE = "--host-resolver-rules=MAP evil.example 127.0.0.1"
 PAGE = """<!doctype html><title>page</title><iframe name="hidden"></iframe>
 <form id="form" target="hidden" method="post" enctype="text/plain" action="NODE/kv/by-form">
@@ -102,8 +102,6 @@ class Pages(Resource):
 class BrowserTests(ProcessTestCase):
     """Pages at http://evil.example, and a node on localhost."""
 
-    timeout = 120
-
     def setUp(self) -> None:
         find_browser()
         super().setUp()
@@ -129,7 +127,7 @@ class BrowserTests(ProcessTestCase):
     async def visit(self, port: Any, pages: Pages) -> dict[str, str]:
         """Let the browser load the page; return what the page found out."""
         browser = self.browser()
-        pages.found.addTimeout(BROWSER_SECONDS, self.reactor)
+        pages.found.addTimeout(WAIT_SECONDS, self.reactor)
         await browser.open(f"http://evil.example:{port.getHost().port}/")
         found: dict[str, str] = await pages.found
         await browser.kill()

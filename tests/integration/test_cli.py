@@ -89,7 +89,7 @@ class CommandTests(CommandTestCase):
 
     async def test_temporary_keys(self) -> None:
         """A key with a TTL has a lease of that time; one that is not stored leaves no lease."""
-        cluster = await self.formed(1)
+        cluster = await self.shared(1)
         client, self.endpoints = cluster.clients[0].rest, cluster.servers[0].address
         lease = (await self.json("put", "a", "1", "--ttl", "60"))["lease"]
         self.assertEqual(await client.lease_ttl(lease), 60.0)
@@ -100,7 +100,7 @@ class CommandTests(CommandTestCase):
 
     async def test_transfer(self) -> None:
         """Keys go through a file unchanged, whatever their bytes, and however many there are."""
-        cluster = await self.formed(1)
+        cluster = await self.shared(1)
         client, self.endpoints = cluster.clients[0].rest, cluster.servers[0].address
         values: dict[str, str | bytes] = {f"many/{n:04}": f"\u00fc\n{n}" for n in range(1100)}
         values |= {"bytes": b"\xff\x00\n", "empty": "", "large": "\x01" * 2**19}
@@ -153,7 +153,7 @@ class CommandTests(CommandTestCase):
 
     async def test_bench(self) -> None:
         """A load is bounded, measured, and leaves nothing; a dead endpoint is passed over."""
-        cluster = await self.formed(1)
+        cluster = await self.shared(1)
         (dead,) = free_ports(1)
         self.endpoints = f"127.0.0.1:{dead},{cluster.servers[0].address}"
         await self.uring("put", "uring-bench/mine", "1")
@@ -173,7 +173,7 @@ class CommandTests(CommandTestCase):
 
     async def test_interrupted_bench(self) -> None:
         """Ctrl-C ends a load, and its keys are removed even so."""
-        cluster = await self.formed(1)
+        cluster = await self.shared(1)
         client, self.endpoints = cluster.clients[0].rest, cluster.servers[0].address
         running = Running()
         words = [sys.executable, "-m", "uring", "-e", self.endpoints, "bench", "--seconds", "60"]
@@ -246,7 +246,7 @@ class CommandTests(CommandTestCase):
 
     async def test_backup(self) -> None:
         """A backup of a running cluster becomes a new cluster with the same keys."""
-        cluster = await self.formed(1)
+        cluster = await self.shared(1)
         self.endpoints = cluster.servers[0].address
         await self.uring("put", "beep", "boop")
         file = str(self.directory / "a.backup")

@@ -103,8 +103,6 @@ class Writer:
 
 
 class CountersTests(ProcessTestCase):
-    timeout = 300
-
     def setUp(self) -> None:
         super().setUp()
         self.nodes: dict[str, CounterNode] = {}
@@ -158,7 +156,7 @@ class CountersTests(ProcessTestCase):
         async def serve() -> bool:
             return all(self.nodes[name].serves for name in names)
 
-        await self.until(serve, 60)
+        await self.until(serve)
 
     async def test_no_count_is_lost(self) -> None:
         """Nodes are added, removed, and killed, the leader too: each increment counts once."""
@@ -175,7 +173,7 @@ class CountersTests(ProcessTestCase):
         await self.together(writers, INCREMENTS)
         await troubles
         await self.together(writers, INCREMENTS // 3)
-        await self.until(self.handed_over, 90)
+        await self.until(self.handed_over)
         expected: dict[str, int] = {}
         for writer in writers:
             for counter, count in writer.counted.items():

@@ -10,7 +10,11 @@ from typing import Any
 from contrib import Cluster, UringServer
 from contrib.certificates import Authority
 from tests.integration.base import CommandTestCase, free_ports
+from tests.support.patience import WAIT_SECONDS
+from uring.api.diagnosis.findings import Finding
 from uring.cli import exit_codes
+from uring.cli.doctor.command import examine
+from uring.cli.settings import Settings
 
 SHIM = """\
 import os
@@ -44,16 +48,34 @@ class DoctorTests(CommandTestCase):
             self.assertTrue(finding["subject"] and finding["text"] and finding["next"], finding)
         return {each["name"]: each for each in told["findings"]}
 
-    async def well(self) -> None:
-        """Wait until nothing is wrong."""
+    async def examined(self, ca: str | None = None) -> list[Finding]:
+        """Return what the doctor finds, without a process: the tests poll this."""
+        endpoints = self.endpoints.split(",")
+        _, findings = await examine(self.reactor, Settings(tuple(endpoints), ca=ca), endpoints)
+        return findings
+
+    async def well(self, ca: str | None = None) -> None:
+        """Wait until nothing is wrong, and the command says so."""
 
         async def is_well() -> bool:
+            if await self.examined(ca):
+                return False
             try:
-                return bool((await self.json("doctor"))["healthy"])
+                return bool((await self.json(*(("--ca", ca) if ca else ()), "doctor"))["healthy"])
             except self.failureException:
                 return False
 
         await self.until(is_well)
+
+    async def until_found(self, name: str) -> dict[str, Any]:
+        """Wait for this finding, and return it.  Meanwhile, the cluster must not look healthy."""
+
+        async def finding() -> dict[str, Any] | None:
+            names = [each.json()["name"] for each in await self.examined()]
+            self.assertNotEqual(names, [])
+            return (await self.found()).get(name) if name in names else None
+
+        return await self.until(finding)
 
     def starting(self, server: UringServer, **environment: str) -> None:
         """Start a node that imports the shim."""
@@ -104,7 +126,7 @@ class DoctorTests(CommandTestCase):
             command, shell=True, stdin=subprocess.PIPE, stdout=output, stderr=output
         )
         assert again.stdin is not None
-        self.addCleanup(again.wait, 60)
+        self.addCleanup(again.wait, WAIT_SECONDS)
         self.addCleanup(again.stdin.close)
         await self.well()
 
@@ -136,11 +158,7 @@ class DoctorTests(CommandTestCase):
         everybody = self.endpoints
         for endpoints in (wiped.address, everybody):
             self.endpoints = endpoints
-
-            async def named() -> Any:
-                return (await self.found()).get("wiped-member")
-
-            finding = await self.until(named)
+            finding = await self.until_found("wiped-member")
             self.assertIn("node 3", finding["subject"])
         for command in finding["next"]:
             await self.uring(*command.split()[1:])
@@ -155,11 +173,7 @@ class DoctorTests(CommandTestCase):
         founder.peers = []
         founder.start()
         await cluster.clients[0].wait_until_up()
-
-        async def named() -> Any:
-            return (await self.found()).get("wiped-member")
-
-        finding = await self.until(named)
+        finding = await self.until_found("wiped-member")
         self.assertIn("node 1", finding["subject"])
         self.assertIn("--bootstrap", finding["evidence"][0])
         self.assertIn("without --bootstrap", " ".join(finding["next"]))
@@ -187,16 +201,14 @@ class DoctorTests(CommandTestCase):
         newcomer = self.server(7, free_ports(1)[0], [second])
         newcomer.start()
         self.endpoints = first
-
-        async def refused() -> Any:
-            return (await self.found()).get("wrong-cluster")
-
-        finding = await self.until(refused)
+        finding = await self.until_found("wrong-cluster")
         self.assertIn(first, finding["subject"])
         self.assertIn(f"--peer {second}", " ".join(finding["next"]))
         self.endpoints = f"{first},{newcomer.address}"
 
         async def led_astray() -> bool:
+            if not any("node 7" in each.subject for each in await self.examined()):
+                return False
             told = await self.json("doctor", code=exit_codes.FINDINGS)
             return any("node 7" in each["subject"] for each in told["findings"])
 
@@ -220,11 +232,7 @@ class DoctorTests(CommandTestCase):
     async def test_disk_nearly_full(self) -> None:
         """A disk with less than the reserve; without a token that is all that can be told."""
         await self.three("--disk-reserve-mb=1000000000")
-
-        async def told() -> Any:
-            return (await self.found()).get("disk-nearly-full")
-
-        self.assertIn("df -h", (await self.until(told))["next"][0])
+        self.assertIn("df -h", (await self.until_found("disk-nearly-full"))["next"][0])
 
     async def test_tokens(self) -> None:
         """Without a token that a token is missing, and whether there is a leader."""
@@ -236,11 +244,7 @@ class DoctorTests(CommandTestCase):
         self.assertTrue(told["healthy"])
         for server in cluster.servers[1:]:
             await server.die()
-
-        async def told_by_nobody() -> Any:
-            return "no-quorum" in await self.found()
-
-        await self.until(told_by_nobody)
+        await self.until_found("no-quorum")
         found = await self.found("--token-file", str(token))
         self.assertIn("2 of 3 voters", found["no-quorum"]["text"])
 
@@ -279,14 +283,7 @@ class DoctorTests(CommandTestCase):
         endpoint = f"ssl:{port}:interface=127.0.0.1:privateKey={key}:certKey={path}"
         self.server(1, port, [], bootstrap=True, options=["-e", endpoint]).start()
         self.endpoints = f"https://localhost:{port}"
-
-        async def well() -> bool:
-            try:
-                return bool((await self.json("--ca", str(authority.path), "doctor"))["healthy"])
-            except self.failureException:
-                return False
-
-        await self.until(well)
+        await self.well(str(authority.path))
         self.assertEqual(list(await self.found()), ["tls"])
         self.endpoints = f"localhost:{port}"
         finding = (await self.found())["tls"]

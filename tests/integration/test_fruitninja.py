@@ -72,8 +72,6 @@ class Console(ProcessProtocol):
 
 
 class ConsoleTests(ProcessTestCase):
-    timeout = 180
-
     def start(self, *options: str, **how: Any) -> Console:
         """Start the console with its data in a directory that tells its processes from others."""
         self.data = self.directory / "fruit"
@@ -99,7 +97,7 @@ class ConsoleTests(ProcessTestCase):
             self.assertFalse(console.ended.called, console.output)
             return all(part in console.output for part in parts)
 
-        await self.until(printed, 60)
+        await self.until(printed)
 
     async def test_script(self) -> None:
         """Commands from a pipe are run one after the other; everything ends with the last."""

@@ -13,7 +13,7 @@ LOOP = "echo started; while :; do sleep 0.1; done"
 class LockCommandTests(CommandTestCase):
     async def test_lock(self) -> None:
         """A command runs under a lock, knows its token, and its exit code is the client's."""
-        cluster = await self.formed(1)
+        cluster = await self.shared(1)
         self.endpoints = cluster.servers[0].address
         shell = ("lock", "jobs", "--", "sh", "-c")
         told = await self.uring(*shell, "echo $URING_LOCK_KEY; exit 9", code=9)
@@ -47,7 +47,7 @@ class LockCommandTests(CommandTestCase):
 
     async def test_elect(self) -> None:
         """Candidates lead one after the other; who asks is told who it is."""
-        cluster = await self.formed(1)
+        cluster = await self.shared(1)
         self.endpoints = cluster.servers[0].address
         await self.uring("elect", "boss", code=1)
         first = self.begin("elect", "boss", "one")
@@ -68,14 +68,14 @@ class LockCommandTests(CommandTestCase):
 
     async def test_descriptors(self) -> None:
         """A command gets the descriptors that a shell has opened for it."""
-        cluster = await self.formed(1)
+        cluster = await self.shared(1)
         self.endpoints = cluster.servers[0].address
         inner = f"{sys.executable} -m uring lock b -- cat /dev/fd/7"
         await self.uring("lock", "a", "--", "sh", "-c", f"exec 7</dev/null; exec {inner}")
 
     async def test_all_processes(self) -> None:
         """The lock is free when all processes of the command have ended."""
-        cluster = await self.formed(1)
+        cluster = await self.shared(1)
         self.endpoints = cluster.servers[0].address
         script = f"(trap 'sleep 0.3; echo ended; exit' TERM; {LOOP}); :"
         running = self.begin("lock", "jobs", "--", "sh", "-c", script)
@@ -86,7 +86,7 @@ class LockCommandTests(CommandTestCase):
 
     async def test_ctrl_c(self) -> None:
         """The command decides what Ctrl-C means."""
-        cluster = await self.formed(1)
+        cluster = await self.shared(1)
         self.endpoints = cluster.servers[0].address
         script = f"trap 'sleep 0.3; exit 5' INT; {LOOP}"
         running = self.begin("lock", "jobs", "--", "sh", "-c", script, terminal=True)
@@ -97,7 +97,7 @@ class LockCommandTests(CommandTestCase):
 
     async def test_ctrl_c_had_no_effect(self) -> None:
         """Ctrl-C ends a command that does not get it, because it has its own process group."""
-        cluster = await self.formed(1)
+        cluster = await self.shared(1)
         self.endpoints = cluster.servers[0].address
         command = ("timeout", "1h", "sh", "-c", LOOP)
         running = self.begin("lock", "jobs", "--", *command, terminal=True)

@@ -44,7 +44,7 @@ class MemberTests(ProcessTestCase):
 
     async def test_node_that_nobody_has_met(self) -> None:
         """A node that has not said hello cannot be added without its address."""
-        cluster = await self.formed(2)
+        cluster = await self.shared(3)
         for client in cluster.clients:
             with self.assertRaises(Conflict) as caught:
                 await client.register(9)
@@ -66,7 +66,7 @@ class MemberTests(ProcessTestCase):
 
     async def test_leadership_is_handed_over(self) -> None:
         """POST /leader/{id} makes a chosen member the leader."""
-        cluster = await self.formed(3)
+        cluster = await self.shared(3)
         for target in (2, 3, 1):
             await cluster.clients[0].rest.transfer(target)
             self.assertEqual(await self.leader(*cluster.clients), target)

@@ -83,16 +83,11 @@ class WorkerTestCase(CommandTestCase):
         running = Running()
         words = [sys.executable, *arguments]
         self.reactor.spawnProcess(running, sys.executable, words, env=os.environ)
-        self.addCleanup(self.end, running)
+        self.addCleanup(running.end)
         return running
 
     async def worker(self, script: str, *arguments: str) -> Running:
         return self.start("-c", script, *arguments)
-
-    async def end(self, worker: Running) -> None:
-        if not worker.ended.called:
-            worker.signal("KILL")
-            await worker.ended
 
     async def until_owners(self, **expected: int) -> dict[str, str]:
         """Wait until each worker works on so many partitions; return the worker of each."""
@@ -189,9 +184,11 @@ class WorkerTests(WorkerTestCase):
         await socket.close()
 
         async def has_ended() -> bool:
-            return "uring ring abandon one" in await self.uring("ring")
+            nodes = (await self.client.ring_handoffs())["nodes"]
+            return any(each["node"] == "one" and not each["alive"] for each in nodes)
 
         await self.until(has_ended)
+        self.assertIn("uring ring abandon one", await self.uring("ring"))
         self.assertIn("uring ring abandon one", await self.uring("doctor", code=8))
         await self.uring("ring", "abandon", "two", code=3)
         self.assertEqual(await self.uring("ring", "abandon", "one"), "8 vnodes have a new owner\n")

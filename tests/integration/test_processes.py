@@ -142,7 +142,7 @@ class DoorTests(ProcessTestCase):
 
     async def test_subscription_on_another_node(self) -> None:
         """What is written through one follower is seen by a subscriber of another."""
-        cluster = await self.formed(3)
+        cluster = await self.shared(3)
         leader = await self.leader(*cluster.clients)
         writer, listener = [each for each in cluster.clients if each.node_id != leader]
         socket = await listener.rest.connect_websocket()

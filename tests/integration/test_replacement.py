@@ -13,8 +13,6 @@ from uring.errors import UringError
 class ReplacementTests(ProcessTestCase):
     """Five members leave, five new ones come."""
 
-    timeout = 150
-
     async def test_five_by_five(self) -> None:
         """Every member is replaced by a new node; no acknowledged write is lost on the way."""
         cluster = await self.formed(5)

@@ -14,13 +14,11 @@ from twisted.internet.defer import Deferred
 from twisted.internet.endpoints import TCP4ClientEndpoint
 from twisted.internet.protocol import Factory
 
-from tests.integration.base import ProcessTestCase
+from tests.integration.base import START_SECONDS, ProcessTestCase
 from tests.support.http import RawClient, complete, masked
 from uring.client import Change, Client
 
 SECRET = "not for everybody"
-PATIENCE = 60.0
-"""Seconds for processes to start."""
 
 
 class Intruder:
@@ -99,8 +97,6 @@ class Intruder:
 class ServingTests(ProcessTestCase):
     """REST, WebSocket, watches and backups."""
 
-    timeout = 180
-
     async def protect(self, port: int) -> tuple[Client, dict[str, Any]]:
         """Add tokens; return a client with one of role admin, and another one."""
         first = Client(f"127.0.0.1:{port}", reactor=self.reactor)
@@ -128,7 +124,7 @@ class ServingTests(ProcessTestCase):
     async def test_joining_node(self) -> None:
         """A node that is joining knows the leader before it knows the tokens."""
         cluster = self.cluster(2)
-        await cluster.start(PATIENCE)
+        await cluster.start(START_SECONDS)
         port, joining = (server.port for server in cluster.servers)
         await self.leader(cluster.clients[0])
         for number in range(20):
@@ -157,9 +153,7 @@ class ServingTests(ProcessTestCase):
 
     async def paused(self, is_removed: bool) -> dict[str, bytes]:
         """Let a client with a token that is removed meanwhile ask a node that stands still."""
-        cluster = self.cluster(3)
-        await cluster.start(PATIENCE)
-        await cluster.join(PATIENCE)
+        cluster = await self.formed(3)
         leader = await self.leader(*cluster.clients)
         port = cluster.servers[leader - 1].port
         index = next(each for each in range(3) if each != leader - 1)

@@ -15,12 +15,11 @@ from twisted.trial.unittest import TestCase
 
 from contrib import SOURCE
 from tests.integration.base import free_ports
-
-SECONDS = 60.0
+from tests.support.patience import TEST_SECONDS, WAIT_SECONDS
 
 
 class UpTests(TestCase):
-    timeout = 300
+    timeout = TEST_SECONDS
 
     def setUp(self) -> None:
         self.folder = Path(self.mktemp()).absolute()
@@ -41,7 +40,7 @@ class UpTests(TestCase):
             stdout=subprocess.PIPE,
             text=True,
         )
-        self.addCleanup(process.wait, SECONDS)
+        self.addCleanup(process.wait, WAIT_SECONDS)
         self.addCleanup(process.terminate)
         assert process.stdout is not None
         self.addCleanup(process.stdout.close)
@@ -61,7 +60,7 @@ class UpTests(TestCase):
             env=self.environment,
             capture_output=True,
             text=True,
-            timeout=SECONDS,
+            timeout=WAIT_SECONDS,
             check=False,
         )
         self.assertEqual(done.returncode, code, done.stderr)
@@ -79,7 +78,7 @@ class UpTests(TestCase):
             start_new_session=True,
         ) as process:
             # A watch that prints nothing is ended, too.
-            timer = threading.Timer(SECONDS, os.killpg, (process.pid, signal.SIGKILL))
+            timer = threading.Timer(WAIT_SECONDS, os.killpg, (process.pid, signal.SIGKILL))
             timer.start()
             try:
                 assert process.stdout is not None
@@ -104,25 +103,26 @@ class UpTests(TestCase):
         again = self.shell(f"{sys.executable} -m uring up", code=6)
         self.assertIn(f"running already: http://127.0.0.1:{port}/", again)
         process.send_signal(signal.SIGINT)
-        self.assertEqual(process.wait(SECONDS), 0)
+        self.assertEqual(process.wait(WAIT_SECONDS), 0)
         for node in (1, 2, 3):
             log = (self.folder / "uring-data" / f"node-{node}.log").read_text()
             self.assertIn("Server Shut Down", log.splitlines()[-1])
         process, _ = self.up(free_ports(3)[0])
         self.assertIn("hello", self.shell(get))
         process.terminate()
-        self.assertEqual(process.wait(SECONDS), 0)
+        self.assertEqual(process.wait(WAIT_SECONDS), 0)
 
     def test_killed(self) -> None:
         """When the process is killed, its nodes end as well."""
         port = free_ports(3)[0]
         process, _ = self.up(port)
         connections = [
-            socket.create_connection(("127.0.0.1", port + number), SECONDS) for number in range(3)
+            socket.create_connection(("127.0.0.1", port + number), WAIT_SECONDS)
+            for number in range(3)
         ]
         process.kill()
         for connection in connections:
             with connection:
                 # A node closes an idle connection after a minute, so this is less.
-                connection.settimeout(SECONDS / 2)
+                connection.settimeout(30)
                 self.assertEqual(connection.recv(1), b"")

@@ -9,6 +9,7 @@ import sys
 from twisted.internet.task import deferLater
 
 from tests.integration.base import ProcessTestCase, Running
+from tests.support.patience import WAIT_SECONDS
 from uring.client import Client, LockTimeout
 
 SCRIPT = """
@@ -27,7 +28,7 @@ async def main(address, name, ttl):
 os.setsid()
 asyncio.run(main(sys.argv[1], sys.argv[2], float(sys.argv[3])))
 """
-LONG, SHORT = 80.0, 1.0
+LONG, SHORT = 2 * WAIT_SECONDS, 1.0
 """A TTL that ends after the time-out of the tests, and the shortest one."""
 
 

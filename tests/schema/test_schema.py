@@ -15,8 +15,6 @@ OTHERS = "^/(?!watch)"
 class SchemaTests(ProcessTestCase):
     """What somebody from outside would do with the document."""
 
-    timeout = 400
-
     async def clean(self, name: str, run: Run) -> None:
         """Nothing is found."""
         found = await run.findings(self.directory / name)

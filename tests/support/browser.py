@@ -18,6 +18,8 @@ from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SkipTest
 
+from tests.support.patience import WAIT_SECONDS
+
 NAMES = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable")
 OPTIONS = (
     "--headless",
@@ -32,9 +34,6 @@ OPTIONS = (
     "--hide-scrollbars",
     "--remote-debugging-pipe",
 )
-ANSWER_SECONDS = 30.0
-"""For one command: a busy machine takes its time to start a browser."""
-PAGE_SECONDS = 30.0
 POLL_SECONDS = 0.05
 KEPT_BYTES = 4096
 TO_BROWSER, FROM_BROWSER = 3, 4
@@ -110,7 +109,7 @@ class Browser(ProcessProtocol):
         self.transport.writeToChild(  # type: ignore[union-attr]
             TO_BROWSER, json.dumps(words).encode() + b"\0"
         )
-        waiter.addTimeout(ANSWER_SECONDS, self.reactor)
+        waiter.addTimeout(WAIT_SECONDS, self.reactor)
         answer = await waiter
         if "error" in answer:
             raise BrowserFailed(f"{method}: {answer['error']}")
@@ -153,7 +152,7 @@ class Page:
             raise BrowserFailed(f"{expression}: {answer['exceptionDetails']}")
         return answer["result"].get("value")
 
-    async def until(self, expression: str, seconds: float = PAGE_SECONDS) -> Any:
+    async def until(self, expression: str, seconds: float = WAIT_SECONDS) -> Any:
         """Wait until ``expression`` is true; return what it was.  Raises BrowserFailed."""
         reactor = self.browser.reactor
         end = reactor.seconds() + seconds

@@ -17,6 +17,7 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import TestCase
 
 from tests.support.gateway import FakeGateway
+from tests.support.patience import TEST_SECONDS
 from uring.api.client_limits import Limits
 from uring.api.site import make_site
 from uring.errors import ERRORS
@@ -186,7 +187,7 @@ class SiteTestCase(TestCase):
 
     limits = Limits()
     origins: frozenset[str] = frozenset()
-    timeout = 20
+    timeout = TEST_SECONDS
 
     async def setUp(self) -> None:  # type: ignore[override]
         from twisted.internet import reactor
