@@ -113,7 +113,13 @@ class Guard:
 
     # -- commands and queries --------------------------------------------------------------------
 
-    def submit(self, commands: Sequence[Command], done: Done, check: Check | None = None) -> None:
+    def submit(
+        self,
+        commands: Sequence[Command],
+        done: Done,
+        check: Check | None = None,
+        client: object = None,
+    ) -> None:
         if self._unrestricted_revision != self.access.revision:
             if len(commands) > 1:
                 one_by_one(self.submit, commands, done)

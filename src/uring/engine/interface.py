@@ -77,11 +77,19 @@ class Engine(Protocol):
     def require(self, permission: Permission) -> None:
         """Raise Unauthorized or Forbidden for requests that need more than their commands do."""
 
-    def submit(self, commands: Sequence[Command], done: Done, check: Check | None = None) -> None:
+    def submit(
+        self,
+        commands: Sequence[Command],
+        done: Done,
+        check: Check | None = None,
+        client: object = None,
+    ) -> None:
         """Propose one or more ``commands``, in this order.  They cannot be cancelled.
 
         ``done`` gets each command's result, or Unavailable, Overloaded, DiskFull or OutcomeUnknown.
-        ``check`` is needed for commands of clients; the node's own need no token.
+        ``check`` is needed for commands of clients; the node's own need no token.  Commands
+        with the same ``client`` keep their order, also if some take so long that those of other
+        clients are let in between.
         """
 
     def query(

@@ -49,7 +49,13 @@ class NodeEngine:
     def require(self, permission: Permission) -> None:
         """See Engine.  The node itself needs no token."""
 
-    def submit(self, commands: Sequence[Command], done: Done, check: Check | None = None) -> None:
+    def submit(
+        self,
+        commands: Sequence[Command],
+        done: Done,
+        check: Check | None = None,
+        client: object = None,
+    ) -> None:
         leader = self.context.raft.leader_id
         problems: Sequence[UringError | None] = ()
         if self.is_stopping or not self.context.runner.is_running:
