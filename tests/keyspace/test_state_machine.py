@@ -76,7 +76,7 @@ class ApplyTests(KeyspaceTestCase):
         self.apply(Put(A, b"1"), Grant(5000))
         self.machine.raise_counters(self.state, 1000)
         self.assertEqual(self.one(Put(A, b"2")).revision, 1003)
-        self.assertEqual(self.one(Grant(5000)).id, 1002)
+        self.assertEqual(self.one(Grant(5000)).id, 1003)
 
 
 class HistoryTests(SynchronousTestCase):

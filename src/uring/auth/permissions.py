@@ -18,6 +18,7 @@ from uring.keyspace.commands import (
     Op,
     Put,
     Query,
+    RaiseCounters,
     Range,
     Txn,
 )
@@ -47,7 +48,7 @@ def needed(request: Command | Query) -> Permission:
         ranges = tuple(dict.fromkeys(_ranges(request)))
         is_read = isinstance(request, Range) or not _writes(request)
         return Permission("read" if is_read else "write", ranges)
-    if isinstance(request, Compact):
+    if isinstance(request, Compact | RaiseCounters):
         return ADMIN
     # The keys of a lease are checked when they are known: see uring.api.guard.
     return READ if isinstance(request, GetLease | GetLeases) else Permission("write")

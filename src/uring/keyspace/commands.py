@@ -134,6 +134,16 @@ class Compact(_Entry, frozen=True, tag="C"):
     revision: int
 
 
+class RaiseCounters(_Entry, frozen=True, tag="N"):
+    """Continue with ``revision``, and with lease IDs after ``lease``, unless they are reached.
+
+    The history before ``revision`` is forgotten then.  This needs cluster version 2.
+    """
+
+    revision: int
+    lease: int
+
+
 class Once(_Entry, frozen=True, tag="O"):
     """Apply ``command`` once for each idempotency key ``key``; repetitions get the same result."""
 
@@ -141,7 +151,9 @@ class Once(_Entry, frozen=True, tag="O"):
     command: Put | DeleteRange | Txn
 
 
-Command: TypeAlias = Put | DeleteRange | Txn | Grant | KeepAlive | Revoke | Expire | Compact | Once
+Command: TypeAlias = (
+    Put | DeleteRange | Txn | Grant | KeepAlive | Revoke | Expire | Compact | RaiseCounters | Once
+)
 
 
 class PutResult(Struct, frozen=True, array_like=True, tag="P", gc=False):

@@ -181,7 +181,7 @@ def end(transaction: Transaction, lease: Lease, revision: int) -> Lease:
     return Lease(lease.id, lease.ttl_ms, False, lease.renewals, revision)
 
 
-def skip_ids(transaction: Transaction, count: int) -> None:
-    """Do not assign the next ``count`` IDs."""
+def skip_ids(transaction: Transaction, up_to: int) -> None:
+    """Assign only IDs that are greater than ``up_to``."""
     last, leases = _PAIR.unpack(transaction.get(_COUNTERS) or bytes(16))
-    transaction.put(_COUNTERS, _PAIR.pack(last + count, leases))
+    transaction.put(_COUNTERS, _PAIR.pack(max(last, up_to), leases))

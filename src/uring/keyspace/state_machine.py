@@ -32,6 +32,7 @@ from uring.keyspace.commands import (
     Put,
     PutResult,
     Query,
+    RaiseCounters,
     Range,
     RangeResult,
     Refused,
@@ -39,15 +40,17 @@ from uring.keyspace.commands import (
     Revoke,
     Txn,
 )
+from uring.keyspace.counters import REVISION_MAX
 from uring.keyspace.encoding import ProposalError, decode
 from uring.keyspace.history import Record
 from uring.keyspace.keys import Batch
 from uring.keyspace.limits import DELETED_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX
-from uring.keyspace.records import CLIENT, LEASED, KeyValue, lease_of, new_record
+from uring.keyspace.records import CLIENT, LEASED, SYSTEM, KeyValue, lease_of, new_record
 from uring.keyspace.sessions import is_first_time
 from uring.keyspace.state import Readable, Transaction
 
 _CLIENT = CLIENT[0]
+_RAISED = SYSTEM + b"raised"
 _PAIR = struct.Struct(">II")
 
 
@@ -143,7 +146,7 @@ class StateMachine:
         continue with a snapshot.
         """
         history.skip_revisions(transaction, by)
-        leases.skip_ids(transaction, by)
+        leases.skip_ids(transaction, self.revision(transaction))
 
     def digest(self, state: Readable) -> bytes:
         """Return a hash of the whole state.  It is equal on all replicas at the same index."""
@@ -251,6 +254,20 @@ def _compact(transaction: Transaction, command: Compact, batch: Batch) -> Compac
     return result
 
 
+def _raise_counters(transaction: Transaction, command: RaiseCounters, batch: Batch) -> Result:
+    """Skip revisions and lease IDs; the result has the revision afterwards."""
+    if max(command.revision, command.lease) > REVISION_MAX:
+        return Refused("bad_request", f"the revision can be raised to at most {REVISION_MAX}")
+    leases.skip_ids(transaction, command.lease)
+    if command.revision > batch.revision:
+        # The history and the watches learn of a revision only by a change.
+        batch.revision = command.revision - 1
+        keys.put(transaction, Put(_RAISED, b""), batch)
+        batch.revision += 1
+        _compact(transaction, Compact(batch.revision), batch)  # watches cannot read across a gap
+    return PutResult(batch.revision, None)
+
+
 _COMMANDS: dict[type, Callable[[Transaction, Any, Batch], Result]] = {
     Put: _apply_operation,
     DeleteRange: _apply_operation,
@@ -261,4 +278,5 @@ _COMMANDS: dict[type, Callable[[Transaction, Any, Batch], Result]] = {
     Revoke: _end_lease,
     Expire: _end_lease,
     Compact: _compact,
+    RaiseCounters: _raise_counters,
 }

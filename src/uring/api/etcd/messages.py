@@ -371,6 +371,12 @@ class MoveLeaderRequest(Message, frozen=True):
     targetID: Unsigned = 0
 
 
+class RaiseRevisionRequest(Message, frozen=True):
+    """Only uring has this call."""
+
+    revision: int = 0
+
+
 # -- login -----------------------------------------------------------------------------------------
 
 

@@ -7,7 +7,7 @@ from typing import Any, TypeAlias
 
 from attrs import frozen
 
-from uring.api.etcd import auth, cluster, kv, lease, locks, maintenance
+from uring.api.etcd import auth, cluster, counters, kv, lease, locks, maintenance
 from uring.api.etcd import messages as m
 from uring.api.etcd.encoding import Message
 from uring.api.etcd.errors import Code, EtcdError
@@ -83,6 +83,12 @@ METHODS = (
         "maintenance/transfer-leadership",
         m.MoveLeaderRequest,
         maintenance.move_leader,
+    ),
+    Method(
+        "Maintenance/RaiseRevision",
+        "maintenance/raise-revision",
+        m.RaiseRevisionRequest,
+        counters.raise_revision,
     ),
     Method("Maintenance/Snapshot", "maintenance/snapshot", m.Empty, open=SnapshotStream),
     Method("Lock/Lock", "lock/lock", m.LockRequest, locks.lock, waits=True),
