@@ -2,5 +2,5 @@
 
 ``shared.py`` has the public class.  ``membership.py`` has a worker under one lease.  ``owners.py``
 finds the owner of the partition of a key.  ``counting.py`` has the number of partitions, and the
-partition of each key.
+partition of each key.  ``reports.py`` tells ``uring doctor`` whether a worker works.
 """

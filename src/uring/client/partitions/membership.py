@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from itertools import islice
 from typing import Any
 
@@ -15,10 +15,11 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from uring.client.followed_keys import follow
-from uring.client.keyspace import Item, put_op
+from uring.client.keyspace import Item, delete_op, put_op
 from uring.client.lease import RENEWALS, HeldLease
 from uring.client.partitions.counting import key_of
 from uring.client.partitions.partition import Partition
+from uring.client.partitions.reports import Report
 from uring.client.rest import RestClient
 from uring.errors import NotFound, UringError
 
@@ -59,13 +60,15 @@ class Membership:
     parts: dict[int, Partition] = field(factory=dict, init=False)
     """The partitions whose work may be running."""
     _lease: HeldLease = field(init=False)
+    _report: Report = field(init=False)
     _end: Deferred[None] = field(factory=Deferred, init=False)
     """Fires when the lease has ended."""
     has_ended: bool = field(default=False, init=False)
     _is_leaving: bool = field(default=False, init=False)
     _keeps_parts: bool = field(default=False, init=False)
     """Whether the partitions wait for this worker to return."""
-    _following: Deferred[None] | None = field(default=None, init=False)
+    _following: list[Deferred[None]] = field(factory=list, init=False)
+    """The watches of the worker's partitions, and of its own key."""
     _renewing: Deferred[None] | None = field(default=None, init=False)
     """The renewal of a lease that may have ended, with ``keep_on``."""
     _to_release: dict[str, Partition] = field(factory=dict, init=False)
@@ -86,7 +89,11 @@ class Membership:
         """Create the lease and the key of the worker.  Raises UringError."""
         try:
             await self._lease.begin()
-            joined = await self._store_worker(self._worker.weight)
+            lease = self._lease.id
+            self._report = Report(
+                self._calls, self._client.reactor, self._key("reports", lease), lease
+            )
+            joined = await self._store_worker(self._worker.weight, self._report.put_op())
         except UringError:
             with suppress(UringError):
                 await self._lease.end()  # a node may have stored the key
@@ -94,8 +101,10 @@ class Membership:
         except Exception:
             self._lease.stop()
             raise
-        self._following = Deferred.fromCoroutine(self._follow(joined))
-        self._following.addErrback(self._cannot_follow)
+        self._following = [
+            Deferred.fromCoroutine(watching).addErrback(self._cannot_follow)
+            for watching in (self._follow(joined), self._follow_own_key(joined))
+        ]
 
     async def until_over(self) -> None:
         """Wait until the lease and all work have ended."""
@@ -133,6 +142,16 @@ class Membership:
         await self._until_idle(self._retire(grace))
         await self._lease.end()
 
+    async def hand_back(self) -> None:
+        """Let the partitions move at once, now that the lease is lost and all work has ended.
+
+        A new leader may have given the lease its whole time again.  After a restore, the partitions
+        wait for this worker for as long (see ``uring.server.former_owners``).
+        """
+        await self.leave(0.0)
+        waiting = self._key("stopped", f"former-worker-{self._lease.id}")
+        await self._calls.txn(then=[delete_op(waiting)], repeatable=True)
+
     async def _store_stopped(self, grace: float) -> None:
         """Let the partitions wait for this worker after its lease has ended."""
         waiting = await self._calls.grant(max(1.0, grace))
@@ -153,13 +172,14 @@ class Membership:
     def close(self) -> None:
         """Stop all requests, and let the lease expire."""
         self._lease.stop()
-        for running in (self._following, self._renewing):
+        self._report.close()
+        for running in (*self._following, self._renewing):
             if running is not None:
                 running.cancel()
 
     # -- the lease -------------------------------------------------------------------------------
 
-    async def _store_worker(self, weight: int) -> int:
+    async def _store_worker(self, weight: int, *also: dict[str, Any]) -> int:
         """Store the key of the worker, and return its create revision.
 
         A request that was repeated may have stored the key twice.  The worker may have got
@@ -167,7 +187,7 @@ class Membership:
         """
         key, text = self._key("workers", self._lease.id), self._worker.text(weight)
         put = put_op(key, text, self._lease.id)
-        done = await self._calls.txn(then=[put], repeatable=True)
+        done = await self._calls.txn(then=[put, *also], repeatable=True)
         before = done.results[0]
         return done.revision if before is None else before.created
 
@@ -176,7 +196,7 @@ class Membership:
         return not self.has_ended and (self._keeps_on or self._lease.seconds_left > 0)
 
     def _lease_lost(self, reason: str) -> None:
-        if self._keeps_on:
+        if self._keeps_on and not self.has_ended:
             _log.warn(
                 "the work on {name} continues although {reason}",
                 name=self._partitions,
@@ -199,12 +219,13 @@ class Membership:
                 _log.info("a lease is not renewed: {error}", error=error)
 
     def _finish(self, reason: str) -> None:
-        """Stop all work, because the lease has ended."""
+        """Stop all work, because the lease has ended, or the key of the worker is gone."""
         if self.has_ended:
             return
         self.has_ended = True
-        if self._following is not None:
-            self._following.cancel()
+        self._report.close()
+        for watching in self._following:
+            watching.cancel()
         self._stop_all(reason)
         self._end.callback(None)
 
@@ -218,7 +239,20 @@ class Membership:
         prefix = self._key("owners", self._lease.id, "")
         async for keys, changed in follow(self._client, prefix, joined + 1):
             for key in changed:
-                self._update(int(key[len(prefix) :]), keys.get(key))
+                item = keys.get(key)
+                # An older key belonged to another worker with this ID, in another cluster.
+                if item is None or item.created > joined:
+                    self._update(int(key[len(prefix) :]), item)
+
+    async def _follow_own_key(self, joined: int) -> None:
+        """Finish when the key of the worker is gone: without it, the worker gets no partitions."""
+        key = self._key("workers", self._lease.id)
+        changes: Any = follow(self._client, key, joined)
+        async with aclosing(changes):
+            async for keys, _ in changes:
+                if key not in keys or keys[key].created != joined:
+                    break
+        self._finish("the key of this worker is gone")
 
     def _cannot_follow(self, failure: Any) -> None:
         if not failure.check(CancelledError):
@@ -252,9 +286,11 @@ class Membership:
             is_valid=self.is_valid,
             killed_after=self._lease.killed_after,
             on_end=self._ended,
+            on_failing=self._report.set_failing,
             was_offered=bool(about.get("failed_on")),
         )
         part.next = about.get("next")
+        self._report.received(part.token)
         if number in self.parts:
             self._successors[number] = part
         else:
@@ -273,6 +309,7 @@ class Membership:
         if self.parts.get(part.number) is not part:
             return
         del self.parts[part.number]
+        self._report.set_failing(part.number, False)
         waits = self._keeps_parts and part.next is None
         if not waits and not self.has_ended:
             self._to_release[part.key] = part

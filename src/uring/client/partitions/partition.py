@@ -38,6 +38,8 @@ class Partition(FencedKey):
     """Called, perhaps repeatedly, when the partition is lost and its work has ended."""
     was_offered: bool = False
     """Whether the previous owner gave the partition up because its work failed."""
+    _on_failing: Callable[[int, bool], None] = lambda number, is_failing: None
+    """Called with the number of the partition, and whether its work fails again and again."""
     stop_within: float | None = field(default=None, init=False)
     """Seconds after which this process is killed if cancelled work has not ended."""
     next: str | None = field(default=None, init=False)
@@ -80,6 +82,10 @@ class Partition(FencedKey):
         """Offer the partition to another worker, because the work fails here."""
         self._has_failed = True
         self._lose("its work fails")
+
+    def _set_failing(self, is_failing: bool) -> None:
+        if self._loss is None:
+            self._on_failing(self.number, is_failing)
 
     def release_op(self) -> dict[str, Any]:
         """Return the operation that tells the keeper that the work has ended."""

@@ -28,6 +28,8 @@ PAUSE_SECONDS, PAUSE_SECONDS_MAX = 1.0, 30.0
 """The pause before work starts again, which doubles after each failure, and its maximum."""
 FAILURES_MAX = 5
 """The number of failures in a row after which another worker gets the partition."""
+FAILURES_REPORTED = 3
+"""The number of failures in a row after which ``uring doctor`` reports the partition."""
 _log = Logger(namespace="uring.client")
 
 
@@ -190,6 +192,12 @@ class Partitions:
         part.stop_within = stop_within
         pause, failures = PAUSE_SECONDS, 0
         while part.is_held:
+            # Work that has failed, and now runs for longer than any pause, has recovered.
+            recovered = (
+                self._client.reactor.callLater(PAUSE_SECONDS_MAX, part._set_failing, False)
+                if failures
+                else None
+            )
             try:
                 await part.run(work(part))
                 pause, failures = PAUSE_SECONDS, 0
@@ -198,6 +206,10 @@ class Partitions:
                     break
                 _log.failure("the work on {part} has failed", part=part.title)
                 pause, failures = min(2 * pause, PAUSE_SECONDS_MAX), failures + 1
+            finally:
+                if recovered is not None and recovered.active():
+                    recovered.cancel()
+            part._set_failing(failures >= FAILURES_REPORTED)
             if failures >= FAILURES_MAX and not part.was_offered:
                 part.give_up()
             with suppress(LockLost):
@@ -234,20 +246,21 @@ class Partitions:
         self._membership = membership
 
     async def _join_again(self) -> None:
-        """Join again with a new lease whenever the present one has ended."""
+        """Join again with a new lease whenever the present one, or its key, is gone."""
         while (ended := self._membership) is not None:
             await ended.until_over()
             ended.close()
             _log.info("a worker of {name} joins again", name=self.name)
             while self._membership is ended:
                 try:
+                    # The number may be gone, too: it was deleted, or an older backup was restored.
+                    self._count = await counting.create(self._calls, self.name, self._count)
                     await self._join()
                 except UringError as error:
                     _log.info("joining {name} has failed: {error}", name=self.name, error=error)
                     await deferLater(self._client.reactor, RETRY_SECONDS)
-            # A new leader may have given the old lease its whole time again.
             with suppress(UringError):
-                await ended.leave(0.0)
+                await ended.hand_back()
 
     def _add(self, part: Partition) -> None:
         self._count = part.count
