@@ -147,6 +147,12 @@ COMMANDS: list[tuple[str, str, dict[str, Any], str, bool]] = [
     ("KV", "KeepAlive", {"lease": "{mine}"}, WRITE, True),
     ("KV", "Revoke", {"lease": "{mine}"}, WRITE, True),
     ("KV", "Revoke", {"lease": "{other}"}, WRITE, False),
+    ("KV", "Lock", {"name": "p/l", "lease": "{mine}"}, WRITE, True),
+    ("KV", "Lock", {"name": "q/l", "lease": 99, "ttl": 5}, WRITE, False),
+    ("KV", "Unlock", {"name": "p/l", "lease": "{mine}", "token": 1}, WRITE, True),
+    ("KV", "Unlock", {"name": "q/l", "lease": "{mine}", "token": 1}, WRITE, False),
+    ("KV", "Watch", {"channel": "kv", "prefix": "p/"}, READ, True),
+    ("KV", "Watch", {"channel": "kv", "prefix": "q/"}, READ, False),
     ("KV", "Subscribe", {"channel": "kv", "prefix": "p/"}, READ, True),
     ("KV", "Subscribe", {"channel": "kv", "prefix": "q/"}, READ, False),
     ("KV", "Subscribe", {"channel": "kv"}, READ, False),
@@ -173,5 +179,5 @@ COMMANDS: list[tuple[str, str, dict[str, Any], str, bool]] = [
     ("MRing", "FinishHandoff", {"vnode": 0, "lease": 1, "joined": 1}, WRITE, False),
 ]
 
-CONVERSATION = frozenset(("Select", "As", "Auth", "Unsubscribe"))
+CONVERSATION = frozenset(("Select", "As", "Auth", "Unsubscribe", "Cancel"))
 """Commands that concern the conversation itself, which anybody may have."""

@@ -17,7 +17,10 @@ from uring.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 
 KEYS = st.sampled_from(["a", "ä", "binary"])
 GETS = st.fixed_dictionaries({"rid": st.integers(-9, 99), "key": KEYS})
-PUTS = st.fixed_dictionaries({"rid": st.integers(-9, 99), "key": KEYS, "store": st.text()})
+PUTS = st.fixed_dictionaries(
+    {"rid": st.integers(-9, 99), "key": KEYS, "store": st.text()},
+    optional={"returns": st.sampled_from(["old", "revision"]), "idempotency_key": KEYS},
+)
 RUNS = st.lists(st.fixed_dictionaries({"Get": GETS})) | st.lists(
     st.fixed_dictionaries({"Put": PUTS})
 )
@@ -26,6 +29,8 @@ UNUSUAL: dict[str, list[Any]] = {
     "key": ["", "\ud800", "😀" * (KEY_BYTES_MAX // 4), "😀" * (KEY_BYTES_MAX // 4 + 1)],
     "store": [None, "ä" * (VALUE_BYTES_MAX // 2 + 1)],
     "revision": [1],
+    "idempotency_key": ["", None, "ä" * 255],
+    "returns": ["new", None],
     "unknown": [1],
 }
 

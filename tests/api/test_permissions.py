@@ -250,13 +250,15 @@ class CommandTests(AccessTestCase):
                 command = {name: {"rid": 1, **given}}
                 await socket.ask({"Select": {"rid": 0, "protocol": protocol}})
                 before = self.gateway.applied
-                if name != "Subscribe":
+                if name not in ("Subscribe", "Watch", "Lock"):
                     await self._check(socket, command, wanted, who)
                     await self._check(socket, [command], wanted, who)
                 await socket.ask({"Select": {"rid": 0, "protocol": "Version"}})
                 await self._check(
                     socket, {"As": {"protocol": protocol, "cmd": command}}, wanted, who
                 )
+                if name in ("Watch", "Lock"):
+                    socket.send({"Cancel": {"rid": 1}})
                 if wanted:
                     self.assertEqual(self.gateway.applied, before, (who, command))
 

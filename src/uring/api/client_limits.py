@@ -25,6 +25,8 @@ class Limits:
     """Unanswered commands of a WebSocket; the node reads no more messages beyond this."""
     subscriptions: int = 64
     """Subscriptions of a WebSocket; each may have 128 KiB in a buffer."""
+    streams: int = 10_000
+    """Watches and locks of a WebSocket.  All threads and tasks of a process share one."""
     fragments: int = 4096
     """Frames of a WebSocket message; even empty frames take memory."""
     turn_bytes: int = 256 * 1024

@@ -176,7 +176,13 @@ class EtcdEngine(WithoutMembers):
 
     # -- requests --------------------------------------------------------------------------------
 
-    def submit(self, commands: Sequence[Command], done: Done, check: Check | None = None) -> None:
+    def submit(
+        self,
+        commands: Sequence[Command],
+        done: Done,
+        check: Check | None = None,
+        client: object = None,
+    ) -> None:
         checked_at, deadline = self.access.revision, self.seconds() + TIMEOUT_SECONDS
 
         async def run() -> list[Any]:

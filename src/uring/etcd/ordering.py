@@ -10,7 +10,7 @@ from attrs import define, field
 from twisted.internet.defer import DeferredLock
 
 from uring.auth.permissions import needed
-from uring.keyspace.commands import Command
+from uring.keyspace.commands import Command, Grant, Revoke
 
 T = TypeVar("T")
 
@@ -25,7 +25,7 @@ class Ordering:
 
     async def run(self, commands: Iterable[Command], work: Callable[[], Awaitable[T]]) -> T:
         """Return the result of ``work``, which begins after all earlier work on the same keys."""
-        names = {name for command in commands for name, _ in needed(command).ranges}
+        names = {name for command in commands for name in _names(command)}
         locks = [self._locks.setdefault(name, DeferredLock()) for name in names]
         for turn in [lock.acquire() for lock in locks]:
             await turn
@@ -34,6 +34,15 @@ class Ordering:
         finally:
             # Many waiting writes may fail at once, and must not do so within each other's calls.
             self._clock.callLater(0, _release, locks)
+
+
+def _names(command: Command) -> list[bytes]:
+    """Return the keys or the lease of ``command``.  The name of a key never begins with a digit."""
+    if isinstance(command, Revoke):
+        return [b"%d" % command.lease]
+    if isinstance(command, Grant) and command.id:
+        return [b"%d" % command.id]
+    return [name for name, _ in needed(command).ranges]
 
 
 def _release(locks: Iterable[DeferredLock]) -> None:

@@ -33,12 +33,17 @@ class State:
     def get(self, key: bytes) -> bytes | None:
         return self._items.get(key)
 
-    def iterate(self, prefix: bytes, start: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
+    def iterate(
+        self, prefix: bytes, start: bytes = b"", stop: bytes = b""
+    ) -> Iterator[tuple[bytes, bytes]]:
         for place in range(bisect_left(self._names, max(prefix, start)), len(self._names)):
             name = self._names[place]
-            if not name.startswith(prefix):
+            if not name.startswith(prefix) or (stop and name >= stop):
                 return
             yield name, self._items[name]
+
+    def iterate_keys(self, prefix: bytes, start: bytes = b"", stop: bytes = b"") -> Iterator[bytes]:
+        return (name for name, _ in self.iterate(prefix, start, stop))
 
     def close(self) -> None:
         """Views of our own state are closed, too."""

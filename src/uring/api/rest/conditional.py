@@ -14,8 +14,9 @@ from typing import Any
 from msgspec import Struct
 from twisted.web.http_headers import Headers
 
+from uring.api.schema.conditions import EXISTS, Condition, conditional, repeatable
 from uring.errors import BadRequest
-from uring.keyspace.commands import Compare, DeleteRange, Once, Operator, Put, Range, Txn
+from uring.keyspace.commands import DeleteRange, Put
 from uring.keyspace.limits import ONCE_KEY_BYTES_MAX
 from uring.keyspace.records import KeyValue
 
@@ -24,21 +25,14 @@ _ETAG = re.compile(r'"([0-9]{1,19})"')
 
 
 class Conditions(Struct, frozen=True):
-    comparison: tuple[Operator, int] | None = None
-    """How the revision of the key must compare with a number; that of a missing key is 0."""
+    comparison: Condition | None = None
     idempotency_key: str | None = None
     lease: int = 0
     """The lease to which the key is attached; 0 for none."""
 
     def command(self, op: Put | DeleteRange) -> Any:
         """Return the command that carries out ``op`` if the key fulfils the conditions."""
-        if self.comparison is None:
-            return self.repeatable(op)
-        compare = Compare(op.key, "mod", *self.comparison)
-        return self.repeatable(Txn((compare,), (op,), (Range(op.key),)))
-
-    def repeatable(self, command: Any) -> Any:
-        return Once(self.idempotency_key, command) if self.idempotency_key else command
+        return repeatable(conditional(op, self.comparison), self.idempotency_key)
 
 
 def parse_conditions(headers: Headers, lease: int = 0) -> Conditions:
@@ -49,7 +43,7 @@ def parse_conditions(headers: Headers, lease: int = 0) -> Conditions:
     match, none_match = _single(headers, b"if-match"), _single(headers, b"if-none-match")
     if match is not None and none_match is not None:
         raise BadRequest("send either If-Match or If-None-Match, not both")
-    comparison: tuple[Operator, int] | None = None
+    comparison: Condition | None = None
     if none_match is not None:
         if none_match != "*":
             raise BadRequest(
@@ -57,7 +51,7 @@ def parse_conditions(headers: Headers, lease: int = 0) -> Conditions:
             )
         comparison = ("=", 0)
     elif match == "*":
-        comparison = (">", 0)
+        comparison = EXISTS
     elif match is not None:
         tag = _ETAG.fullmatch(match)
         if tag is None or not 0 < int(tag[1]) < 1 << 63:

@@ -15,12 +15,13 @@ from uring.api.rest.conditional import HEADERS, Conditions, is_unchanged, parse_
 from uring.api.rest.parameters import ReadParameters, parse_query, text_after
 from uring.api.schema import kv, replies
 from uring.api.schema.arguments import Arguments, Id, Revision, Value
+from uring.api.schema.conditions import failure, repeatable
 from uring.api.schema.decode import decode
 from uring.api.schema.kv import previous_value
 from uring.api.schema.replies import Response
 from uring.api.schema.values import dumps, key_name, key_to_json, text_or_bytes
 from uring.engine.interface import Engine
-from uring.errors import BadRequest, NotFound, PreconditionFailed, UringError
+from uring.errors import BadRequest, NotFound, UringError
 from uring.keyspace.commands import (
     DeleteRange,
     DeleteResult,
@@ -204,7 +205,7 @@ class Keys(Resource):
         """Compare and swap; on the old path, a missing key or an equal value is no conflict."""
         given = decode(body, CasBody)
         swap = kv.Cas(key[1:].decode(), given.store, given.check)
-        command = swap.request()
+        command = swap.transaction()
         if is_old and given.check is not None:
             # A missing key has no other value than ``check``.
             compare = replace(command.compares[0], operator="!=")
@@ -221,7 +222,7 @@ class Keys(Resource):
             else:
                 respond(replies.refused(error, key=swap.key, value=value))
 
-        self.gateway.submit([conditions.repeatable(command)], done)
+        self.gateway.submit([repeatable(command, conditions.idempotency_key)], done)
 
 
 def _present(found: KeyValue, parameters: GetParameters, headers: Headers | None) -> Response:
@@ -238,9 +239,8 @@ def _present(found: KeyValue, parameters: GetParameters, headers: Headers | None
 
 def _failed(name: bytes, found: KeyValue | None) -> Response:
     """Return the response if a condition does not hold, with the present revision."""
-    detail = "the key has changed since, or exists already" if found else "the key does not exist"
-    revision = found.mod_revision if found else 0
-    error, key = PreconditionFailed(detail), text_or_bytes(name[1:])
+    error, revision = failure(found)
+    key = text_or_bytes(name[1:])
     return replace(replies.refused(error, key=key, revision=revision), etag=revision or None)
 
 

@@ -13,6 +13,7 @@ from uring.api.rest.parameters import ReadParameters, parse_id, parse_query
 from uring.api.rest.routes import Routes, as_json, body, respond, sized
 from uring.api.schema import kv, replies
 from uring.api.schema.arguments import Arguments, Consistency, Count, LeaseId
+from uring.api.schema.conditions import repeatable
 from uring.api.schema.decode import decode_list
 from uring.api.schema.values import text_or_bytes
 from uring.api.websocket.session import Session
@@ -72,8 +73,8 @@ class KeyspaceRoutes(Routes):
                 "a transaction takes its conditions from the body; leave If-Match and "
                 "If-None-Match out"
             )
-        txn = body(request, kv.Txn)
-        (result,) = await write(self.gateway, conditions.repeatable(txn.request()))
+        txn = body(request, kv.TxnBody)
+        (result,) = await write(self.gateway, repeatable(txn.request(), conditions.idempotency_key))
         return respond(request, txn.outcome(result))
 
     @app.route("/lease", methods=["POST"])

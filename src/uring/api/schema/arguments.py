@@ -13,7 +13,13 @@ from msgspec import Meta, Struct
 from uring.engine.interface import Engine
 from uring.errors import NotFound, UringError
 from uring.keyspace.commands import Command, Query
-from uring.keyspace.limits import KEY_BYTES_MAX, LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN, VALUE_BYTES_MAX
+from uring.keyspace.limits import (
+    KEY_BYTES_MAX,
+    LEASE_TTL_MS_MAX,
+    LEASE_TTL_MS_MIN,
+    ONCE_KEY_BYTES_MAX,
+    VALUE_BYTES_MAX,
+)
 
 _INT64_MAX = (1 << 63) - 1
 PAGE_MAX = 1000
@@ -23,6 +29,7 @@ PAGE_BYTES = 1 << 20
 Key: TypeAlias = Annotated[str, Meta(min_length=1, max_length=KEY_BYTES_MAX)]
 Prefix: TypeAlias = Annotated[str, Meta(max_length=KEY_BYTES_MAX)]
 Value: TypeAlias = Annotated[str, Meta(max_length=VALUE_BYTES_MAX)]
+IdempotencyKey: TypeAlias = Annotated[str, Meta(min_length=1, max_length=ONCE_KEY_BYTES_MAX)]
 Count: TypeAlias = Annotated[int, Meta(ge=1, le=PAGE_MAX)]
 Id: TypeAlias = Annotated[int, Meta(ge=1, le=_INT64_MAX)]
 Revision: TypeAlias = Annotated[int, Meta(ge=0, le=_INT64_MAX)]

@@ -13,6 +13,7 @@ from uring.api.schema.arguments import (
     Arguments,
     Consistency,
     Count,
+    IdempotencyKey,
     Key,
     LeaseId,
     Number,
@@ -24,6 +25,7 @@ from uring.api.schema.arguments import (
     Value,
     Write,
 )
+from uring.api.schema.conditions import EXISTS, Condition, conditional, failure, repeatable
 from uring.api.schema.values import key_name, key_to_json, text_or_bytes
 from uring.errors import BadRequest, Conflict, NotFound
 from uring.keyspace import commands
@@ -36,6 +38,16 @@ from uring.keyspace.records import CLIENT, KeyValue
 def previous_value(item: KeyValue | None) -> str | bytes | None:
     """Return the value of a key before a change."""
     return None if item is None else text_or_bytes(item.value)
+
+
+class Base64(Arguments, frozen=True):
+    """A value that is not UTF-8."""
+
+    base64: bytes
+
+
+def value_bytes(value: str | Base64) -> bytes:
+    return value.encode() if isinstance(value, str) else value.base64
 
 
 class Get(Read, frozen=True):
@@ -53,24 +65,56 @@ class Get(Read, frozen=True):
         return text_or_bytes(result.items[0].value) if result.items else None
 
 
-class Put(Write, frozen=True):
+class KeyChange(Write, frozen=True, kw_only=True):
+    """A change of one key, if it has the revision ``if_revision``; 0 is that of a missing key."""
+
+    if_revision: Revision | Literal["*"] | None = None
+    idempotency_key: IdempotencyKey | None = None
+
+    def operation(self) -> commands.Put | DeleteRange:
+        raise NotImplementedError
+
+    def changed(self, result: Any) -> Outcome:
+        """Return the outcome for the ``result`` of the operation."""
+        raise NotImplementedError
+
+    def request(self) -> Any:
+        condition: Condition | None = None
+        if self.if_revision is not None:
+            condition = EXISTS if isinstance(self.if_revision, str) else ("=", self.if_revision)
+        return repeatable(conditional(self.operation(), condition), self.idempotency_key)
+
+    def outcome(self, result: Any) -> Outcome:
+        if not isinstance(result, commands.TxnResult):
+            return self.changed(result)
+        if result.succeeded:
+            return self.changed(result.results[0])
+        error, revision = failure(found(result.results[0]))
+        return error.status, revision, error
+
+
+class Put(KeyChange, frozen=True):
     key: Key
-    store: Value
+    store: Value | Base64
+    lease: LeaseId = 0
+    returns: Literal["old", "revision"] = "old"
 
-    def request(self) -> commands.Put:
-        return commands.Put(key_name(self.key), self.store.encode())
+    def operation(self) -> commands.Put:
+        return commands.Put(key_name(self.key), value_bytes(self.store), self.lease)
 
-    def outcome(self, result: commands.PutResult) -> Outcome:
+    def changed(self, result: commands.PutResult) -> Outcome:
+        if self.returns == "revision":
+            return 201, result.revision, None
         return 201, previous_value(result.previous), None
 
 
-class Delete(Write, frozen=True):
+class Delete(KeyChange, frozen=True):
     key: Key
 
-    def request(self) -> DeleteRange:
+    def operation(self) -> DeleteRange:
         return DeleteRange(key_name(self.key))
 
-    def outcome(self, result: commands.DeleteResult) -> Outcome:
+    def changed(self, result: commands.DeleteResult) -> Outcome:
         if not result.previous:
             return 404, None, NotFound("the key does not exist")
         return 200, previous_value(result.previous[0]), None
@@ -80,16 +124,20 @@ class Cas(Write, frozen=True):
     """Store a value if the key has the value ``check``; None means that it must not exist."""
 
     key: Key
-    store: Value
-    check: Value | None = None
+    store: Value | Base64
+    check: Value | Base64 | None = None
+    idempotency_key: IdempotencyKey | None = None
 
-    def request(self) -> commands.Txn:
+    def request(self) -> Any:
+        return repeatable(self.transaction(), self.idempotency_key)
+
+    def transaction(self) -> commands.Txn:
         name = key_name(self.key)
         if self.check is None:
             compare = Compare(name, "create", "=", 0)
         else:
-            compare = Compare(name, "value", "=", self.check.encode())
-        put = commands.Put(name, self.store.encode())
+            compare = Compare(name, "value", "=", value_bytes(self.check))
+        put = commands.Put(name, value_bytes(self.store))
         return commands.Txn((compare,), (put,), (Range(name),), CAS)
 
     def outcome(self, result: commands.TxnResult) -> Outcome:
@@ -99,14 +147,8 @@ class Cas(Write, frozen=True):
         return 409, previous_value(found(done)), Conflict("the key has another value")
 
 
-class Look(Read, frozen=True):
+class Look(Get, frozen=True):
     """Read a key with its revisions and lease."""
-
-    key: Key
-    revision: Revision = 0
-
-    def request(self) -> Range:
-        return Range(key_name(self.key), revision=self.revision)
 
     def to_json(self, result: commands.RangeResult) -> Any:
         return key_to_json(result.items[0]) if result.items else None
@@ -162,16 +204,6 @@ def _decode_cursor(cursor: str) -> bytes:
     return key
 
 
-class Base64(Arguments, frozen=True):
-    """A value that is not UTF-8."""
-
-    base64: bytes
-
-
-def _value_bytes(value: str | Base64) -> bytes:
-    return value.encode() if isinstance(value, str) else value.base64
-
-
 class Comparison(Arguments, frozen=True):
     key: Key
     target: Literal["revision", "created", "version", "lease", "value"]
@@ -180,7 +212,7 @@ class Comparison(Arguments, frozen=True):
 
     def request(self) -> Compare:
         target: Any = {"revision": "mod", "created": "create"}.get(self.target, self.target)
-        operand = self.to if isinstance(self.to, int) else _value_bytes(self.to)
+        operand = self.to if isinstance(self.to, int) else value_bytes(self.to)
         return Compare(key_name(self.key), target, self.op, operand)
 
 
@@ -196,7 +228,9 @@ Operation: TypeAlias = Annotated[
 Operations: TypeAlias = Annotated[list[Operation], Meta(max_length=TXN_OPERATIONS_MAX)]
 
 
-class Txn(Write, frozen=True, rename={"otherwise": "else"}):
+class TxnBody(Write, frozen=True, rename={"otherwise": "else"}):
+    """A transaction in REST, where the idempotency key is a header."""
+
     compare: Annotated[list[Comparison], Meta(max_length=TXN_OPERATIONS_MAX)] = []
     then: Operations = []
     otherwise: Operations = []
@@ -219,13 +253,20 @@ class Txn(Write, frozen=True, rename={"otherwise": "else"}):
         return 200, data, None
 
 
+class Txn(TxnBody, frozen=True):
+    idempotency_key: IdempotencyKey | None = None
+
+    def request(self) -> Any:
+        return repeatable(super().request(), self.idempotency_key)
+
+
 def _operation(operation: Operation) -> Op:
     ((kind, arguments),) = operation.items()
     name, store = key_name(arguments.key), arguments.store
     if kind == "Put":
         if store is UNSET:
             raise BadRequest("Put needs the field store")
-        return commands.Put(name, _value_bytes(store), arguments.lease or 0)
+        return commands.Put(name, value_bytes(store), arguments.lease or 0)
     if store is not UNSET or arguments.lease is not UNSET:
         raise BadRequest(f"{kind} has no field but key")
     return Range(name) if kind == "Get" else DeleteRange(name)

@@ -11,7 +11,7 @@ from typing import Any, Literal, TypeAlias
 import msgspec
 from msgspec import Raw, Struct
 
-from uring.api.schema import kv, members, ring
+from uring.api.schema import kv, locks, members, ring
 from uring.api.schema.arguments import Arguments, Prefix, Revision
 from uring.api.schema.decode import decode
 from uring.errors import BadRequest
@@ -62,6 +62,18 @@ class Unsubscribe(Arguments, frozen=True):
     prefix: Prefix | None = None
 
 
+class Watch(WatchArguments, frozen=True, kw_only=True):
+    """A subscription that is known by its rid, which all of its messages have."""
+
+    rid: int
+
+
+class Cancel(Arguments, frozen=True):
+    """End the messages of a Watch or a Lock."""
+
+    rid: int
+
+
 Commands: TypeAlias = dict[str, type[Any]]
 """The type of the arguments of each command."""
 
@@ -77,13 +89,13 @@ def _with_rid(shapes: Iterable[type[Arguments]]) -> Commands:
 
 CONTROL: Commands = {
     **_with_rid((Select, Auth, members.Status, Version)),
-    **{shape.__name__: shape for shape in (As, Subscribe, Unsubscribe)},
+    **{shape.__name__: shape for shape in (As, Subscribe, Unsubscribe, Watch, Cancel)},
 }
 """The commands of every protocol."""
 _NOT_IN_AS = ("As", "Select", "Auth")
 _MEMBERS = _with_rid(members.COMMANDS)
 PROTOCOLS: dict[Protocol, Commands] = {
-    "KV": {**_with_rid(kv.COMMANDS), **CONTROL},
+    "KV": {**_with_rid(kv.COMMANDS), "Lock": locks.Lock, "Unlock": locks.Unlock, **CONTROL},
     "MRing": {**_with_rid(ring.COMMANDS), **CONTROL},
     "URing": {**_MEMBERS, "Members": _MEMBERS["GetNodes"], **CONTROL},
     "Status": {"Get": CONTROL["Status"], **CONTROL},

@@ -19,6 +19,7 @@ from uring.errors import (
     InternalError,
     MethodNotAllowed,
     OutcomeUnknown,
+    PreconditionFailed,
     TooLarge,
     Unauthorized,
     UringError,
@@ -103,28 +104,31 @@ class _TextReply(Struct, frozen=True, gc=False):
 
     rid: int
     code: int
-    data: str | None
+    data: str | int | None
 
 
 _encode = msgspec.json.Encoder().encode
 
 
 def reply(rid: int, code: int, data: Any) -> bytes:
-    if data is None or type(data) is str:
+    if data is None or type(data) is str or type(data) is int:
         return _encode(_TextReply(rid, code, data))
     return dumps({"rid": rid, "code": code, "data": data})
 
 
-def refusal(rid: int | None, error: UringError) -> bytes:
-    """Return the reply to a command that is refused."""
-    return dumps({"rid": rid, "code": error.status, "data": None, "error": problem(error)})
+def refusal(rid: int | None, error: UringError, **more: Any) -> bytes:
+    """Return the reply to a command that is refused; ``more`` is added to the problem object."""
+    return dumps({"rid": rid, "code": error.status, "data": None, "error": problem(error, **more)})
 
 
 def result_reply(arguments: Any, result: Any) -> bytes:
     """Return the reply to a command or query with the engine's ``result``."""
     if isinstance(result, (UringError, Refused)):
         return refusal(getattr(arguments, "rid", None), to_error(result))
-    return outcome_reply(arguments, arguments.outcome(result))
+    _, data, error = outcome = arguments.outcome(result)
+    if type(error) is PreconditionFailed:
+        return refusal(getattr(arguments, "rid", None), error, key=arguments.key, revision=data)
+    return outcome_reply(arguments, outcome)
 
 
 def outcome_reply(arguments: Any, outcome: Outcome) -> bytes:

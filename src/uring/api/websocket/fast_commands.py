@@ -1,4 +1,4 @@
-"""A fast decoder and encoder for the most common commands: Put and Get without options.
+"""A fast decoder and encoder for the most common commands: Put and Get of text, without conditions.
 
 All other messages, including invalid ones, are left to :mod:`uring.api.schema.messages`.  The
 requests and the replies are the same as those of :mod:`uring.api.schema.kv`.
@@ -7,15 +7,15 @@ requests and the replies are the same as those of :mod:`uring.api.schema.kv`.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any, Literal, TypeAlias
 
 import msgspec
 from msgspec import Meta, Struct
 
-from uring.api.schema.arguments import Number, Value
+from uring.api.schema.arguments import IdempotencyKey, Number, Value
 from uring.api.schema.replies import refusal, reply, to_error
 from uring.api.schema.values import text_or_bytes
-from uring.keyspace.commands import Put, PutResult, Range, RangeResult
+from uring.keyspace.commands import Once, Put, PutResult, Range, RangeResult
 from uring.keyspace.limits import KEY_BYTES_MAX
 from uring.keyspace.records import CLIENT, value_start
 
@@ -34,6 +34,15 @@ class _Get(_Strict):
 
 class _Put(_Get):
     store: Value
+    returns: Literal["old", "revision"] = "old"
+    idempotency_key: IdempotencyKey | None = None
+
+
+class _Reply(Struct, gc=False):
+    """The arguments of a put that its reply needs; the value is not kept while the put waits."""
+
+    rid: int
+    has_revision: bool
 
 
 class _GetMessage(_Strict):
@@ -48,37 +57,45 @@ _decode_get = msgspec.json.Decoder(_GetMessage).decode
 _decode_put = msgspec.json.Decoder(_PutMessage).decode
 
 
-def decode(texts: Sequence[bytes]) -> tuple[bool, list[int], list[Any]] | None:
-    """Return whether the messages are reads, their rids, and their requests to the engine.
+def decode(texts: Sequence[bytes]) -> tuple[bool, list[Any], list[Any]] | None:
+    """Return whether the messages are reads, their arguments, and their requests to the engine.
 
     Return None unless all messages are plain puts, or all are plain gets.
     """
-    start, rids = texts[0][:6], []
+    start = texts[0][:6]
+    arguments: list[Any] = []
     requests: list[Any] = []
     try:
         if start == b'{"Put"':
             for text in texts:
                 put = _decode_put(text).Put
-                rids.append(put.rid)
-                requests.append(Put(CLIENT + put.key.encode(), put.store.encode()))
-            return False, rids, requests
+                arguments.append(_Reply(put.rid, put.returns == "revision"))
+                command, once = (
+                    Put(CLIENT + put.key.encode(), put.store.encode()),
+                    put.idempotency_key,
+                )
+                requests.append(Once(once, command) if once else command)
+            return False, arguments, requests
         if start == b'{"Get"':
             for text in texts:
                 get = _decode_get(text).Get
-                rids.append(get.rid)
+                arguments.append(get)
                 requests.append(Range(CLIENT + get.key.encode()))
-            return True, rids, requests
+            return True, arguments, requests
     except (msgspec.DecodeError, UnicodeError):
         pass
     return None
 
 
-def encode(rids: Sequence[int], results: Sequence[Any]) -> list[bytes]:
+def encode(arguments: Sequence[Any], results: Sequence[Any]) -> list[bytes]:
     """Return the replies with the engine's ``results`` for the requests of :func:`decode`."""
     replies = []
-    for place, rid in enumerate(rids):
-        result = results[place]
+    for place, given in enumerate(arguments):
+        rid, result = given.rid, results[place]
         if type(result) is PutResult:
+            if given.has_revision:
+                replies.append(b'{"rid":%d,"code":201,"data":%d}' % (rid, result.revision))
+                continue
             code, item = 201, result.previous
         elif type(result) is RangeResult:
             code, item = (200, result.items[0]) if result.items else (404, None)

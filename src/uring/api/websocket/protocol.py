@@ -23,6 +23,8 @@ from uring.peers.sockets import write_now
 
 _log = Logger(namespace="uring.websocket")
 
+SUBPROTOCOL = "uring.2"
+"""For clients that send all their calls, watches and renewals over one connection."""
 FLUSHES_A_TURN = 500
 """The number of clients that are sent to in one reactor turn, which takes about 5 ms."""
 TEXTS = 64
@@ -51,6 +53,11 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
     _is_queued = False
     _full = False
     _busy = False
+    _allowance = 0
+    """Bytes that may still be read although the socket is full, so that renewals are served."""
+
+    def onConnect(self, request: Any) -> str | None:
+        return SUBPROTOCOL if SUBPROTOCOL in request.protocols else None
 
     def onOpen(self) -> None:
         factory = self.factory
@@ -69,6 +76,7 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
             full=lambda: self._full,
             hang_up=self._hang_up,
             authenticate=lambda token: factory.authenticator.authenticate(token, peer).guard,
+            is_multiplexed=self.websocket_protocol_in_use == SUBPROTOCOL,
         )
         factory.open.add(self)
         # Before the upgrade, the HTTP channel was the producer.
@@ -137,6 +145,9 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
 
     def _dataReceived(self, data: bytes) -> None:
         """Handle received data until the turn of this client is over."""
+        if self._full:
+            self._allowance -= len(data)
+            self._regulate()
         if self._is_queued:
             self._unread += data
             return
@@ -223,6 +234,9 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
             if self._held > self.factory.limits.backlog_bytes:
                 _log.warn("{peer} does not read its replies and is closed", peer=self.peer)
                 self.dropConnection(abort=True)
+            elif self._allowance > 0 and self._held > self.factory.limits.turn_bytes:
+                self._allowance = 0
+                self._regulate()
         elif self._held > self.factory.limits.turn_bytes:
             self._flush()
         elif not self._flushing:
@@ -237,6 +251,8 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
         write_now(self.transport, text_frames(replies))
 
     def pauseProducing(self) -> None:
+        if not self._full and self.session is not None and self.session.is_multiplexed:
+            self._allowance = 2 * self.factory.limits.message_bytes
         self._full = True
         self._regulate()
 
@@ -245,7 +261,7 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
         self._regulate()
         self._flush()
         if self.session is not None:
-            self.session.subscriptions.resume()
+            self.session.resume()
 
     def stopProducing(self) -> None:
         """Do nothing; onClose follows."""
@@ -259,7 +275,7 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
         self._regulate()
 
     def _regulate(self) -> None:
-        if self._full or self._busy or self._is_queued:
+        if (self._full and self._allowance <= 0) or self._busy or self._is_queued:
             self.transport.pauseProducing()
         else:
             self.transport.resumeProducing()

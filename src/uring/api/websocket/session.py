@@ -14,12 +14,15 @@ from twisted.python.failure import Failure
 
 from uring.api.client_limits import Limits
 from uring.api.guard import Guard
-from uring.api.schema import messages, replies
+from uring.api.schema import kv, messages, replies
 from uring.api.schema.arguments import Read, Task, Write
 from uring.api.schema.decode import decode_list
+from uring.api.schema.locks import Lock
 from uring.api.schema.messages import Commands
 from uring.api.schema.values import dumps
 from uring.api.websocket import fast_commands
+from uring.api.websocket.locks import Contender
+from uring.api.websocket.paced_reads import PacedReads
 from uring.api.websocket.subscriptions import Subscriptions
 from uring.engine.callbacks import Done
 from uring.engine.interface import Engine
@@ -30,6 +33,8 @@ SendAll: TypeAlias = Callable[[Sequence[bytes]], None]
 
 READS_MAX = 16
 """Reads that are answered together: their values are in memory at the same time."""
+WRITES_MAX = 64
+"""The same for writes, whose results have the old values.  A transaction is answered alone."""
 
 _KV = messages.PROTOCOLS["KV"]
 _log = Logger(namespace="uring.websocket")
@@ -54,11 +59,13 @@ class Session:
     send_now: SendAll | None = field(default=None, kw_only=True)
     """Sends replies without waiting for more, because no other command is in flight."""
     full: Callable[[], bool] = field(default=lambda: False, kw_only=True)
-    """Tells whether the client reads too slowly; see :meth:`.Subscriptions.resume`."""
+    """Tells whether the client reads too slowly; see :meth:`resume`."""
     hang_up: Callable[[str], None] = field(default=lambda reason: None, kw_only=True)
     """Closes the connection for a reason."""
     authenticate: Callable[[str], Guard] = field(default=_no_tokens, kw_only=True)
     """Returns the engine for a token.  Raises UringError."""
+    is_multiplexed: bool = field(default=False, kw_only=True)
+    """Whether the client has chosen the subprotocol: KV is selected, and reads are paced."""
     subscriptions: Subscriptions = field(init=False)
     in_flight: int = field(default=0, init=False)
     """Commands that wait for their replies."""
@@ -66,6 +73,7 @@ class Session:
     """The commands of the selected protocol."""
     _queued: list[tuple[Write | Read, Any, Any]] = field(factory=list, init=False)
     """Arguments of the same type, their requests and, in a list, functions for the replies."""
+    _reads: PacedReads = field(init=False)
     _is_busy: bool = field(default=False, init=False)
     _closed: bool = field(default=False, init=False)
 
@@ -73,6 +81,9 @@ class Session:
         self.subscriptions = Subscriptions(
             self.gateway, self.limits, self.send, self.full, self.hang_up
         )
+        self._reads = PacedReads(self.send, self.full)
+        if self.is_multiplexed:
+            self._commands = _KV
 
     def received(self, *texts: bytes) -> None:
         self.gateway.measures.messages += len(texts)
@@ -91,10 +102,16 @@ class Session:
         error = BadRequest("send JSON in text messages, not in binary messages")
         self.send(replies.refusal(None, error))
 
+    def resume(self) -> None:
+        """Send what was held back, because the client reads again."""
+        self.subscriptions.resume()
+        self._reads.resume()
+
     def close(self) -> None:
         """End the subscriptions; commands that were received are still carried out."""
         self._closed = True
         self.subscriptions.close()
+        self._reads.close()
 
     # -- commands --------------------------------------------------------------------------------
 
@@ -143,7 +160,13 @@ class Session:
 
     def _control(self, arguments: Any, rid: int) -> None:
         """Run a command that changes the state of the connection."""
-        if isinstance(arguments, messages.Subscribe):
+        if isinstance(arguments, Lock):
+            self._lock(arguments)
+        elif isinstance(arguments, messages.Watch):
+            self.subscriptions.watch(arguments)
+        elif isinstance(arguments, messages.Cancel):
+            self.subscriptions.cancel(rid)
+        elif isinstance(arguments, messages.Subscribe):
             self.subscriptions.subscribe(arguments)
         elif isinstance(arguments, messages.Unsubscribe):
             self.subscriptions.unsubscribe(arguments)
@@ -156,6 +179,20 @@ class Session:
             self.gateway = self.subscriptions.gateway = guard
             token = None if guard.token is None else replies.token_to_json(guard.token)
             self.send(replies.reply(rid, 200, token))
+
+    def _lock(self, arguments: Lock) -> None:
+        rid, send_now = arguments.rid, self.send_now or self._send_all
+        self.subscriptions.check_room(rid)
+        contender = Contender(
+            self.gateway,
+            arguments,
+            self.send,
+            lambda message: send_now((message,)) if self.in_flight <= 1 else self.send(message),
+            partial(self.subscriptions.cancel, rid),
+        )
+        self.subscriptions.add(rid, contender)
+        self._started(1)
+        contender.start().addBoth(lambda result: self._finished(1))
 
     def _run_task(self, task: Any, reply: Send) -> None:
         def done(result: Any) -> None:
@@ -178,17 +215,24 @@ class Session:
         found = fast_commands.decode(texts)
         if found is None:
             return False
-        is_read, rids, requests = found
-        while is_read and len(rids) > READS_MAX:
-            self._ask(requests[:READS_MAX], partial(self._reply_fast, rids[:READS_MAX]), True)
-            del rids[:READS_MAX], requests[:READS_MAX]
-        self._ask(requests, partial(self._reply_fast, rids), is_read)
+        is_read, arguments, requests = found
+        step = READS_MAX if is_read else WRITES_MAX
+        for start in range(0, len(requests), step):
+            done = partial(self._reply_fast, arguments[start : start + step], is_read)
+            self._ask(requests[start : start + step], done, is_read)
         return True
 
-    def _reply_fast(self, rids: Sequence[int], results: Sequence[Any]) -> None:
-        self._finished(len(rids))
-        send = self.send_now if self.send_now and not self.in_flight else self._send_all
-        send(fast_commands.encode(rids, results))
+    def _reply_fast(self, arguments: Sequence[Any], is_read: bool, results: Sequence[Any]) -> None:
+        self._finished(len(arguments))
+        self._reply(fast_commands.encode(arguments, results), is_read)
+
+    def _reply(self, answers: Sequence[bytes], is_read: bool) -> None:
+        if is_read and self.is_multiplexed and sum(map(len, answers)) > self.limits.turn_bytes:
+            self._reads.send(answers)
+        elif self.send_now and not self.in_flight:
+            self.send_now(answers)
+        else:
+            self._send_all(answers)
 
     def _send_all(self, answers: Sequence[bytes]) -> None:
         if self.send_all is not None:
@@ -205,7 +249,8 @@ class Session:
         if is_stale or (self._queued and type(arguments) is not type(self._queued[0][0])):
             self._submit()
         self._queued.append((arguments, request, send))
-        if is_stale or (is_read and len(self._queued) == READS_MAX):
+        is_full = len(self._queued) == (READS_MAX if is_read else WRITES_MAX)
+        if is_stale or is_full or isinstance(arguments, kv.Txn):
             self._submit(is_stale)
 
     def _submit(self, is_stale: bool = False) -> None:
@@ -222,7 +267,7 @@ class Session:
                 for (arguments, _, _), result in zip(queued, results, strict=True)
             ]
             if queued[0][2] is None:
-                self._send_all(answers)
+                self._reply(answers, is_read)
                 return
             for (_, _, send), answer in zip(queued, answers, strict=True):
                 send(answer, is_read)
@@ -231,6 +276,12 @@ class Session:
 
     def _ask(self, requests: list[Any], done: Done, is_read: bool, is_stale: bool = False) -> None:
         self._started(len(requests))
+        if is_read and self.is_multiplexed:
+            self._reads.ask(partial(self._pass_on, requests, is_read, is_stale), done)
+        else:
+            self._pass_on(requests, is_read, is_stale, done)
+
+    def _pass_on(self, requests: list[Any], is_read: bool, is_stale: bool, done: Done) -> None:
         try:
             if is_read:
                 self.gateway.query(requests, done, is_stale)

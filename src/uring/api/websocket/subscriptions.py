@@ -1,15 +1,15 @@
-"""The subscriptions of one WebSocket, and the messages that they send."""
+"""The subscriptions, watches and locks of one WebSocket, and the messages of the first two."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any, Protocol, TypeAlias
 
 from attrs import define, evolve, field
 
 from uring.api.client_limits import Limits
-from uring.api.schema import replies
+from uring.api.schema import messages, replies
 from uring.api.schema.events import CHANNELS, event_texts, last_of_revisions, read_keys, read_ring
 from uring.api.schema.messages import Subscribe, Unsubscribe, WatchArguments
 from uring.api.schema.values import dumps
@@ -48,8 +48,12 @@ class SocketSink:
     """Sends the messages of one subscription; without a rid, only events."""
 
     owner: Subscriptions
+    forget: Callable[[], None]
+    """Removes the subscription, which has ended."""
     about: dict[str, Any]
     """The fields of every message: the channel and, if given, the rid and the prefix."""
+    head: bytes = b'{"Msg":{'
+    """The beginning of the message with an event."""
 
     @property
     def full(self) -> bool:
@@ -64,9 +68,9 @@ class SocketSink:
             texts = event_texts(self.about["channel"], notification)
             is_last = not notification.is_kept or last[notification.revision] is notification
             for text in texts[:-1] if is_last else texts:
-                send(b'{"Msg":%b,"more":true}}' % text[:-1])
+                send(b'%b%b,"more":true}}' % (self.head, text[1:-1]))
             if texts and is_last:
-                send(b'{"Msg":%b}' % texts[-1])
+                send(b"%b%b}" % (self.head, texts[-1][1:]))
         return any(notification.texts for notification in batch)
 
     def compacted(self, revision: int, oldest: int) -> None:
@@ -79,21 +83,32 @@ class SocketSink:
         self._send("Progress", revision=revision)
 
     def ended(self, error: UringError, resume: int | None) -> None:
-        self.owner.forget(self)
+        self.forget()
         if "rid" not in self.about:
             self.owner.hang_up(str(error))
             return
         more = {} if resume is None else {"from": resume}
-        self._send("Ended", code=error.status, error=replies.problem(error), **more)
+        self._send(
+            "Ended", code=error.status, error=replies.problem(error), reason=str(error), **more
+        )
 
     def _send(self, name: str, **more: Any) -> None:
         if "rid" in self.about:
             self.owner.send(dumps({name: {**self.about, **more}}))
 
 
+class Stream(Protocol):
+    """A command that sends messages until it is closed."""
+
+    def resume(self) -> None:
+        """Continue, because the client reads again."""
+
+    def close(self) -> None: ...
+
+
 @define(eq=False)
 class Subscriptions:
-    """The open subscriptions, by channel and prefix."""
+    """The open subscriptions, by channel and prefix, and the watches and locks, by rid."""
 
     gateway: Engine
     limits: Limits
@@ -102,6 +117,37 @@ class Subscriptions:
     hang_up: Callable[[str], None]
     """Closes the connection for a reason."""
     _open: dict[tuple[str, str], Subscription] = field(factory=dict, init=False)
+    _streams: dict[int, Stream] = field(factory=dict, init=False)
+    _is_closed: bool = field(default=False, init=False)
+
+    def watch(self, arguments: messages.Watch) -> None:
+        """Start a watch.  Raises UringError."""
+        rid, watch = arguments.rid, make_watch(arguments)
+        self.check_room(rid)
+        about = _about(rid, arguments.channel, arguments.prefix)
+        sink = SocketSink(self, partial(self.cancel, rid), about, b'{"Msg":{"rid":%d,' % rid)
+        self.add(rid, self.gateway.watch(watch, sink))
+
+    def check_room(self, rid: int) -> None:
+        """Raise BadRequest if no stream with this rid can be added."""
+        if rid in self._streams:
+            raise BadRequest(f"a watch or a lock of this connection has the rid {rid}; use another")
+        if len(self._streams) >= self.limits.streams:
+            raise BadRequest(
+                f"a connection can have at most {self.limits.streams} watches and locks; open "
+                "another connection"
+            )
+
+    def add(self, rid: int, stream: Stream) -> None:
+        if self._is_closed:  # the first message of the stream was too much for a slow client
+            stream.close()
+        else:
+            self._streams[rid] = stream
+
+    def cancel(self, rid: int) -> None:
+        stream = self._streams.pop(rid, None)
+        if stream is not None:
+            stream.close()
 
     def subscribe(self, arguments: Subscribe) -> None:
         """Start a subscription, which replaces one with the same channel and prefix.
@@ -123,8 +169,9 @@ class Subscriptions:
             watch = evolve(watch, start=existing.missing)
         if rid is None:
             watch = evolve(watch, progress=0.0)
+        sink = SocketSink(self, lambda: self._forget(sink), _about(rid, channel, prefix))
         try:
-            subscription = self.gateway.watch(watch, SocketSink(self, _about(rid, channel, prefix)))
+            subscription = self.gateway.watch(watch, sink)
         except Unavailable as error:
             if rid is not None:
                 raise
@@ -149,19 +196,24 @@ class Subscriptions:
             about = _about(arguments.rid, channel, prefix)
             self.send(dumps({"Unsubscribed": about}))
 
-    def forget(self, sink: SocketSink) -> None:
+    def _forget(self, sink: SocketSink) -> None:
         """Remove the subscription of ``sink``, which has ended."""
         self._open = {name: each for name, each in self._open.items() if each.sink is not sink}
 
     def resume(self) -> None:
         """Continue all subscriptions: the client reads again."""
-        for subscription in list(self._open.values()):
-            subscription.resume()
+        for stream in self._all():
+            stream.resume()
 
     def close(self) -> None:
-        for subscription in self._open.values():
-            subscription.close()
+        self._is_closed = True
+        for stream in self._all():
+            stream.close()
         self._open.clear()
+        self._streams.clear()
+
+    def _all(self) -> list[Stream]:
+        return [*self._open.values(), *self._streams.values()]
 
 
 def _about(rid: int | None, channel: str, prefix: str | None) -> dict[str, Any]:

@@ -1,0 +1,47 @@
+"""The commands of locks on the WebSocket.  :mod:`uring.api.websocket.locks` carries out Lock."""
+
+from __future__ import annotations
+
+from uring.api.schema.arguments import Arguments, Id, Key, Outcome, Task, Ttl, Value
+from uring.api.schema.kv import Base64
+from uring.api.schema.values import key_name
+from uring.auth.permissions import needed
+from uring.engine.interface import Engine
+from uring.engine.requests import write
+from uring.errors import BadRequest
+from uring.keyspace.commands import Compare, DeleteRange, Revoke, Txn
+from uring.keyspace.leases import lock_suffix
+
+
+class _LockKey(Arguments, frozen=True):
+    rid: int
+    name: Key
+    lease: Id
+
+    def key(self) -> bytes:
+        """Return the name of the client's key in the queue.  Raises BadRequest."""
+        if self.name.endswith("/") or not self.name.isprintable():
+            raise BadRequest("the name of a lock has printable characters, and does not end with /")
+        return key_name(self.name + lock_suffix(self.lease).decode())
+
+
+class Lock(_LockKey, frozen=True):
+    """Join the queue of a lock or, with ``token``, resume.  With ``ttl``, the lease is granted."""
+
+    ttl: Ttl | None = None
+    value: Value | Base64 = ""
+    token: Id = 0
+
+
+class Unlock(_LockKey, Task, frozen=True):
+    """Revoke the lease, and tell whether its key had ``token`` until then."""
+
+    token: Id
+
+    async def run(self, engine: Engine) -> Outcome:
+        key = self.key()
+        # With a write, the comparison has its place in the log, just before the end of the lease.
+        check = Txn((Compare(key, "create", "=", self.token),), (), (DeleteRange(key),))
+        engine.require(needed(check))
+        checked, _ = await write(engine, check, Revoke(self.lease))
+        return 200, {"held": checked.succeeded}, None

@@ -1,0 +1,119 @@
+"""The command Lock of the WebSocket."""
+
+from tests.api.test_multiplexing import Peer, PeerTestCase
+from uring.api.websocket import locks
+from uring.errors import NoLeader
+from uring.keyspace import leases
+from uring.keyspace.commands import DeleteRange, Grant, Put
+
+
+class LockTests(PeerTestCase):
+    def lock(self, lease, **fields):
+        """Return a new client that has asked for the lock, and the data of its reply."""
+        peer = Peer(self.gateway)
+        code, data = peer.ask("Lock", name="jobs", lease=lease, **(fields or {"ttl": 5}))
+        self.assertEqual(code, 200)
+        return peer, data
+
+    def news(self, peer):
+        self.gateway.clock.advance(0)
+        return [name for message in peer.take() for name in message]
+
+    def test_free_lock(self):
+        peer, data = self.lock(2**52, ttl=5, value="me")
+        self.assertEqual(data, {"token": 2, "revision": 2, "ahead": 0})
+        _, item = self.ask("Look", key="jobs/0010000000000000")
+        self.assertEqual((item["value"], item["lease"], item["created"]), ("me", 2**52, 2))
+        self.assertEqual(self.ask("Revoke", lease=2**52)[1]["ttl"], 5)
+        self.assertEqual(self.news(peer), ["Lost"])
+        self.assertEqual((self.gateway.hub.count(b"k"), peer.session.in_flight), (0, 0))
+
+    def test_order_of_arrival(self):
+        peers = [self.lock(lease)[0] for lease in (9, 3, 7, 5)]
+        self.ask("Revoke", lease=3)
+        self.assertEqual([self.news(peer) for peer in peers], [[], ["Lost"], [], []])
+        self.ask("Revoke", lease=9)
+        self.assertEqual([self.news(peer) for peer in peers], [["Lost"], [], ["Acquired"], []])
+        self.ask("Revoke", lease=7)
+        self.assertEqual([self.news(peer) for peer in peers], [[], [], ["Lost"], ["Acquired"]])
+
+    def test_waiter_that_is_deleted_with_the_holder(self):
+        self.lock(1)
+        waiter, _ = self.lock(2)
+        self.gateway.submit([DeleteRange(b"kjobs/", b"kjobs0")], list)
+        self.assertEqual(self.news(waiter), ["Lost"])
+
+    def test_repeat_and_resume(self):
+        self.lock(1)
+        _, first = self.lock(2)
+        self.assertEqual(first["ahead"], 1)
+        self.assertEqual(self.lock(2)[1], first)
+        resumed, data = self.lock(2, token=first["token"])
+        self.assertEqual(data, first)
+        self.assertEqual(self.ask("Lock", name="jobs", lease=2, token=1), (404, None))
+        self.ask("Revoke", lease=1)
+        self.assertEqual(self.news(resumed), ["Acquired"])
+        self.assertEqual(self.ask("Lock", name="jobs", lease=1, token=2), (404, None))
+
+    def test_unlock_tells_whether_the_key_was_still_there(self):
+        for lease, is_deleted in ((1, False), (2, True)):
+            token = self.lock(lease)[1]["token"]
+            if is_deleted:
+                self.ask("Delete", key=f"jobs/{lease:016x}")
+            reply = self.ask("Unlock", name="jobs", lease=lease, token=token)
+            self.assertEqual(reply, (200, {"held": not is_deleted}))
+            self.assertEqual(self.ask("Lease", lease=lease), (404, None))
+
+    def test_existing_lease(self):
+        self.assertEqual(self.ask("Lock", name="jobs", lease=1), (404, None))
+        self.ask("Grant", ttl=5)
+        self.assertEqual(self.lock(1, value="v")[1]["ahead"], 0)
+
+    def test_keys_that_count(self):
+        """Those of locks by hand and of etcd's clients do; data and nested locks do not."""
+        self.gateway.submit([Grant(5000, 0xAB), Put(b"kjobs/ab", b"", 0xAB)], list)
+        for key in ("jobs/1", "jobs/a/0000000000000001", "jobs/0000000000000001"):
+            self.ask("Put", key=key, store="")
+        self.assertEqual(self.lock(2)[1]["ahead"], 2)
+
+    def test_long_queue(self):
+        self.patch(locks, "REMEMBERED_KEYS", 2)
+        self.patch(locks, "FIRST_PAGE_KEYS", 2)
+        self.patch(locks, "PAGE_KEYS", 2)
+        for lease in range(1, 7):
+            self.lock(lease)
+        last, data = self.lock(7)
+        self.assertEqual(data["ahead"], 6)
+        for lease in (6, 5, 1, 4, 3):
+            self.ask("Revoke", lease=lease)
+            self.assertEqual(self.news(last), [])
+        self.ask("Revoke", lease=2)
+        self.assertEqual(self.news(last), ["Acquired"])
+
+    def test_cancel_before_the_reply(self):
+        self.gateway.holding = True
+        self.peer.send("Lock", name="jobs", lease=1, ttl=5)
+        self.peer.send("Cancel")
+        self.gateway.holding = False
+        self.gateway.release()
+        self.assertEqual((self.news(self.peer), self.gateway.hub.count(b"k")), ([], 0))
+        self.assertEqual(self.lock(2)[1]["ahead"], 1)
+
+    def test_node_that_cannot_serve(self):
+        peer, _ = self.lock(1)
+        self.gateway.hub.stop()
+        self.assertEqual(self.news(peer), ["Ended"])
+        self.gateway.error = NoLeader("none")
+        self.assertEqual(peer.ask("Lock", name="jobs", lease=1, token=2), (503, "no_leader"))
+        self.assertEqual(peer.ask("Lock", name="jobs", lease=2, ttl=5), (503, "no_leader"))
+
+    def test_too_many_leases(self):
+        self.patch(leases, "LEASES_MAX", 0)
+        self.assertEqual(self.ask("Lock", name="jobs", lease=1, ttl=5), (409, "conflict"))
+        self.assertIn("revoke some", self.peer.error["detail"])
+
+    def test_invalid(self):
+        for wrong in ({"name": "a/"}, {"name": "a" * 4090}, {"lease": 0}, {"token": 2}):
+            reply = self.ask("Lock", **{"name": "jobs", "lease": 1, "ttl": 5, **wrong})
+            self.assertEqual(reply, (400, "bad_request"))
+        self.assertEqual(self.gateway.applied, 0)

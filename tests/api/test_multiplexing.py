@@ -1,0 +1,187 @@
+"""What a client needs to use one WebSocket for everything: options of writes, watches, pacing."""
+
+import orjson
+from attrs import evolve
+from twisted.internet.task import deferLater
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.support.gateway import FakeGateway
+from tests.support.http import SiteTestCase, WebSocketClient, masked
+from uring.api.client_limits import Limits
+from uring.api.websocket.session import Session
+from uring.keyspace.commands import Grant, Put
+
+BINARY = {"base64": "/w=="}
+
+
+class Peer:
+    """A session with the subprotocol, whose socket is full after ``room`` more messages."""
+
+    def __init__(self, gateway, **limits):
+        self.sent = []
+        self.room = 1 << 30
+        self.session = Session(
+            gateway,
+            evolve(Limits(), **limits),
+            "1",
+            self._send,
+            lambda is_busy: None,
+            full=lambda: self.room <= 0,
+            is_multiplexed=True,
+        )
+
+    def _send(self, message):
+        self.room -= 1
+        self.sent.append(orjson.loads(message))
+
+    def send(self, command, /, rid=1, **fields):
+        self.session.received(orjson.dumps({command: {"rid": rid, **fields}}))
+
+    def take(self):
+        sent, self.sent = self.sent, []
+        return sent
+
+    def ask(self, command, /, **fields):
+        """Return the code and the data of the reply, or the code of its error."""
+        self.send(command, **fields)
+        (reply,) = [each for each in self.sent if "code" in each]
+        self.sent.remove(reply)
+        self.error = reply.get("error")
+        return reply["code"], self.error["code"] if self.error else reply["data"]
+
+
+class PeerTestCase(SynchronousTestCase):
+    def setUp(self):
+        self.gateway = FakeGateway()
+        self.peer = Peer(self.gateway)
+        self.ask = self.peer.ask
+
+
+class WriteTests(PeerTestCase):
+    def test_bytes_and_lease(self):
+        _, lease = self.ask("Grant", ttl=5)
+        reply = self.ask("Put", key="k", store=BINARY, lease=lease["id"], returns="revision")
+        self.assertEqual(reply, (201, 2))
+        _, item = self.ask("Look", key="k", consistency="stale")
+        self.assertEqual((item["value"], item["lease"]), (BINARY, lease["id"]))
+        self.assertEqual(self.ask("Cas", key="k", check=BINARY, store="v"), (201, "set"))
+        self.assertEqual(self.ask("Put", key="k", store="", lease=99), (409, "conflict"))
+
+    def test_conditions(self):
+        failed = (412, "precondition_failed")
+        self.assertEqual(self.ask("Put", key="k", store="a", if_revision="*"), failed)
+        self.assertEqual(self.ask("Put", key="k", store="a", if_revision=0), (201, None))
+        self.assertEqual(self.ask("Put", key="k", store="b", if_revision=0), failed)
+        self.assertEqual(self.peer.error["revision"], 2)
+        reply = self.ask("Put", key="k", store="b", if_revision=2, returns="revision")
+        self.assertEqual(reply, (201, 3))
+        self.assertEqual(self.ask("Delete", key="k", if_revision=2), failed)
+        self.assertEqual(self.ask("Delete", key="k", if_revision="*"), (200, "b"))
+
+    def test_repeated_writes_are_applied_once(self):
+        put = {"Put": {"key": "k", "store": "t"}}
+        for name, fields in (
+            ("Put", {"key": "k", "store": "a", "returns": "revision"}),
+            ("Cas", {"key": "k", "check": "a", "store": "b"}),
+            ("Txn", {"then": [put], "else": [put]}),
+            ("Delete", {"key": "k"}),
+        ):
+            first = self.ask(name, **fields, idempotency_key=name)
+            revision = self.gateway.position().revision
+            self.assertEqual(self.ask(name, **fields, idempotency_key=name), first)
+            self.assertEqual(self.gateway.position().revision, revision)
+        self.assertEqual(revision, 5)
+        reply = self.ask("Put", key="k", store="other", idempotency_key="Put")
+        self.assertEqual(reply, (422, "idempotency_key_reused"))
+
+    def test_invalid_options(self):
+        for wrong in ({"idempotency_key": ""}, {"if_revision": "2"}, {"returns": "new"}):
+            self.assertEqual(self.ask("Put", key="k", store="", **wrong), (400, "bad_request"))
+
+
+class WatchTests(PeerTestCase):
+    def rids(self):
+        """Return the watches that get a change."""
+        self.peer.take()
+        self.ask("Put", key="a", store="v")
+        return [each["Msg"]["rid"] for each in self.peer.take()]
+
+    def test_watches_of_one_prefix_are_independent(self):
+        for rid in (7, 8):
+            self.peer.send("Watch", rid=rid, channel="kv", prefix="a")
+        self.assertEqual(self.rids(), [7, 8])
+        self.peer.send("Cancel", rid=7)
+        self.peer.send("Cancel", rid=7)
+        self.assertEqual(self.peer.take(), [])
+        self.assertEqual(self.rids(), [8])
+        self.peer.session.close()
+        self.assertEqual(self.gateway.hub.count(b"k"), 0)
+
+    def test_changes_of_one_revision(self):
+        self.ask("Txn", then=[{"Put": {"key": key, "store": ""}} for key in "ab"])
+        self.peer.send("Watch", rid=7, channel="kv", **{"from": 2})
+        self.gateway.clock.advance(0)
+        found = [each["Msg"] for each in self.peer.take()[1:]]
+        self.assertEqual([(m["rid"], m.get("more")) for m in found], [(7, True), (7, None)])
+
+    def test_limits(self):
+        peer = Peer(self.gateway, streams=2)
+        peer.send("Watch", rid=7, channel="kv")
+        self.assertEqual(peer.ask("Watch", rid=7, channel="kv"), (400, "bad_request"))
+        peer.send("Watch", rid=8, channel="kv")
+        self.assertEqual(peer.ask("Watch", rid=9, channel="kv"), (400, "bad_request"))
+        self.gateway.hub.stop()
+        self.assertEqual([each["Ended"]["rid"] for each in peer.take()[2:]], [7, 8])
+        peer.send("Watch", rid=7, channel="kv")
+        self.assertIn("Subscribed", peer.take()[0])
+
+
+class PacingTests(PeerTestCase):
+    def test_a_renewal_overtakes_large_reads(self):
+        self.gateway.submit([Put(b"kk", bytes(300_000).replace(b"\0", b"v")), Grant(5000)], list)
+        self.peer.room = 1
+        gets = [orjson.dumps({"Get": {"rid": rid, "key": "k"}}) for rid in range(40)]
+        self.peer.session.received(*gets)
+        self.peer.send("KeepAlive", rid=99, lease=1)
+        self.assertEqual([each["rid"] for each in self.peer.take()], [0, 99])
+        rids = []
+        while self.peer.room <= 0:
+            self.peer.room = 3
+            self.peer.session.resume()
+            rids += [each["rid"] for each in self.peer.take() if len(each["data"]) == 300_000]
+        self.assertEqual((rids, self.peer.session.in_flight), (list(range(1, 40)), 0))
+
+
+class SocketTests(SiteTestCase):
+    limits = evolve(Limits(), backlog_bytes=1 << 20)
+
+    async def multiplexed(self):
+        client, response = await self.handshake(Sec_WebSocket_Protocol="other, uring.2")
+        self.assertEqual(response.headers["sec-websocket-protocol"], "uring.2")
+        return WebSocketClient(client, client.received.index(b"\r\n\r\n") + 4)
+
+    async def test_other_subprotocols_are_ignored(self):
+        _, response = await self.handshake(Sec_WebSocket_Protocol="uring.3")
+        self.assertEqual(response.code, 101)
+        self.assertNotIn("sec-websocket-protocol", response.headers)
+
+    async def test_rest_repeats_a_write_of_the_websocket(self):
+        socket = await self.multiplexed()
+        put = {"rid": 1, "key": "k", "store": "v", "if_revision": 0, "idempotency_key": "i"}
+        self.assertEqual((await socket.ask({"Put": put}))["code"], 201)
+        again = await self.request("PUT", "/kv/k", b"v", If_None_Match="*", Idempotency_Key="i")
+        self.assertEqual((again.code, again.json()["revision"]), (201, 2))
+
+    async def test_a_client_that_does_not_read_can_renew(self):
+        socket = await self.multiplexed()
+        self.gateway.submit([Put(b"kk", b"v" * 1_000_000), Grant(5000)], list)
+        socket.raw.transport.pauseProducing()
+        socket.raw.write(masked(b'{"Get":{"rid":1,"key":"k"}}') * 100)
+        (protocol,) = self.site.websockets.open
+        while not protocol.session.full():
+            await deferLater(self.reactor, 0.01)
+        applied = self.gateway.applied
+        socket.send({"KeepAlive": {"rid": 2, "lease": 1}})
+        while self.gateway.applied == applied:
+            await deferLater(self.reactor, 0.01)
+        self.assertIsNotNone(protocol.session)
