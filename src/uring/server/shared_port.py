@@ -8,6 +8,7 @@ from typing import Any
 from twisted.internet.interfaces import IAddress
 from twisted.internet.protocol import Factory, Protocol, connectionDone
 from twisted.protocols.policies import ProtocolWrapper
+from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 
 from uring.errors import BadRequest, TlsRequired
@@ -120,6 +121,27 @@ class ProtocolDetector(Protocol):
             receiver.dataReceived(received)
 
 
+class HttpsFactory(TLSMemoryBIOFactory):
+    def buildProtocol(self, addr: IAddress | None) -> Any:
+        protocol = super().buildProtocol(addr)
+        # There is no protocol for HTTP if there are too many connections.
+        return None if protocol.wrappedProtocol is None else protocol
+
+
+class _WithoutAlpn(Factory):
+    """Hides that a site can negotiate protocols, because our TLS context already does this.
+
+    Before version 26, Twisted would change the context for each connection, and pyOpenSSL refuses
+    changes of a context that is in use.
+    """
+
+    def __init__(self, site: Any) -> None:
+        self._site = site
+
+    def buildProtocol(self, addr: IAddress | None) -> Any:
+        return self._site.buildProtocol(addr)
+
+
 class PeerOrHttpFactory(Factory):
     """Passes connections on to the factory ``peers`` (None to accept no nodes) or ``http``.
 
@@ -139,7 +161,9 @@ class PeerOrHttpFactory(Factory):
     ) -> None:
         self.peers = peers
         self.http = http
-        self.https = None
+        self.https = (
+            None if https is None else HttpsFactory(https, False, _WithoutAlpn(http), clock=clock)
+        )
         self.clock = clock
         self.limits = limits or PeerLimits()
         self.turns = turns or FairShare(clock)
@@ -147,16 +171,6 @@ class PeerOrHttpFactory(Factory):
         """Connections whose protocol is unknown, the oldest first."""
         self._clients: Counter[str] = Counter()
         """The number of clients' connections by address."""
-        if https is not None:
-            from twisted.protocols.tls import TLSMemoryBIOFactory  # see uring.server.slim_imports
-
-            class HttpsFactory(TLSMemoryBIOFactory):
-                def buildProtocol(self, addr: IAddress | None) -> Any:
-                    protocol = super().buildProtocol(addr)
-                    # There is no protocol for HTTP if there are too many connections.
-                    return None if protocol.wrappedProtocol is None else protocol
-
-            self.https = HttpsFactory(https, False, http, clock=clock)
 
     def add_undecided(self, connection: ProtocolDetector) -> None:
         """Add a connection; close the oldest one if there are too many."""
