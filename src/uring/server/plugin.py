@@ -8,7 +8,6 @@ from attrs import asdict
 from twisted.application.service import IService
 
 from uring.server import options as of_a_node
-from uring.server.slim_imports import wants_tls, without_extras
 
 __all__ = ["Options", "makeService"]
 
@@ -37,8 +36,6 @@ class Options(of_a_node.Options):
 
 def makeService(options: Options) -> IService:
     """Return the node as a Twisted service.  Called by ``twist`` and ``twistd``."""
-    with without_extras(wants_tls(options.settings)):
-        from twisted.internet import reactor  # noqa: F401 # it takes TLS along where it can
+    from uring.server import process
 
-        from uring.server import process
     return process.makeService(options)

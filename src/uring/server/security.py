@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from attrs import frozen
 from twisted.logger import Logger
@@ -12,10 +12,8 @@ from twisted.logger import Logger
 from uring.auth.tokens import Access
 from uring.peers.address import is_local, listener
 from uring.peers.shared_secret import Secret
+from uring.peers.tls import ClientTls, Files, PeerTls
 from uring.server.options import Settings
-
-if TYPE_CHECKING:  # TLS is loaded only where it is used: see uring.server.slim_imports
-    from uring.peers.tls import ClientTls, PeerTls
 
 SECRET_VARIABLE = "URING_PEER_SECRET"
 SECRET_BYTES_MAX = 4096
@@ -77,8 +75,6 @@ def secure(settings: Settings, reactor: Any) -> Security:
     for endpoint in settings.endpoints:
         files = listener(reactor, endpoint).files if endpoint.startswith("ssl:") else None
         if files is not None:
-            from uring.peers.tls import ClientTls
-
             # Clients of gRPC offer only HTTP/2, and those that offer both want JSON.
             http2 = (b"h2",) if endpoint == settings.etcd else ()
             https[endpoint] = ClientTls(files, (b"http/1.1", *http2))
@@ -95,8 +91,6 @@ def _without_tls(settings: Settings, https: dict[str, ClientTls]) -> list[str]:
 def _peer_tls(settings: Settings) -> PeerTls | None:
     if settings.peer_ca is None or settings.peer_cert is None or settings.peer_key is None:
         return None  # the options require all three or none
-    from uring.peers.tls import Files, PeerTls
-
     files = Files(settings.peer_cert, settings.peer_key, authorities=settings.peer_ca)
     return PeerTls(settings.node_id, files)
 
