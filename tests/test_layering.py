@@ -90,6 +90,8 @@ PACKAGES: dict[str, tuple[str, ...]] = {
         "uring.store",
     ),
     "uring.testing": ("uring.engine", "uring.errors", "uring.server"),
+    "uring.service": ("uring.server",),
+    "uring.options": ("uring.server",),
     "uring.recover": ("uring.cli",),
     "uring.__main__": ("uring.cli",),
 }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from typing import Any, Self
 
 import attrs
@@ -22,6 +23,8 @@ class NodeLimits:
 _GROUPS: dict[str, Any] = {"": Limits, "peer_": PeerLimits, "node_": NodeLimits}
 """The prefixes of the names, in the order of the fields of AllLimits."""
 VALUE_MAX = 1 << 40
+_WITHOUT_EFFECT = ("json_depth",)
+"""Limits of the first release.  The types of the requests now limit the depth of their JSON."""
 
 
 @frozen
@@ -35,6 +38,9 @@ class AllLimits:
         """Return the defaults, replaced by those that are ``given``.  Raises ValueError."""
         values = cls().listed()
         for name, text in given.items():
+            if name in _WITHOUT_EFFECT:
+                warnings.warn(f"--limit={name} has no effect any more", FutureWarning, stacklevel=2)
+                continue
             if name not in values:
                 raise ValueError(f"--limit={name}: unknown; known are {', '.join(sorted(values))}")
             values[name] = _number(name, text, type(values[name]))

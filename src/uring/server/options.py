@@ -31,6 +31,8 @@ MILLISECONDS_MAX = 3_600_000
 
 _HOST = re.compile(r"\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._-]+")
 _ORIGIN = re.compile(r"https?://(?:\[[0-9a-f:]+\]|[a-z0-9._-]+)(?::[0-9]{1,5})?")
+_TCP_CLIENT = re.compile(r"tcp:(?:host=)?([^:=]+):(?:port=)?([0-9]+)")
+"""Twisted's form of host:port, which the first release accepted for peers."""
 _FOR_NODES = ("bootstrap", "backup-dir", "peer-ca", "peer-secret-file")
 """Options that a process with --engine does not have."""
 _PEER_FILES = ("peer-ca", "peer-cert", "peer-key")
@@ -277,6 +279,8 @@ class Options(usage.Options):
             raise usage.UsageError(
                 f"--peer={address!r}: write HOST:PORT; TLS between nodes comes with --peer-ca"
             )
+        if found := _TCP_CLIENT.fullmatch(address):
+            address = f"{found[1]}:{found[2]}"
         _check_reachable("peer", address, "127.0.0.1:8081 or another HOST:PORT")
         if address not in self["peers"]:
             self["peers"].append(address)
