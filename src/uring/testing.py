@@ -29,13 +29,10 @@ from typing import Any, TypeVar
 
 from attrs import define
 from twisted.internet.defer import Deferred
-from twisted.internet.task import deferLater
 from twisted.internet.threads import blockingCallFromThread
 
 from uring.engine.interface import Engine
-from uring.errors import Unavailable
-from uring.server.options import Options
-from uring.server.service import NodeService
+from uring.server.embedded import EmbeddedNode
 
 __all__ = ["TestingNode", "running_node", "start_node"]
 
@@ -43,7 +40,6 @@ T = TypeVar("T")
 _HOST = "127.0.0.1"
 _MEMORY = "/dev/shm"
 """A directory on Linux whose files are in memory."""
-_POLL_SECONDS = 0.005
 
 
 @define(eq=False)
@@ -52,7 +48,7 @@ class TestingNode:
     """The "host:port" for uring's clients and for browsers."""
     etcd: str
     """The "host:port" for etcd's clients."""
-    _service: NodeService
+    _service: EmbeddedNode
     _directory: TemporaryDirectory[str]
 
     __test__ = False
@@ -60,7 +56,7 @@ class TestingNode:
 
     @property
     def engine(self) -> Engine:
-        return self._service.node.engine
+        return self._service.engine
 
     async def stop(self) -> None:
         """Stop the node, and delete its data."""
@@ -70,33 +66,22 @@ class TestingNode:
 
 async def start_node(*options: str) -> TestingNode:
     """Start a node in the running reactor, with additional ``options`` of the command line."""
-    from twisted.internet import reactor
-
     directory = TemporaryDirectory(
         prefix="uring-", dir=_MEMORY if os.access(_MEMORY, os.W_OK) else None
     )
     endpoint, etcd = _free_addresses(2)
-    parsed = Options()
-    parsed.parseOptions(
-        [
-            "--bootstrap",
-            f"--endpoint={endpoint}",
-            f"--etcd={etcd}",
-            f"--data-dir={directory.name}/data",
-            "--journal-mb=16",
-            "--disk-reserve-mb=0",
-            *options,
-        ]
+    service = EmbeddedNode(
+        "--bootstrap",
+        f"--endpoint={endpoint}",
+        f"--etcd={etcd}",
+        f"--data-dir={directory.name}/data",
+        "--journal-mb=16",
+        "--disk-reserve-mb=0",
+        *options,
     )
-    service = NodeService(parsed.settings, reactor)
-    node = TestingNode(endpoint, etcd, service, directory)
     service.startService()
-    while True:
-        try:
-            await service.node.engine.catch_up()
-            return node
-        except Unavailable:  # there is no leader yet
-            await deferLater(reactor, _POLL_SECONDS)
+    await service.wait_until_ready()
+    return TestingNode(endpoint, etcd, service, directory)
 
 
 def _free_addresses(count: int) -> list[str]:

@@ -10,7 +10,6 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.certificates import Authority
 from tests.support.gateway import FakeGateway
-from uring.server import api_service
 from uring.server.api_service import RELOAD_SECONDS, ApiService
 from uring.server.options import Options
 
@@ -26,7 +25,6 @@ class CertificateTests(SynchronousTestCase):
     """Renewed certificates for clients."""
 
     def setUp(self) -> None:
-        self.patch(api_service, "raise_limit", lambda: 1024)
         self.authority = Authority.create(Path(self.mktemp()).absolute())
         path = self.authority.issue("server", "old.example")
         endpoint = f"ssl:8443:interface=127.0.0.1:privateKey={path.with_suffix('.key')}"

@@ -22,7 +22,7 @@ from uring.errors import UringError
 from uring.peers.address import advertised
 from uring.peers.fair_share import FairShare
 from uring.ring.rings import Rings
-from uring.server.file_descriptors import fit_limits, raise_limit
+from uring.server.file_descriptors import fit_limits, present_limit
 from uring.server.log_observers import RecentWarnings
 from uring.server.options import Settings
 from uring.server.security import secure
@@ -40,6 +40,7 @@ class Component(Service):
         self, start: Callable[[], object] | None = None, stop: Callable[[], Any] | None = None
     ) -> None:
         self._start, self._stop = start, stop
+        self.running = start is None  # what is already open must be closed after a failed start
 
     def startService(self) -> None:
         super().startService()
@@ -54,6 +55,9 @@ class Component(Service):
 class ApiService(MultiService):
     """Starts its components in order, and stops them one by one in the reverse order."""
 
+    log_namespace = "uring"
+    """Clients can read the warnings of these loggers, but not those of the program around them."""
+
     def __init__(self, settings: Settings, reactor: Any) -> None:
         super().__init__()
         self.settings = settings
@@ -61,7 +65,9 @@ class ApiService(MultiService):
         self.log = Logger(namespace="uring")
         self._turns = FairShare(reactor)
         self._ports: list[IListeningPort] = []
-        self._warnings = RecentWarnings(reactor.seconds)
+        self._warnings = RecentWarnings(reactor.seconds, self.log_namespace)
+        self.on_failure: Callable[[str], object] = lambda reason: self.stopService()
+        """Stops the service after a fatal error."""
 
     # -- starting --------------------------------------------------------------------------------
 
@@ -69,7 +75,7 @@ class ApiService(MultiService):
         """Start all components.  Raises StoreFailed, DirectoryError and ValueError."""
         self._started_at = self.reactor.seconds()
         globalLogPublisher.addObserver(self._warnings)
-        self._limits = fit_limits(self.settings.limits, raise_limit())
+        self._limits = fit_limits(self.settings.limits, present_limit())
         self._open()
         self._create()
         if self.security.has_files:
@@ -109,7 +115,7 @@ class ApiService(MultiService):
         self.addService(timer)
 
     def _create_site(self, engine: Engine) -> UringSite:
-        settings = self.settings
+        settings, self.engine = self.settings, engine
         own_host = self._address.rpartition(":")[0].strip("[]").lower()
         self._site = make_site(
             gateway=engine,
@@ -164,7 +170,8 @@ class ApiService(MultiService):
 
     async def _stop_components(self) -> None:
         for service in reversed(list(self)):
-            await maybeDeferred(service.stopService)
+            if service.running:  # a start may have failed
+                await maybeDeferred(service.stopService)
 
     async def _close_site(self, site: UringSite) -> None:
         site.close()
@@ -173,4 +180,4 @@ class ApiService(MultiService):
     def fail_stop(self, reason: str) -> None:
         """Stop the node after a fatal error."""
         self.log.critical("uring stops: {reason}", reason=reason)
-        self.stopService()
+        self.on_failure(reason)

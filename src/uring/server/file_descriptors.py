@@ -20,12 +20,17 @@ PORTS = 3
 _log = Logger(namespace="uring")
 
 
-def raise_limit() -> int:
-    """Raise the limit of open files as far as possible, and return it."""
+def raise_limit() -> None:
+    """Raise the limit of open files as far as possible."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft != hard:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    return hard if hard != resource.RLIM_INFINITY else 1 << 20
+
+
+def present_limit() -> int:
+    """Return how many files this process may open."""
+    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return soft if soft != resource.RLIM_INFINITY else 1 << 20
 
 
 def fit_limits(limits: AllLimits, descriptors: int) -> AllLimits:

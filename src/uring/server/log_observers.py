@@ -49,6 +49,8 @@ class RecentWarnings:
 
     seconds: Callable[[], float]
     """Reads a monotonic clock."""
+    namespace: str = ""
+    """Only events of loggers whose namespace begins like this are kept."""
     _complete_since: float = field(init=False)
     """Older warnings may be missing."""
     _warnings: deque[tuple[float, dict[str, Any]]] = field(factory=deque, init=False)
@@ -61,6 +63,8 @@ class RecentWarnings:
         """See ILogObserver; may be called in any thread."""
         level = event.get("log_level")
         if level is None or level < LogLevel.warn:
+            return
+        if not str(event.get("log_namespace")).startswith(self.namespace):
             return
         text = formatEvent(event)
         failure = event.get("log_failure")

@@ -3,10 +3,17 @@
 from __future__ import annotations
 
 import time
-from functools import partial
 from typing import Any
 
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+
+
+def monotonic_seconds() -> float:
+    """Read a monotonic clock that, if possible, also counts while the machine is suspended.
+
+    Otherwise, a node could not notice after a suspension that its state may be old.
+    """
+    return time.clock_gettime(_CLOCK)
 
 
 def use_monotonic_time(reactor: Any) -> None:
@@ -15,12 +22,9 @@ def use_monotonic_time(reactor: Any) -> None:
     Twisted uses ``time.time``.  If the wall clock were set back by an hour, heartbeats and
     time-outs would stop for an hour.
     """
-    # If possible, this clock also counts while the machine is suspended.  Otherwise, a node could
-    # not notice after a suspension that its state may be old.
-    seconds = partial(time.clock_gettime, _CLOCK)
     now = reactor.seconds()
     pending = [(call, call.getTime() - now) for call in reactor.getDelayedCalls()]
-    reactor.seconds = seconds
+    reactor.seconds = monotonic_seconds
     for call, remaining in pending:
-        call.seconds = seconds
+        call.seconds = monotonic_seconds
         call.reset(max(0.0, remaining))

@@ -17,6 +17,7 @@ from twisted.logger import globalLogPublisher
 
 from uring.server import logs, memory
 from uring.server.api_service import ApiService
+from uring.server.file_descriptors import raise_limit
 from uring.server.log_observers import UnhandledErrors
 from uring.server.monotonic_clock import use_monotonic_time
 from uring.server.options import Options, Settings
@@ -35,7 +36,11 @@ checks thousands of them again and again, and frees nothing."""
 
 
 def makeService(options: Options) -> IService:
-    """Return the node as a Twisted service.  Called by ``twist`` and ``twistd``."""
+    """Return a node that owns the process.  Called by ``twist`` and ``twistd``.
+
+    It changes the reactor's clock, the log and signal handlers, and ends the process after a fatal
+    error.  :class:`uring.server.embedded.EmbeddedNode` does none of this.
+    """
     from twisted.internet import reactor
 
     memory.configure_malloc()
@@ -53,12 +58,16 @@ def makeService(options: Options) -> IService:
 class Process(ApiService):
     """A mixin for the service of this process."""
 
+    log_namespace = ""
+
     def __init__(self, settings: Settings, reactor: Any) -> None:
         super().__init__(settings, reactor)
         self._unhandled = UnhandledErrors(partial(reactor.callFromThread, self.fail_stop))
+        self._has_stopped = False
 
     def startService(self) -> None:
         """Start the service, or end the process with one line that says what to do."""
+        raise_limit()
         globalLogPublisher.addObserver(self._unhandled)
         try:
             super().startService()
@@ -66,6 +75,7 @@ class Process(ApiService):
             raise SystemExit(f"uring: {self.settings.data_dir}: {problem}") from None
         except (DirectoryError, ValueError) as problem:
             raise SystemExit(f"uring: {problem}") from None
+        self.reactor.addSystemEventTrigger("before", "shutdown", self._limit_stop)
         self.reactor.callWhenRunning(memory.freeze)
         self.reactor.callWhenRunning(self._handle_signals)
 
@@ -88,11 +98,17 @@ class Process(ApiService):
         if self.security.has_files:  # otherwise, closing the terminal ends the process
             signal.signal(signal.SIGHUP, lambda *arguments: call(self.reload_certificates))
 
+    def _limit_stop(self) -> None:
+        """End the process after :data:`STOP_SECONDS`, unless the node had stopped earlier."""
+        if not self._has_stopped:
+            exit_after(STOP_SECONDS, 1)
+
     def stopService(self) -> Deferred[None]:
-        """Stop the components; end the process after :data:`STOP_SECONDS` in any case."""
         globalLogPublisher.removeObserver(self._unhandled)
-        exit_after(STOP_SECONDS, 1)
-        return super().stopService()
+        return super().stopService().addCallback(self._stopped)
+
+    def _stopped(self, result: None) -> None:
+        self._has_stopped = True
 
     def _stop_reactor(self) -> None:
         with suppress(ReactorNotRunning):  # it is already stopping

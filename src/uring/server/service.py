@@ -59,6 +59,7 @@ class NodeService(ApiService):
         """Read the certificates, and open the data directory."""
         super()._open()
         self._directory = open_data(self.settings)
+        self._add(stop=self._directory.close)
         if self._directory.log.last_index() and not self._directory.identity.cluster_id:
             # The process ended while it founded a cluster.
             found_cluster(self._directory, self._address, os.urandom(16))
@@ -73,7 +74,6 @@ class NodeService(ApiService):
         mesh = self._create_mesh()
         node = self._create_node(mesh, threads)
         site = self._create_site(node.engine)
-        self._add(stop=directory.close)
         self._add(stop=lambda: DeferredList([thread.stop() for thread in threads.values()]))
         self._add(mesh.start, mesh.stop)
         self._add(stop=partial(self._close_site, site))

@@ -1,0 +1,127 @@
+"""A node inside another Twisted program, which changes nothing outside itself."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from twisted.application.service import Service
+from twisted.internet.defer import Deferred, DeferredLock, succeed
+from twisted.internet.task import deferLater
+from twisted.logger import globalLogPublisher
+
+from uring.engine.interface import Engine
+from uring.errors import Unavailable
+from uring.server.api_service import ApiService
+from uring.server.log_observers import UnhandledErrors
+from uring.server.monotonic_reactor import MonotonicReactor
+from uring.server.options import Options
+from uring.server.service import NodeService
+from uring.store.failures import DirectoryError, StoreFailed
+
+__all__ = ["EmbeddedNode", "StartFailed"]
+
+_POLL_SECONDS = 0.005
+
+
+class StartFailed(Exception):
+    """The node cannot start, for example because its port or its data directory is in use."""
+
+
+class EmbeddedNode(Service):
+    """A node as a Twisted service, with the options of ``twistd uring`` as ``arguments``.
+
+    It leaves the reactor, the log, signals, the garbage collector and the limits of the process as
+    they are, and never ends the process.  It can be started again after it has stopped.
+
+    After a fatal error, such as a failed write to the disk, the node stops, and then calls
+    ``on_failure`` with the reason.  Wrong arguments raise ``twisted.python.usage.UsageError``.
+    """
+
+    def __init__(
+        self,
+        *arguments: str,
+        reactor: Any = None,
+        on_failure: Callable[[str], object] = lambda reason: None,
+    ) -> None:
+        options = Options()
+        options.parseOptions(arguments)
+        self.settings = options.settings
+        self._reactor = reactor
+        self._on_failure = on_failure
+        self._service: ApiService | None = None
+        self._stopping = DeferredLock()
+
+    @property
+    def engine(self) -> Engine:
+        return self._running_service().engine
+
+    def startService(self) -> None:
+        """Open the data directory, and listen.  Raises :exc:`StartFailed`."""
+        if self._service is not None:
+            raise StartFailed("the node is running, or has not stopped yet")
+        if self._reactor is None:
+            from twisted.internet import reactor
+
+            self._reactor = reactor
+        service = self._service = self._create(MonotonicReactor(self._reactor))
+        service.reactor.start()
+        service.on_failure = partial(self._reactor.callFromThread, self._failed, service)
+        self._unhandled = UnhandledErrors(partial(self._reactor.callFromThread, service.fail_stop))
+        globalLogPublisher.addObserver(self._unhandled)
+        try:
+            service.startService()
+        except BaseException as problem:
+            self.stopService()
+            if isinstance(problem, DirectoryError | StoreFailed | ValueError):
+                raise StartFailed(str(problem)) from problem
+            raise
+        super().startService()
+
+    def _create(self, reactor: MonotonicReactor) -> ApiService:
+        if self.settings.engine is None:
+            return NodeService(self.settings, reactor)
+        from uring.server.etcd_service import EtcdService
+
+        return EtcdService(self.settings, reactor)
+
+    async def wait_until_ready(self) -> None:
+        """Wait until the node serves clients.  Raises ``Unavailable`` if it is not running."""
+        while True:
+            engine = self.engine
+            try:
+                await engine.catch_up()
+                return
+            except Unavailable:  # there is no leader yet
+                await deferLater(self._reactor, _POLL_SECONDS)
+
+    def reload_certificates(self) -> None:
+        """Read the certificates again, as a node with its own process does after SIGHUP."""
+        self._running_service().reload_certificates()
+
+    def stopService(self) -> Deferred[None]:
+        """Stop the node.  The result fires when its ports and its data directory are free."""
+        super().stopService()
+        if self._service is None:
+            return succeed(None)
+        return self._stopping.run(self._stop, self._service)
+
+    async def _stop(self, service: ApiService) -> None:
+        if service is not self._service:  # it was stopped twice
+            return
+        try:
+            await service.stopService()
+        finally:
+            globalLogPublisher.removeObserver(self._unhandled)
+            service.reactor.stop()
+            self._service = None
+
+    def _running_service(self) -> ApiService:
+        if self._service is None or not self.running:
+            raise Unavailable("the node is not running")
+        return self._service
+
+    def _failed(self, service: ApiService, reason: str) -> None:
+        if service is self._service and self.running:
+            self.stopService().addBoth(lambda result: self._on_failure(reason))

@@ -1,0 +1,147 @@
+"""A node inside another program."""
+
+import re
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+import treq
+from twisted.internet import reactor
+from twisted.internet.defer import Deferred
+from twisted.logger import Logger
+from twisted.trial.unittest import TestCase
+
+from contrib import ROOT
+from tests.selection import slow
+from uring.client import Client
+from uring.errors import NodeFailure, Unavailable, stops_node_on_error
+from uring.server.embedded import EmbeddedNode, StartFailed
+from uring.testing import _free_addresses
+
+HOST_STATE = """
+import gc, resource, signal, sys, threading, time
+from twisted.internet import reactor
+from twisted.logger import globalLogBeginner, globalLogPublisher
+from twisted.python import log
+
+resource.setrlimit(resource.RLIMIT_NOFILE, (900, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
+
+def state():
+    return (
+        abs(reactor.seconds() - time.time()) < 60,
+        gc.get_threshold(), gc.get_freeze_count(),
+        resource.getrlimit(resource.RLIMIT_NOFILE),
+        signal.getsignal(signal.SIGHUP),
+        log.callWithLogger, globalLogBeginner.beginLoggingTo,
+        list(globalLogPublisher._observers),
+        [each for each in threading.enumerate() if isinstance(each, threading.Timer)],
+    )
+
+before = state()
+import atexit
+atexit.register(lambda: print("unchanged" if state() == before else (before, state())))
+"""
+
+OWNER_STOPS = """
+import sys
+from twisted.internet.task import deferLater, react
+from uring.server import process
+
+async def main(reactor):
+    process.STOP_SECONDS = 0.1
+    options = process.Options()
+    options.parseOptions(["-b", "-e", sys.argv[1], "--journal-mb=16"])
+    node = process.makeService(options)
+    node.startService()
+    await node.stopService()
+    await deferLater(reactor, 0.5)
+    print("alive")
+
+react(main)
+"""
+
+
+class EmbeddedNodeTests(TestCase):
+    timeout = 60
+
+    def setUp(self):
+        self.path = Path(self.mktemp()).absolute()
+        self.path.mkdir()
+        (self.endpoint,) = _free_addresses(1)
+        self.failed = Deferred()
+        self.node = EmbeddedNode(
+            *("-b", "-e", self.endpoint, "-d", str(self.path / "data"), "--journal-mb=16"),
+            on_failure=self.failed.callback,
+        )
+        self.addCleanup(self.node.stopService)
+
+    async def start(self):
+        self.node.startService()
+        await self.node.wait_until_ready()
+
+    def run_program(self, text, *arguments):
+        done = subprocess.run(
+            [sys.executable, "-c", text, *arguments],
+            cwd=self.path,
+            capture_output=True,
+            text=True,
+            timeout=60,
+        )
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return done.stdout
+
+    async def test_restart(self):
+        await self.start()
+        async with Client(self.endpoint) as client:
+            await client.put("a", "1")
+        await self.node.stopService()
+        with self.assertRaises(Unavailable):
+            await self.node.wait_until_ready()
+        await self.start()
+        async with Client(self.endpoint) as client:
+            self.assertEqual(await client.get("a"), "1")
+
+    async def test_port_in_use(self):
+        """A start that fails releases the data directory, so that the next one can succeed."""
+        host, port = self.endpoint.split(":")
+        with socket.create_server((host, int(port))):
+            error = self.assertRaises(StartFailed, self.node.startService)
+        self.assertIn("cannot listen", str(error))
+        await self.node.stopService()
+        await self.start()
+
+    async def test_fatal_error(self):
+        """A fatal error stops the node and is reported, and the reactor continues."""
+        await self.start()
+
+        @stops_node_on_error
+        def fail():
+            raise OSError("the disk is gone")
+
+        reactor.callLater(0, fail)
+        self.assertIn("the disk is gone", await self.failed)
+        self.assertFalse(self.node.running)
+        self.flushLoggedErrors(NodeFailure)
+        await self.start()
+
+    async def test_warnings_of_the_host_are_private(self):
+        await self.start()
+        Logger("shop").warn("card 1234 was refused")
+        Logger("uring.peers").warn("a peer was refused")
+        response = await treq.get(f"http://{self.endpoint}/warnings", persistent=False)
+        texts = [each["text"] for each in (await response.json())["warnings"]]
+        self.assertIn("a peer was refused", texts)
+        self.assertNotIn("card 1234 was refused", texts)
+
+    def test_example(self):
+        """The example in the manual runs, and leaves the process as it was."""
+        text = (ROOT / "docs/reference/plugin.md").read_text()
+        example = re.search(r"```python\n(.*?)```", text, re.DOTALL)[1]
+        output = self.run_program(HOST_STATE + example.replace("127.0.0.1:8081", self.endpoint))
+        self.assertEqual(output, "blue\nthe program continues\nunchanged\n")
+
+    @slow
+    def test_stop_of_a_node_that_owns_the_process(self):
+        """The process continues if only the service is stopped, and not the reactor."""
+        self.assertEqual(self.run_program(OWNER_STOPS, self.endpoint), "alive\n")
