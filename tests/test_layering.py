@@ -86,6 +86,7 @@ PACKAGES: dict[str, tuple[str, ...]] = {
         "uring.node.backup",
         "uring.node.disk_probe",
         "uring.peers.address",
+        "uring.ring.running_keys",
         "uring.server",
         "uring.store",
     ),
