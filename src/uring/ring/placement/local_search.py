@@ -15,17 +15,13 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain, islice
 
-from attrs import define, field
+from attrs import define, field, frozen
 
 from uring.ring.placement.augmenting_paths import PathFinder, Steps
 from uring.ring.placement.clashes import PlacementState
 from uring.ring.placement.pseudorandom import Sequence64
 from uring.ring.placement.shares import NOBODY, Moves, Owners, owned
 
-_IDLE_STEPS_MAX = 1000
-"""Steps without an improvement after which the search ends."""
-_EXCHANGES_MAX = 400_000
-"""Exchanges that are evaluated in one search.  They take about a second."""
 _PARTNERS_MAX = 600
 """Vnodes that are tried as partners of one vnode."""
 _FULL_CHECK_SIZE_MAX = 1 << 16
@@ -38,18 +34,33 @@ _TABU_STEPS = 8
 """Steps for which an exchanged vnode is not exchanged again."""
 
 
+@frozen
+class Budget:
+    """The limits of one search."""
+
+    idle_steps: int = 1000
+    """Steps without an improvement after which the search ends."""
+    exchanges: int = 400_000
+    """Exchanges that are evaluated.  The default takes about a second."""
+    uses_paths: bool = True
+
+
+_BUDGET = Budget()
+
+
 def reduce_clashes(
     state: PlacementState,
     moves: Moves,
     before: Owners | None,
     limits: Mapping[int, tuple[int, int]],
+    budget: Budget = _BUDGET,
 ) -> None:
     """Improve ``moves`` and the owners in ``state``, which must agree.
 
     ``before`` is the owners before the change, or None if the ring had none.  ``limits`` is slot ->
     (fewest, most) vnodes of every node after the change.
     """
-    search = _Search(state, moves, before, limits)
+    search = _Search(state, moves, before, limits, budget)
     search.find_clashes()
     if search.costs:
         search.run()
@@ -61,6 +72,7 @@ class _Search:
     moves: Moves
     before: Owners | None
     limits: Mapping[int, tuple[int, int]]
+    budget: Budget
     costs: dict[int, int] = field(factory=dict, init=False)
     """Vnode that clashes -> the cost of its clashes."""
     _total: int = field(default=0, init=False)
@@ -89,8 +101,9 @@ class _Search:
         """Search until nothing clashes or the limits are reached."""
         self._loads = Counter(self.state.owners)
         self._exchange()
-        if self.state.size <= _PATHS_SIZE_MAX and len(self.limits) <= _PATHS_NODES_MAX:
-            while self.costs and self._evaluated < _EXCHANGES_MAX and self._use_path():
+        is_small = self.state.size <= _PATHS_SIZE_MAX and len(self.limits) <= _PATHS_NODES_MAX
+        if is_small and self.budget.uses_paths:
+            while self.costs and self._evaluated < self.budget.exchanges and self._use_path():
                 self._exchange()
 
     def _use_path(self) -> bool:
@@ -108,8 +121,9 @@ class _Search:
     def _exchange(self) -> None:
         """Make the best exchanges until nothing clashes or the limits are reached."""
         step = idle = 0
+        budget = self.budget
         self._tabu.clear()
-        while self.costs and idle < _IDLE_STEPS_MAX and self._evaluated < _EXCHANGES_MAX:
+        while self.costs and idle < budget.idle_steps and self._evaluated < budget.exchanges:
             step, idle = step + 1, idle + 1
             exchange = self._best_exchange(step)
             if exchange:

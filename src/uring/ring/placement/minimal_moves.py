@@ -9,7 +9,7 @@ there are no clashes; then each node gives its last vnodes, so that nodes own fe
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from itertools import chain, takewhile
 
 from uring.ring.placement.clashes import PlacementState, Rebalance, chromatic
@@ -37,12 +37,19 @@ _TAKERS_TRIED = 8
 
 
 def rearrange(
-    owners: Owners, loads: Mapping[int, int], nodes: Sequence[NodeShare], replicas: int
+    owners: Owners,
+    loads: Mapping[int, int],
+    nodes: Sequence[NodeShare],
+    replicas: int,
+    search: Callable[..., None] = reduce_clashes,
 ) -> Moves:
     """Change ``owners`` so that ``nodes`` own the ring, and return the moves.
 
     ``loads`` is slot -> number of vnodes in ``owners``, which may include nodes that are removed.
     The first nodes of a ring and the removal of the last ones cause no moves.
+
+    :mod:`uring.format1.placement` needs the results of release 0.1.0 from this function, with its
+    own ``search``.  If they have to change, move a copy of the present algorithm there.
     """
     size = len(owners)
     if not nodes:
@@ -68,7 +75,7 @@ def rearrange(
         _give_surplus(change)
     if len(nodes) >= nodes_needed:
         limits = dict(zip(wanted, bounds(size, nodes), strict=True))
-        reduce_clashes(change.state, change.moves, before, limits)
+        search(change.state, change.moves, before, limits)
     return {} if is_new else change.moves
 
 
