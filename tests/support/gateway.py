@@ -133,7 +133,13 @@ class FakeGateway:
     def require(self, permission: Permission) -> None:
         """See Engine."""
 
-    def submit(self, commands: Sequence[Command], done: Done, check: Check | None = None) -> None:
+    def submit(
+        self,
+        commands: Sequence[Command],
+        done: Done,
+        check: Check | None = None,
+        client: object = None,
+    ) -> None:
         """Apply at once, or when released."""
         if self.error is not None:
             done([self.error] * len(commands))
