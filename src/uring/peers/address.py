@@ -10,7 +10,7 @@ from attrs import frozen
 from twisted.internet.abstract import isIPAddress, isIPv6Address
 from twisted.internet.interfaces import IStreamClientEndpoint, IStreamServerEndpoint
 
-if TYPE_CHECKING:  # TLS is imported only if it is used: see uring.server.slim_imports
+if TYPE_CHECKING:
     from uring.peers.tls import Files
 
 _HOST_PORT = re.compile(r"(\[[0-9A-Fa-f:.%\w]+\]|[^\s:/\[\]@]+):([0-9]{1,5})")
@@ -46,7 +46,7 @@ def _is_host_port(text: str) -> bool:
 
 def client_endpoint(reactor: Any, text: str) -> IStreamClientEndpoint:
     """Return the endpoint that connects to ``text``.  Raises ValueError."""
-    # Not at the top, because it loads TLS: see uring.server.slim_imports.
+    # Not at the top, because it loads TLS, and the command line imports this module.
     from twisted.internet.endpoints import (
         HostnameEndpoint,
         TCP4ClientEndpoint,

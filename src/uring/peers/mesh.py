@@ -28,7 +28,7 @@ from uring.peers.framing import PeerLimits
 from uring.peers.hello import Hello, HelloRefused
 from uring.peers.shared_secret import Secret
 
-if TYPE_CHECKING:  # TLS is imported only if it is used: see uring.server.slim_imports
+if TYPE_CHECKING:
     from uring.peers.tls import PeerTls
 
 SWEEP_SECONDS = 1.0
