@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections.abc import Iterable, Iterator
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from itertools import starmap
 from random import Random
 from typing import Any
@@ -195,15 +195,11 @@ class Database:
         with self.iterator(start, stop) as items:
             return sum(len(value) for _, value in items)
 
-    def iterator(
-        self,
-        start: bytes,
-        stop: bytes,
-        include_value: bool = True,
-        reverse: bool = False,
-        **about: object,
-    ) -> Run:
-        return Run(self.files.keys, self.files.view, start, stop, include_value, reverse)
+    def iterator(self, start: bytes, stop: bytes) -> AbstractContextManager[Iterator[Write]]:
+        """Return the items of a range, for tests; the stores use only raw iterators."""
+        keys, view = self.files.keys, self.files.view
+        found = keys[bisect_left(keys, start) : bisect_left(keys, stop)]
+        return nullcontext(iter([(key, view[key]) for key in found]))
 
     def raw_iterator(self, **about: object) -> Cursor:
         return Cursor(self.files.keys, self.files.view)
@@ -213,29 +209,6 @@ class Database:
 
     def close(self) -> None:
         self.closed = True
-
-
-@define(eq=False)
-class Run:
-    """An iterator."""
-
-    keys: list[bytes]
-    view: dict[bytes, bytes]
-    start: bytes
-    stop: bytes
-    include_value: bool = True
-    reverse: bool = False
-
-    def __enter__(self) -> Iterator[Any]:
-        keys = self.keys[bisect_left(self.keys, self.start) : bisect_left(self.keys, self.stop)]
-        if self.reverse:
-            keys.reverse()
-        if not self.include_value:
-            return iter(keys)
-        return iter(list(zip(keys, map(self.view.__getitem__, keys), strict=True)))
-
-    def __exit__(self, *about: object) -> None:
-        return None
 
 
 @define(eq=False)
@@ -249,8 +222,17 @@ class Cursor(AbstractContextManager["Cursor"]):
     def seek(self, key: bytes) -> None:
         self.place = bisect_left(self.keys, key)
 
+    def seek_to_last(self) -> None:
+        self.place = len(self.keys) - 1
+
+    def next(self) -> None:
+        self.place += 1
+
+    def prev(self) -> None:
+        self.place -= 1
+
     def valid(self) -> bool:
-        return self.place < len(self.keys)
+        return 0 <= self.place < len(self.keys)
 
     def key(self) -> bytes:
         return self.keys[self.place]
@@ -272,8 +254,8 @@ class View:
     def get(self, key: bytes, verify_checksums: bool = False) -> bytes | None:
         return self.view.get(key)
 
-    def iterator(self, start: bytes, stop: bytes, **about: object) -> Run:
-        return Run(self.keys, self.view, start, stop)
+    def raw_iterator(self, **about: object) -> Cursor:
+        return Cursor(self.keys, self.view)
 
     def close(self) -> None:
         return None

@@ -10,9 +10,12 @@ from __future__ import annotations
 
 import errno
 import io
+import itertools
+import math
 from collections.abc import Callable, Iterator
 from concurrent.futures import Executor, Future
 from contextlib import ExitStack, contextmanager
+from copy import copy
 from random import Random
 from typing import Any
 from unittest.mock import patch
@@ -24,8 +27,10 @@ from tests.sim.leveldb import Database, DatabaseFiles
 from tests.sim.values import ValueOs, ValuePath
 from uring.store import database as database_module
 from uring.store import directory as directory_module
+from uring.store import gaps as gaps_module
 from uring.store import journal as journal_module
 from uring.store import leveldb as leveldb_module
+from uring.store import overlay as overlay_module
 from uring.store import snapshots as snapshots_module
 from uring.store import value_log as value_log_module
 from uring.store.binding import plyvel
@@ -233,9 +238,16 @@ class _Executor(Executor):
 @contextmanager
 def simulated_files(random: Random) -> Iterator[None]:
     """Let the stores work on :class:`Files` while this lasts."""
+    slow_seconds = copy(random).choice((0, math.inf))
     with (
         patch.object(plyvel, "DB", _open_database),
         patch.object(database_module, "ThreadPoolExecutor", lambda threads: _Executor()),
+        # Iterators find gaps by the time of their steps: here, at every step or at none.
+        patch.object(gaps_module, "SLOW_SECONDS", slow_seconds),
+        patch.object(gaps_module, "GAP_KEYS", 2),
+        patch.object(overlay_module, "HIDDEN_KEYS", 2),
+        patch.object(gaps_module, "perf_counter", itertools.count().__next__),
+        patch.object(gaps_module, "thread_time", itertools.count().__next__),
         patch.object(journal_module, "os", JournalOs()),
         patch.object(leveldb_module, "sync_directory", _sync_directory),
         patch.object(directory_module, "sync_directory", _sync_directory),

@@ -54,8 +54,29 @@ class PendingTests(DirectoryTestCase):
         view.close()
         reader = self.state.snapshot_reader()
         self.assertEqual(reader.meta.index, 3)
+        self.assertEqual(dict(reader.iterate(b"")), {b"a": b"1", b"b": b"2", b"c": b"3"})
         reader.close()
         self.assertEqual(stored(self.state), {b"a": b"1", b"b": b"2", b"c": b"3"})
+
+    def test_reactor_does_not_write(self) -> None:
+        """Neither an iteration nor a new view writes, so neither waits for the disk."""
+        gather(self.state, 1, {b"a": b"1"})
+        view = self.state.view()
+        self.addCleanup(view.close)
+        gather(self.state, 2, {b"b": b"2"})
+        self.assertEqual(list(self.state.iterate_keys(b"")), [b"a", b"b"])
+        self.assertEqual(stored(self.state), {})
+        self.state.write_all()
+        self.assertEqual(list(view.iterate_keys(b"")), [b"a"])
+
+    def test_views_that_are_never_read(self) -> None:
+        """Their changes still count for the size from which a write is wanted."""
+        self.state.gather_bytes = 1000
+        for index in (1, 2):
+            self.assertFalse(self.state.wants_write)
+            gather(self.state, index, {b"%d" % index: bytes(500)})
+            self.state.view().close()
+        self.assertTrue(self.state.wants_write)
 
     def test_written_once(self) -> None:
         """A job that the reactor overtook does nothing: it would bring back old values."""

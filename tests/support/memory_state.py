@@ -7,6 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from attrs import define, field
 
+from uring.store.database import range_of
+
 
 @define
 class MemoryState:
@@ -44,15 +46,19 @@ class MemoryState:
         if self._values.pop(key, None) is not None:
             del self._keys[bisect_left(self._keys, key)]
 
-    def iterate(self, prefix: bytes, start: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
-        """Yield (key, value) of every key with that prefix, from ``start`` on, ascending.
+    def iterate(
+        self, prefix: bytes, start: bytes = b"", stop: bytes = b""
+    ) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the keys of :meth:`iterate_keys` with their values."""
+        return ((key, self._values[key]) for key in self.iterate_keys(prefix, start, stop))
 
-        ``start`` is a whole key, not what follows the prefix.
+    def iterate_keys(self, prefix: bytes, start: bytes = b"", stop: bytes = b"") -> Iterator[bytes]:
+        """Yield the keys with ``prefix``, from ``start`` up to ``stop`` if given, ascending.
+
+        ``start`` and ``stop`` are whole keys, not what follows the prefix.
         """
-        for key in self._keys[bisect_left(self._keys, max(prefix, start)) :]:
-            if not key.startswith(prefix):
-                return
-            yield key, self._values[key]
+        start, stop = range_of(prefix, start, stop)
+        return iter(self._keys[bisect_left(self._keys, start) : bisect_left(self._keys, stop)])
 
     def begin(self) -> MemoryTransaction:
         """Return a transaction that changes nothing here before its commit."""
@@ -89,21 +95,18 @@ class MemoryTransaction:
         """Remove ``key``; that it does not exist is no error."""
         self._written[key] = None
 
-    def iterate(self, prefix: bytes, start: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
-        """Yield (key, value) of every key with that prefix, from ``start`` on, ascending.
+    def iterate(
+        self, prefix: bytes, start: bytes = b"", stop: bytes = b""
+    ) -> Iterator[tuple[bytes, bytes]]:
+        """See :meth:`MemoryState.iterate`."""
+        merged: dict[bytes, bytes | None] = dict(self._state.iterate(prefix, start, stop))
+        start, stop = range_of(prefix, start, stop)
+        merged.update((key, value) for key, value in self._written.items() if start <= key < stop)
+        return ((key, value) for key, value in sorted(merged.items()) if value is not None)
 
-        ``start`` is a whole key, not what follows the prefix.
-        """
-        merged: dict[bytes, bytes | None] = dict(self._state.iterate(prefix, start))
-        merged.update(
-            (key, value)
-            for key, value in self._written.items()
-            if key.startswith(prefix) and key >= start
-        )
-        for key in sorted(merged):
-            value = merged[key]
-            if value is not None:
-                yield key, value
+    def iterate_keys(self, prefix: bytes, start: bytes = b"", stop: bytes = b"") -> Iterator[bytes]:
+        """See :meth:`MemoryState.iterate_keys`."""
+        return (key for key, _ in self.iterate(prefix, start, stop))
 
     def commit(self) -> None:
         """Make everything that was written part of the state."""

@@ -1,74 +1,105 @@
-"""The open database of a data directory, and views of the replicated state in it."""
+"""The open database of a data directory, which several threads read and write."""
 
 from __future__ import annotations
 
 import math
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from time import monotonic, thread_time
-from typing import Any
+from typing import NamedTuple
 
 from attrs import define, field
 
 from uring.store.failures import Health
-from uring.store.leveldb import MIB, read, seek_all
-from uring.store.records import DATA
+from uring.store.gaps import Gaps
+from uring.store.leveldb import MIB, LevelDB, Readable, open_cursor, read, seek_all
+from uring.store.records import COVERED, DATA
 from uring.store.value_log import Files, ValueLog, resolve
 
 SEEK_KEYS, SEEK_SECONDS = 4, 0.1
 """The minimum number of keys for which an iterator is used, and the iterator's time-out."""
 KEY_SECONDS = 75e-6
 """The time limit per key.  If an iterator exceeds it, iterators pause for 20 times the excess."""
-_CHUNK = 256
-_CHUNK_BYTES = MIB
+UNLIMITED = b"\xff" * 8192
+"""Greater than all keys of the replicated state, which have little more than 4096 bytes."""
+_CHUNK, _CHUNK_BYTES = 256, MIB
+"""The limits for the items that are read at once, while a gate is held."""
+_FIRST_CHUNK, _FIRST_CHUNK_BYTES = 4, 4096
+"""The limits at the start of an iteration, because many callers need only the first items."""
 
 
-@define(eq=False)
-class StateView:
-    """The replicated state at one moment, without later changes, for any thread.
+class Source(NamedTuple):
+    """What an iteration reads: LevelDB or a snapshot of it, its value log, and its gaps."""
 
-    After a snapshot has been installed, reads raise :exc:`RuntimeError`.
-    """
-
-    db: Any
-    """A snapshot of LevelDB."""
+    db: Readable
     files: Files
-    gate: threading.Lock
-    health: Health
+    gaps: Gaps
 
-    def get(self, key: bytes) -> bytes | None:
-        """Return the value under ``key``, or None.  Raises :exc:`StoreFailed`."""
-        with self.gate, self.health:
-            return read(self.db, DATA + key)
 
-    def iterate(self, prefix: bytes, start: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
-        """See :meth:`uring.store.state.StateStore.iterate`."""
-        return iterate_state(self, prefix, start)
-
-    def close(self) -> None:
-        """Let LevelDB delete the old values that only this view needs."""
-        with self.gate:
-            self.db.close()
+Reading = Callable[[], AbstractContextManager[Source]]
+"""Takes the gate of a source, and turns the errors of reads into :exc:`StoreFailed`."""
 
 
 @define(eq=False)
 class Database:
     """An open LevelDB with its value log, which threads may use while a snapshot replaces them."""
 
-    db: Any
-    """A ``plyvel.DB``; the library has no types."""
+    db: LevelDB
     values: ValueLog
     health: Health
     gate: threading.Lock = field(factory=threading.Lock, init=False)
-    """Held by each thread that uses LevelDB, which must not be closed meanwhile."""
+    """Held while the reactor uses LevelDB, which must not be closed meanwhile.  Other threads hold
+    it only briefly."""
+    view_gate: threading.Lock = field(factory=threading.Lock, init=False)
+    """Held while a view is read, so that the reactor does not wait for long reads."""
+    gaps: Gaps = field(factory=Gaps, init=False)
+    """The gaps in the replicated state."""
     _thread: ThreadPoolExecutor = field(factory=lambda: ThreadPoolExecutor(1), init=False)
     _next_seek: float = field(default=0.0, init=False)
 
     @property
     def files(self) -> Files:
         return self.values.files
+
+    @contextmanager
+    def reading(self) -> Iterator[Source]:
+        """See :data:`Reading`."""
+        with self.gate, self.health:
+            yield Source(self.db, self.files, self.gaps)
+
+    def snapshot(self) -> Source:
+        """Return the present content, which must be closed.  The caller must hold the gate."""
+        return Source(self.db.snapshot(), self.files, self.gaps)
+
+    def write(self, records: Mapping[bytes, bytes | None], covered: bytes | None = None) -> None:
+        """Write records of the replicated state in one batch; None deletes a key.
+
+        ``covered`` is the record of the applied index.  Only one thread at a time may write.
+        """
+        keys = sorted(records)  # LevelDB inserts them faster in this order
+        stored, deleted = [], []
+        with self.db.write_batch(transaction=True) as batch:
+            for key in keys:
+                name, value = DATA + key, records[key]
+                if value is None:
+                    batch.delete(name)
+                    deleted.append(name)
+                else:
+                    batch.put(name, value)
+                    stored.append(name)
+            if covered is not None:
+                batch.put(COVERED, covered)
+            with self.gate:
+                # A gap that is found during the write is true either before or after it.  It goes
+                # to a copy, which is discarded, and not to the views of the present content.
+                gaps, self.gaps = self.gaps.copy(), self.gaps.copy()
+            if deleted:
+                with open_cursor(self.db) as cursor:
+                    gaps.delete(cursor, deleted)
+            gaps.put(stored)
+        self.gaps = gaps
 
     def get(self, key: bytes) -> bytes | None:
         """Return the value at ``key``, or None.  Raises :exc:`StoreFailed`."""
@@ -101,46 +132,49 @@ class Database:
     def size(self, start: bytes = b"", stop: bytes = b"\xff") -> int:
         """Return the approximate size of the tables from ``start`` up to ``stop``."""
         with self.gate:
-            return int(self.db.approximate_size(start, stop))
+            return self.db.approximate_size(start, stop)
 
 
-def iterate(
-    source: Database | StateView, start: bytes, stop: bytes
-) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the items from ``start`` up to, but not including, ``stop``.  Raises StoreFailed.
+def range_of(prefix: bytes, start: bytes, stop: bytes) -> tuple[bytes, bytes]:
+    """Return the range of the keys with ``prefix``, from ``start`` up to ``stop`` if it is given.
 
-    The gate is released after every few hundred items, or earlier if they are large.
+    The end of the range of all keys is :data:`UNLIMITED`.
     """
-    bytes_max = _CHUNK_BYTES // 256  # many callers need only the first items
-    while True:
-        with source.gate, source.health:
-            items, is_last = _read_chunk(source, start, stop, bytes_max)
+    stem = prefix.rstrip(b"\xff")  # all keys with the prefix sort before its successor
+    end = stem[:-1] + bytes((stem[-1] + 1,)) if stem else UNLIMITED
+    return max(prefix, start), min(end, stop or end)
+
+
+def iterate_state(
+    reading: Reading, start: bytes, stop: bytes, with_values: bool = True
+) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the records of the replicated state from ``start`` up to, but not including, ``stop``.
+
+    Without ``with_values``, all values are empty.  The gate is released after every few hundred
+    items, or earlier if they are large.  Raises :exc:`StoreFailed`.
+    """
+    count_max, bytes_max = _FIRST_CHUNK, _FIRST_CHUNK_BYTES
+    while start < stop:
+        with reading() as source:
+            items, is_last = _read_chunk(source, start, stop, with_values, count_max, bytes_max)
         yield from items
         if is_last:
             return
-        start, bytes_max = items[-1][0] + b"\x00", _CHUNK_BYTES
+        start = items[-1][0] + b"\x00"
+        count_max, bytes_max = min(8 * count_max, _CHUNK), min(8 * bytes_max, _CHUNK_BYTES)
 
 
 def _read_chunk(
-    source: Database | StateView, start: bytes, stop: bytes, bytes_max: int
+    source: Source, start: bytes, stop: bytes, with_values: bool, count_max: int, bytes_max: int
 ) -> tuple[list[tuple[bytes, bytes]], bool]:
     """Return some items, and whether no others follow."""
     items: list[tuple[bytes, bytes]] = []
     size = 0
-    with source.db.iterator(start=start, stop=stop, verify_checksums=True) as found:
-        for key, stored in found:
-            value = resolve(source.files, key, stored)
-            items.append((key, value))
+    with open_cursor(source.db) as cursor:
+        for key in source.gaps.walk(cursor, DATA + start, DATA + stop):
+            value = resolve(source.files, key, cursor.value()) if with_values else b""
+            items.append((key[len(DATA) :], value))
             size += len(value)
-            if len(items) == _CHUNK or size > bytes_max:
+            if len(items) == count_max or size > bytes_max:
                 return items, False
     return items, True
-
-
-def iterate_state(
-    source: Database | StateView, prefix: bytes, start: bytes
-) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the records of the replicated state; see :func:`iterate`."""
-    stem = (DATA + prefix).rstrip(b"\xff")  # all keys with the prefix sort before its successor
-    items = iterate(source, DATA + max(prefix, start), stem[:-1] + bytes((stem[-1] + 1,)))
-    return ((key[len(DATA) :], value) for key, value in items)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Iterator
+from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import Any
+from typing import Protocol
 
 from uring.store.binding import plyvel
 from uring.store.manifest import find_torn_record
@@ -16,9 +17,52 @@ WRITE_BUFFER = 128 * MIB
 if it is full while the previous one is still being flushed."""
 MERGED_BYTES = 16 * MIB
 """The size of the values that are merged at once.  LevelDB needs about as much free space."""
+END = b"\xff"
+"""Greater than all keys of a data directory."""
 
 
-def open_database(path: Path, *, create: bool = False) -> Any:
+class Cursor(Protocol):
+    """A raw iterator of plyvel.  Each move raises an error if it has met a damaged block.
+
+    plyvel's ordinary iterators are never used.  If LevelDB finds no key after a damaged block, they
+    end without an error, and the keys of that block seem to be missing.
+    """
+
+    def valid(self) -> bool: ...
+    def key(self) -> bytes: ...
+    def value(self) -> bytes: ...
+    def seek(self, target: bytes, /) -> None: ...
+    def seek_to_last(self) -> None: ...
+    def next(self) -> None: ...
+    def prev(self) -> None: ...
+
+
+class Readable(Protocol):
+    """A database of plyvel, or a snapshot of it.  The library has no types."""
+
+    def get(self, key: bytes, /, *, verify_checksums: bool) -> bytes | None: ...
+    def raw_iterator(
+        self, *, verify_checksums: bool, fill_cache: bool
+    ) -> AbstractContextManager[Cursor]: ...
+    def close(self) -> None: ...
+
+
+class WriteBatch(Protocol):
+    def put(self, key: bytes, value: bytes, /) -> None: ...
+    def delete(self, key: bytes, /) -> None: ...
+
+
+class LevelDB(Readable, Protocol):
+    """A database of plyvel."""
+
+    def put(self, key: bytes, value: bytes, /) -> None: ...
+    def write_batch(self, *, transaction: bool = False) -> AbstractContextManager[WriteBatch]: ...
+    def snapshot(self) -> Readable: ...
+    def compact_range(self, *, start: bytes, stop: bytes) -> None: ...
+    def approximate_size(self, start: bytes, stop: bytes, /) -> int: ...
+
+
+def open_database(path: Path, *, create: bool = False) -> LevelDB:
     """Open a LevelDB as it was last flushed, or create it at a path that does not exist.
 
     Raises :exc:`plyvel.Error`, :exc:`OSError` or :exc:`uring.store.failures.StoreDamaged`.
@@ -33,7 +77,7 @@ def open_database(path: Path, *, create: bool = False) -> Any:
             torn = find_torn_record(manifest)
             if torn is not None:
                 os.truncate(manifest, torn)
-    db = plyvel.DB(
+    db: LevelDB = plyvel.DB(
         str(path),
         create_if_missing=create,
         error_if_exists=create,
@@ -50,24 +94,50 @@ def open_database(path: Path, *, create: bool = False) -> Any:
     return db
 
 
-def read(db: Any, key: bytes) -> bytes | None:
+def read(db: Readable, key: bytes) -> bytes | None:
     """Return the value at ``key`` with its block checksum verified, or None."""
-    value: bytes | None = db.get(key, verify_checksums=True)
-    return value
+    return db.get(key, verify_checksums=True)
 
 
-def seek_all(db: Any, keys: Iterable[bytes]) -> Iterator[bytes | None]:
+def open_cursor(db: Readable, *, fill_cache: bool = True) -> AbstractContextManager[Cursor]:
+    """Return a cursor that verifies the checksum of each block."""
+    return db.raw_iterator(verify_checksums=True, fill_cache=fill_cache)
+
+
+def key_at(cursor: Cursor) -> bytes:
+    """Return the key at ``cursor``, or :data:`END` if it has passed the last one."""
+    return cursor.key() if cursor.valid() else END
+
+
+def step_back(cursor: Cursor) -> bytes:
+    """Move ``cursor`` to the previous key, and return it, or b"" if there is none."""
+    if cursor.valid():
+        cursor.prev()
+    else:
+        cursor.seek_to_last()
+    return cursor.key() if cursor.valid() else b""
+
+
+def walk(cursor: Cursor, start: bytes, stop: bytes) -> Iterator[bytes]:
+    """Move ``cursor`` to each key from ``start`` up to ``stop``, and yield the key."""
+    cursor.seek(start)
+    while (key := key_at(cursor)) < stop:
+        yield key
+        cursor.next()
+
+
+def seek_all(db: Readable, keys: Iterable[bytes]) -> Iterator[bytes | None]:
     """Yield the values at ascending ``keys``, as :func:`read` does, but with an iterator."""
-    with db.raw_iterator(verify_checksums=True) as items:
+    with open_cursor(db) as cursor:
         found = b""
         for key in keys:
             if found < key:  # otherwise, the last seek has already passed this key
-                items.seek(key)
-                found = items.key() if items.valid() else b"\xff"
-            yield items.value() if found == key else None
+                cursor.seek(key)
+                found = key_at(cursor)
+            yield cursor.value() if found == key else None
 
 
-def flush(db: Any) -> None:
+def flush(db: LevelDB) -> None:
     """Write everything that was written before to synced tables, and wait for it.
 
     What is flushed is always a prefix of the batches: LevelDB fills one memtable after the other,
@@ -79,14 +149,14 @@ def flush(db: Any) -> None:
         pass
 
 
-def end_of_part(db: Any, start: bytes, stop: bytes) -> bytes:
+def end_of_part(db: Readable, start: bytes, stop: bytes) -> bytes:
     """Return a later key, up to which there are MERGED_BYTES of values, or ``stop``."""
     size = 0
-    with db.iterator(start=start, stop=stop, fill_cache=False) as items:
-        for key, value in items:
-            size += len(value)
+    with open_cursor(db, fill_cache=False) as cursor:
+        for key in walk(cursor, start, stop):
+            size += len(cursor.value())
             if size >= MERGED_BYTES and key > start:
-                return bytes(key)
+                return key
     return stop
 
 

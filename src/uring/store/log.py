@@ -11,7 +11,6 @@ thread) lets readers see it.  Each step handles the batches in the order they we
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any
 
 from attrs import define, field
 from msgspec.structs import replace
@@ -19,10 +18,11 @@ from msgspec.structs import replace
 from uring.raft.encoding import DecodeError, decode_entry
 from uring.raft.storage import Compacted, SnapshotTemporarilyUnavailable, Unavailable
 from uring.raft.types import ConfState, Entry, HardState, Snapshot, SnapshotMeta
-from uring.store.database import Database, iterate
+from uring.store.database import Database
 from uring.store.disk import Job
 from uring.store.failures import StoreDamaged
 from uring.store.journal import Extent, Journal, Position, Record
+from uring.store.leveldb import LevelDB, open_cursor, walk
 from uring.store.records import CHECKPOINT, ENTRY, ENTRY_END, Checkpoint, encode, entry_key
 from uring.store.window import EntryWindow
 
@@ -46,7 +46,7 @@ class LogFlush:
     _compacted: int
     """The index up to which the database need not have the entries any more."""
 
-    def write(self, db: Any) -> None:
+    def write(self, db: LevelDB) -> None:
         """Write to ``db``, unsynced, in any thread.
 
         All is in one batch, because LevelDB may flush by itself between two.  A restart could not
@@ -59,8 +59,8 @@ class LogFlush:
                     if index > self._checkpoint.boundary[0]:
                         batch.put(entry_key(index), entry)
             stop = entry_key(self._compacted + 1)
-            with db.iterator(start=ENTRY, stop=stop, include_value=False) as old:
-                for key in old:
+            with open_cursor(db) as cursor:
+                for key in walk(cursor, ENTRY, stop):
                     batch.delete(key)
             batch.put(CHECKPOINT, encode(CHECKPOINT, self._checkpoint))
 
@@ -115,8 +115,9 @@ class LogStore:
 
     def _check_stored(self) -> None:
         expected = self._boundary[0]
-        for key, _ in iterate(self.database, ENTRY, ENTRY_END):
-            expected += key == entry_key(expected + 1)
+        with open_cursor(self.database.db) as cursor:
+            for key in walk(cursor, ENTRY, ENTRY_END):
+                expected += key == entry_key(expected + 1)
         if expected < self._stored:
             raise StoreDamaged(f"log entry {expected + 1} is missing")
 
@@ -293,6 +294,12 @@ class LogStore:
             if bytes_max < 0:
                 return extent.first - 1
         return 0
+
+    @property
+    def kept_bytes(self) -> int:
+        """The approximate size of the entries in the journal and in the database."""
+        extents = self.journal.extents(self.first_index(), self.last_index() + 1)
+        return sum(extent.size for extent in extents) + self.database.size(ENTRY, ENTRY_END)
 
     def forget_recent(self) -> None:
         """Release the memory of all entries but the newest, which every append needs."""

@@ -9,11 +9,12 @@ LevelDB has flushed them.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from attrs import define, field
 
 from uring.store.cache import size_of
+from uring.store.overlay import Overlay
 from uring.store.records import Covered
 
 PENDING_BYTES = 2 << 20
@@ -26,15 +27,19 @@ class Generation:
 
     writes: dict[bytes, bytes | None] = field(factory=dict)
     appended: dict[bytes, bytes] = field(factory=dict)
-    """The new records that are not read before they are written."""
+    """The new records that only iterators read."""
     covered: Covered | None = None
     """The last log entry of this generation; None while more commits are added to it."""
     is_empty: bool = True
     """Whether nothing was committed, not even that an entry without effect was applied."""
     size: int = 0
     """The size of all committed records, including those that were replaced."""
+    has_job: bool = False
+    """Whether a job will write it.  Otherwise only a view has needed it, and may never be read."""
     written: bool = False
     """Whether the generation was written; set in any thread."""
+    on_written: list[Callable[[], None]] = field(factory=list)
+    """Called after the write, before any later one."""
 
     def add(self, writes: Mapping[bytes, bytes | None], appended: Mapping[bytes, bytes]) -> None:
         """Add the changes of one commit."""
@@ -51,6 +56,36 @@ class Pending:
     current: Generation = field(factory=Generation)
     writing: deque[Generation] = field(factory=deque)
     """The generations that are being written, the oldest first."""
+    _overlay: Overlay | None = field(default=None, init=False)
+    """All changes that LevelDB may lack, and perhaps older ones; None until an iteration."""
+    _outdated: int = field(default=0, init=False)
+    """The size of the changes in the overlay that were written."""
+
+    @property
+    def size(self) -> int:
+        """The size of all generations."""
+        return self.current.size + sum(each.size for each in self.writing)
+
+    @property
+    def has_job(self) -> bool:
+        """Whether a job is writing a generation.  Each job writes all older ones, too."""
+        return bool(self.writing) and self.writing[0].has_job
+
+    def add(self, writes: Mapping[bytes, bytes | None], appended: Mapping[bytes, bytes]) -> None:
+        """Add the changes of one commit."""
+        self.current.add(writes, appended)
+        if self._overlay is not None:
+            self._overlay.unsorted.update(writes)
+            self._overlay.unsorted.update(appended)
+
+    def overlay(self) -> Overlay:
+        """Return all changes, for an iteration."""
+        if self._overlay is None:
+            self._overlay, self._outdated = Overlay(), 0
+            for generation in (*self.writing, self.current):
+                self._overlay.unsorted.update(generation.writes)
+                self._overlay.unsorted.update(generation.appended)
+        return self._overlay
 
     def seal(self, covered: Covered) -> None:
         """Let the present generation be written, and begin a new one."""
@@ -61,7 +96,10 @@ class Pending:
     def forget_written(self) -> None:
         """Remove the generations that were written."""
         while self.writing and self.writing[0].written:
-            self.writing.popleft()
+            self._outdated += self.writing.popleft().size
+        # A new overlay then costs less than the changes that have made it necessary.
+        if self._overlay is not None and self._outdated > self.size:
+            self._overlay = None
 
     def clear(self) -> None:
         """Discard all changes, also those that a thread has not written yet."""
@@ -69,3 +107,4 @@ class Pending:
             generation.written = True
         self.writing.clear()
         self.current = Generation()
+        self._overlay = None

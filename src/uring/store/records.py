@@ -9,7 +9,7 @@ verified by every read.
 from __future__ import annotations
 
 import zlib
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import msgspec
 from attrs import Factory, frozen
@@ -17,7 +17,7 @@ from attrs import Factory, frozen
 from uring.raft.types import ConfState, HardState
 from uring.store.failures import StoreDamaged
 from uring.store.journal import Position
-from uring.store.leveldb import read
+from uring.store.leveldb import Readable, read
 
 T = TypeVar("T")
 
@@ -90,7 +90,7 @@ def decode(key: bytes, record: bytes, kind: type[T]) -> T:
         raise StoreDamaged(f"record {key!r} cannot be read: {error}") from error
 
 
-def load(db: Any, key: bytes, kind: type[T]) -> T | None:
+def load(db: Readable, key: bytes, kind: type[T]) -> T | None:
     """Return the value under ``key``, or None.  Raises :exc:`StoreDamaged`."""
     record = read(db, key)
     return None if record is None else decode(key, record, kind)

@@ -17,10 +17,17 @@ from attrs import define, field, frozen
 
 from uring.raft.types import SnapshotMeta
 from uring.store.binding import plyvel
-from uring.store.database import StateView
 from uring.store.failures import Health, StoreDamaged
 from uring.store.identity import Identity
-from uring.store.leveldb import flush, open_database, read, sync_directory
+from uring.store.leveldb import (
+    LevelDB,
+    flush,
+    open_cursor,
+    open_database,
+    read,
+    sync_directory,
+    walk,
+)
 from uring.store.records import (
     CHECKPOINT,
     COVERED,
@@ -36,6 +43,7 @@ from uring.store.records import (
     load,
 )
 from uring.store.value_log import resolve
+from uring.store.view import StateView
 
 DATABASE = "db"
 DATABASE_NEW = "db.new"
@@ -99,8 +107,7 @@ class SnapshotReader(StateView):
         if not SNAPSHOT_START <= start <= SNAPSHOT_END:
             raise ValueError("no position of this snapshot")
         self._advance(start, max_bytes)
-        with self.gate, self.health:
-            records, following = self._collect(start, max_bytes)
+        records, following = self._collect(start, max_bytes)
         if following is None:
             self._ended = True
         return b"".join(records), following
@@ -109,8 +116,7 @@ class SnapshotReader(StateView):
         """Count the records before ``position``, because the summary is of the whole snapshot."""
         following: bytes | None = self._frontier
         while following is not None and self._frontier < position:
-            with self.gate, self.health:
-                _, following = self._collect(self._frontier, max_bytes)
+            _, following = self._collect(self._frontier, max_bytes)
 
     def _collect(self, start: bytes, max_bytes: int) -> tuple[list[bytes], bytes | None]:
         records: list[bytes] = []
@@ -129,12 +135,12 @@ class SnapshotReader(StateView):
         return records, None
 
     def _items(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the records from ``start`` on.  The gate is held until the iterator is dropped."""
         skipped, end = self._skipped
-        options = {"verify_checksums": True, "fill_cache": False}
-        with self.db.iterator(start=start, stop=SNAPSHOT_END, **options) as items:
-            for key, value in items:
+        with self._reading() as source, open_cursor(source.db, fill_cache=False) as cursor:
+            for key in walk(cursor, start, SNAPSHOT_END):
                 if not skipped <= key < end:
-                    yield key, resolve(self.files, key, value)
+                    yield key, resolve(source.files, key, cursor.value())
 
     def summary(self) -> SnapshotSummary:
         """Return the summary of the snapshot.  Raises :exc:`ValueError` before the last chunk."""
@@ -236,7 +242,7 @@ def _split(chunk: bytes) -> list[tuple[bytes, bytes, bytes]]:
 
 
 def complete(
-    db: Any, identity: Identity, checkpoint: Checkpoint, place: tuple[int, int] = (0, 0)
+    db: LevelDB, identity: Identity, checkpoint: Checkpoint, place: tuple[int, int] = (0, 0)
 ) -> None:
     """Write the records that mark a database as complete, and flush everything.
 

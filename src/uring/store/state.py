@@ -10,20 +10,22 @@ from __future__ import annotations
 import contextlib
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from itertools import chain, filterfalse, islice
+from functools import partial
+from itertools import filterfalse, islice
 from pathlib import Path
-from typing import Any
 
 from attrs import define, field
 
 from uring.raft.types import ConfState, SnapshotMeta
 from uring.store.cache import RECORD_OVERHEAD, RecordCache, size_of
-from uring.store.database import Database, StateView, iterate_state
+from uring.store.database import Database, iterate_state, range_of
 from uring.store.disk import Job
 from uring.store.failures import Health, StoreDamaged, StoreFailed
+from uring.store.gaps import Gaps
 from uring.store.identity import Identity
-from uring.store.leveldb import end_of_part, flush, open_database, read
+from uring.store.leveldb import LevelDB, end_of_part, flush, open_cursor, open_database, read
 from uring.store.log import STORED_BYTES, LogStore
+from uring.store.overlay import Item
 from uring.store.pending import PENDING_BYTES, Generation, Pending
 from uring.store.records import COVERED, DATA, DATA_END, IDENTITY, INSTALLED, Covered, encode, load
 from uring.store.snapshots import (
@@ -34,7 +36,8 @@ from uring.store.snapshots import (
     swap_in,
 )
 from uring.store.transaction import StateTransaction
-from uring.store.value_log import Files, open_values
+from uring.store.value_log import open_values
+from uring.store.view import StateView
 
 DELETED_AT_ONCE = 1000
 """Keys that are deleted in one batch; other writes wait for it."""
@@ -71,7 +74,7 @@ class StateStore:
     _writing: threading.Lock = field(factory=threading.Lock, init=False)
 
     @property
-    def db(self) -> Any:
+    def db(self) -> LevelDB:
         return self.database.db
 
     @property
@@ -124,14 +127,25 @@ class StateStore:
             self.cache.update(found)
         return found
 
-    def iterate(self, prefix: bytes, start: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
-        """Yield (key, value) of every key with that prefix, from ``start`` on, ascending.
+    def iterate(self, prefix: bytes, start: bytes = b"", stop: bytes = b"") -> Iterator[Item]:
+        """Yield the keys with ``prefix`` and their values, in ascending order.
 
+        The range begins at ``start``, and ends before ``stop`` if it is given; both are whole keys.
         The keys are read in several steps, so the result may include later commits.  Raises
         :exc:`StoreFailed`.
         """
-        self.write_all()
-        return iterate_state(self.database, prefix, start)
+        return self.iterate_range(*range_of(prefix, start, stop), with_values=True)
+
+    def iterate_keys(self, prefix: bytes, start: bytes = b"", stop: bytes = b"") -> Iterator[bytes]:
+        """Yield the keys of :meth:`iterate`, without reading their values."""
+        items = self.iterate_range(*range_of(prefix, start, stop), with_values=False)
+        return (key for key, _ in items)
+
+    def iterate_range(self, start: bytes, stop: bytes, with_values: bool) -> Iterator[Item]:
+        """Yield the items from ``start`` up to ``stop``; some lack values if none are wanted."""
+        stored = partial(iterate_state, self.database.reading, with_values=with_values)
+        with self.database.gate, self.health:  # an installation clears the pending changes
+            return self._pending.overlay().iterate(stored, start, stop)
 
     @property
     def snapshot_meta(self) -> SnapshotMeta:
@@ -149,8 +163,7 @@ class StateStore:
             raise RuntimeError("a snapshot was installed since the transaction began")
         if index < self.applied_index:
             raise ValueError(f"applied index falls from {self.applied_index} to {index}")
-        current = self._pending.current
-        current.add(transaction.writes, transaction.appended)
+        self._pending.add(transaction.writes, transaction.appended)
         self.cache.update(transaction.writes)
         self.applied_index, self.applied_term = index, term
         if transaction.conf_state is not None:
@@ -160,27 +173,28 @@ class StateStore:
         if transaction.level is not None:
             self.level = transaction.level
         # The thread that writes is too slow, so commits must wait for it.
-        if self._pending.writing and current.size >= self.gather_bytes:
+        if self._pending.has_job and self._pending.current.size >= self.gather_bytes:
             self.write_all()
 
     @property
     def wants_write(self) -> bool:
         """Whether there are so many pending changes that :meth:`write` should be called."""
-        return not self._pending.writing and self._pending.current.size >= self.gather_bytes
+        return not self._pending.has_job and self._pending.size >= self.gather_bytes
 
     def write(self) -> Job:
         """Return the job that writes all pending changes to LevelDB.  Raises :exc:`StoreFailed`."""
+        generations = self._seal()
+        for generation in generations:
+            generation.has_job = True
+        return Job(partial(self._write_each, generations), self._forget_written)
+
+    def _seal(self) -> list[Generation]:
+        """End the present generation, and return all that LevelDB may lack."""
         self.health.check()
         if not self._pending.current.is_empty:
             members = self.conf_state, self.member_addresses
             self._pending.seal(Covered(self.applied_index, self.applied_term, *members, self.level))
-        writing = list(self._pending.writing)
-
-        def write() -> None:
-            for generation in writing:
-                self._write(generation)
-
-        return Job(write, self._forget_written)
+        return list(self._pending.writing)
 
     def write_all(self) -> None:
         """Write all pending changes to LevelDB now.  Raises :exc:`StoreFailed`."""
@@ -200,19 +214,23 @@ class StateStore:
         def write() -> None:
             written.write()
             # An installation waits for the first lock, and reads for neither.
-            with (
-                self._flushing,
-                self.health,
-                self.db.iterator(start=DATA + start, stop=DATA + end, include_value=False) as found,
-            ):
-                while keys := list(islice(found, DELETED_AT_ONCE)):
-                    with self._writing, self.db.write_batch(transaction=True) as batch:
-                        self.database.values.store({}, len(keys) * RECORD_OVERHEAD)
-                        for key in keys:
-                            batch.delete(key)
+            with self._flushing, self.health:
+                while self._delete_some(start, end):
+                    pass
                 self._deleted = end
 
         return Job(write, written.done)
+
+    def _delete_some(self, start: bytes, end: bytes) -> bool:
+        """Delete the first keys of a range, and tell whether there were any."""
+        with self._writing:
+            with open_cursor(self.db) as cursor:
+                found = self.database.gaps.walk(cursor, DATA + start, DATA + end)
+                keys = [key[len(DATA) :] for key in islice(found, DELETED_AT_ONCE)]
+            if keys:
+                self.database.values.store({}, len(keys) * RECORD_OVERHEAD)
+                self.database.write(dict.fromkeys(keys))
+        return bool(keys)
 
     def merge(self) -> Iterator[Job]:
         """Yield jobs that release the space of deleted keys; each must end before the next one."""
@@ -228,6 +246,10 @@ class StateStore:
         while start < DATA_END:
             yield Job(write)
 
+    def _write_each(self, generations: list[Generation]) -> None:
+        for generation in generations:
+            self._write(generation)
+
     def _write(self, generation: Generation) -> None:
         """Write ``generation`` in any thread, unless it was written already."""
         with self._writing:
@@ -237,16 +259,11 @@ class StateStore:
                 covered = encode(COVERED, generation.covered)
                 size = size_of(generation.writes, generation.writes.values()) + len(covered)
                 appended = self.database.values.store(generation.appended, size)
-                keys = sorted(generation.writes)  # LevelDB inserts them faster in this order
-                writes = zip(keys, map(generation.writes.get, keys), strict=True)
-                with self.db.write_batch(transaction=True) as batch:
-                    for key, value in chain(writes, appended):
-                        if value is None:
-                            batch.delete(DATA + key)
-                        else:
-                            batch.put(DATA + key, value)
-                    batch.put(COVERED, covered)
-            generation.written = True
+                self.database.write(generation.writes | dict(appended), covered)
+            with self.database.gate:
+                generation.written = True
+                while generation.on_written:
+                    generation.on_written.pop()()
 
     def _forget_written(self) -> None:
         with self.database.gate:  # an installation clears the pending changes in another thread
@@ -292,7 +309,7 @@ class StateStore:
         with self._flushing, self.health:
             self._flush(lambda db: db.put(IDENTITY, encode(IDENTITY, identity)))
 
-    def _flush(self, write: Callable[[Any], None]) -> None:
+    def _flush(self, write: Callable[[LevelDB], None]) -> None:
         """Sync the value log, call ``write``, then flush the database."""
         values = self.database.values
         values.sync()  # most values, so that few are written between the next steps
@@ -314,32 +331,38 @@ class StateStore:
 
         The snapshot leaves out the keys from the first one of ``skipped`` up to the second.
         """
-        self.write_all()
         keys = DATA + skipped[0], DATA + skipped[1]
-        return SnapshotReader(*self._hold(), self.snapshot_meta, keys)
+        reader = SnapshotReader(self.database, self._writer_for_view(), self.snapshot_meta, keys)
+        self._hold(reader)
+        return reader
 
     def view(self) -> StateView:
-        """Return a view of the present state, which must be closed after use."""
-        self.write_all()
-        return StateView(*self._hold())
+        """Return a view of the present state, which must be closed after use.
+
+        Pending changes are written by the thread that reads the view first.
+        """
+        view = StateView(self.database, self._writer_for_view())
+        self._hold(view)
+        return view
 
     def open_view(self) -> Job:
-        """Return the job whose ``write`` returns a view of the present state, or of a later one.
+        """Return the job whose ``write`` returns a view of the present state."""
+        view = self.view()
+        return Job(lambda: view, self._forget_written)
 
-        Pending changes are written in the thread of the job, not in the reactor as by :meth:`view`.
-        """
-        written = self.write()
+    def _writer_for_view(self) -> Callable[[], None]:
+        """Return a function that writes the changes that are pending now, in any thread."""
+        self._forget_written()
+        return partial(self._write_each, self._seal())
 
-        def write() -> StateView:
-            written.write()
-            return StateView(*self._hold())
-
-        return Job(write, written.done)
-
-    def _hold(self) -> tuple[Any, Files, threading.Lock, Health]:
-        """Take a snapshot of LevelDB, and return the first arguments of a view."""
+    def _hold(self, view: StateView) -> None:
+        """Let ``view`` keep the content of LevelDB as soon as that has all sealed generations."""
         with self.database.gate, self.health:
-            return self.db.snapshot(), self.database.files, self.database.gate, self.health
+            writing = self._pending.writing
+            if writing and not writing[-1].written:
+                writing[-1].on_written.append(view.hold)
+            else:
+                view.hold()
 
     def snapshot_writer(self) -> SnapshotWriter:
         """Return the writer of a received snapshot, which replaces an unfinished one."""
@@ -365,16 +388,22 @@ class StateStore:
     def _install(self) -> None:
         """Swap the directories in a disk thread; reads wait for some 20 ms."""
         self.database.wait_for_seek()
-        with self._flushing, self._writing, self.database.gate, self.health:
+        with self._exclusively(), self.health:
             self._generation += 1
             self.db.close()
             swap_in(self._directory)
             path = self._directory / DATABASE
-            self.database.db = open_database(path)
+            self.database.db, self.database.gaps = open_database(path), Gaps()
             self.database.values, self._deleted = open_values(path, self.db), b""
             self.load()
         with self.health:
             remove_leftovers(self._directory)
+
+    @contextlib.contextmanager
+    def _exclusively(self) -> Iterator[None]:
+        """Wait until no other thread uses LevelDB, and keep them out."""
+        with self._flushing, self._writing, self.database.view_gate, self.database.gate:
+            yield
 
     def flush_before_close(self) -> None:
         """Flush the present state, so that the next start has fewer entries to apply again."""
@@ -388,6 +417,6 @@ class StateStore:
         """Flush the present state, and close the database, which no thread may use any more."""
         self.flush_before_close()
         self.database.wait_for_seek()
-        with self._flushing, self._writing, self.database.gate:
+        with self._exclusively():
             self.db.close()
             self.database.values.files = ()  # closes them, unless a view still needs them

@@ -2,22 +2,31 @@
 
 from __future__ import annotations
 
-import heapq
 from collections.abc import Iterator, Mapping, Sequence
-from operator import itemgetter
-from typing import Any
+from functools import partial
+from typing import Protocol
 
 from attrs import define, field
 
 from uring.raft.types import ConfState
+from uring.store.database import range_of
+from uring.store.overlay import Item, Overlay
+
+
+class Store(Protocol):
+    """What a transaction needs of :class:`uring.store.state.StateStore`."""
+
+    def get(self, key: bytes) -> bytes | None: ...
+    def get_all(self, keys: Sequence[bytes], for_update: bool) -> dict[bytes, bytes | None]: ...
+    def iterate_range(self, start: bytes, stop: bytes, with_values: bool) -> Iterator[Item]: ...
+    def apply(self, transaction: StateTransaction, index: int, term: int) -> None: ...
 
 
 @define(eq=False)
 class StateTransaction:
     """The changes of a transaction.  Only its own reads see them before :meth:`commit`."""
 
-    _store: Any
-    """The :class:`uring.store.state.StateStore`."""
+    _store: Store
     generation: int
     writes: dict[bytes, bytes | None] = field(factory=dict, init=False)
     appended: dict[bytes, bytes] = field(factory=dict, init=False)
@@ -25,6 +34,8 @@ class StateTransaction:
     conf_state: ConfState | None = field(default=None, init=False)
     addresses: dict[int, str] | None = field(default=None, init=False)
     level: int | None = field(default=None, init=False)
+    _overlay: Overlay | None = field(default=None, init=False)
+    """The writes in the order of their keys; None until an iteration needs them."""
 
     def get(self, key: bytes) -> bytes | None:
         """Return the value under ``key``, or None.  Raises :exc:`StoreFailed`."""
@@ -40,10 +51,14 @@ class StateTransaction:
     def put(self, key: bytes, value: bytes) -> None:
         """Store ``value`` under ``key``."""
         self.writes[key] = value
+        if self._overlay is not None:
+            self._overlay.unsorted[key] = value
 
     def put_all(self, values: Mapping[bytes, bytes | None]) -> None:
         """Store several values; None deletes a key."""
         self.writes.update(values)
+        if self._overlay is not None:
+            self._overlay.unsorted.update(values)
 
     def append(self, key: bytes, value: bytes) -> None:
         """Store ``value`` under a new key, which only iterators, views and snapshots will read.
@@ -56,21 +71,25 @@ class StateTransaction:
     def delete(self, key: bytes) -> None:
         """Delete ``key`` if it exists."""
         self.writes[key] = None
+        if self._overlay is not None:
+            self._overlay.unsorted[key] = None
 
-    def iterate(self, prefix: bytes, start: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
-        """Yield the keys with ``prefix`` and their values, from ``start`` on, in ascending order.
+    def iterate(self, prefix: bytes, start: bytes = b"", stop: bytes = b"") -> Iterator[Item]:
+        """See :meth:`uring.store.state.StateStore.iterate`.
 
         Writes made while iterating do not change what is yielded.
         """
-        # The writes are sorted only here, because commands that iterate are rare.
-        own = {
-            key: value
-            for key, value in sorted(self.writes.items(), key=itemgetter(0))
-            if key.startswith(prefix) and key >= start
-        }
-        stored = (item for item in self._store.iterate(prefix, start) if item[0] not in own)
-        merged = heapq.merge(own.items(), stored, key=itemgetter(0))
-        return ((key, value) for key, value in merged if value is not None)
+        return self._iterate(*range_of(prefix, start, stop), with_values=True)
+
+    def iterate_keys(self, prefix: bytes, start: bytes = b"", stop: bytes = b"") -> Iterator[bytes]:
+        """Yield the keys of :meth:`iterate`, without reading their values."""
+        return (key for key, _ in self._iterate(*range_of(prefix, start, stop), with_values=False))
+
+    def _iterate(self, start: bytes, stop: bytes, with_values: bool) -> Iterator[Item]:
+        if self._overlay is None:
+            self._overlay = Overlay(dict(self.writes))
+        stored = partial(self._store.iterate_range, with_values=with_values)
+        return self._overlay.iterate(stored, start, stop)
 
     def commit(self, applied_index: int, applied_term: int) -> None:
         """Add the changes to the state; they result from the log up to ``applied_index``.

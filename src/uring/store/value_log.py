@@ -15,14 +15,13 @@ import weakref
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import Any
 
 from attrs import define, field
 from zlib_ng.zlib_ng import crc32
 
 from uring.store.cache import RECORD_OVERHEAD
 from uring.store.failures import StoreDamaged
-from uring.store.leveldb import WRITE_BUFFER, sync_directory
+from uring.store.leveldb import WRITE_BUFFER, Readable, open_cursor, step_back, sync_directory
 from uring.store.records import APPENDED, APPENDED_END
 
 FILE_BYTES = 16 << 20
@@ -139,14 +138,13 @@ class ValueLog:
         return removed
 
 
-def open_values(path: Path, db: Any) -> ValueLog:
+def open_values(path: Path, db: Readable) -> ValueLog:
     """Open the value log of a database that was just opened.
 
     Remove the files that begin after the newest key, because a crash has undone their changes.
     Raises :exc:`StoreDamaged`, :exc:`OSError`.
     """
-    with db.iterator(start=APPENDED, stop=APPENDED_END, reverse=True) as newest:
-        key, value = next(newest, (b"", b""))
+    key, value = _newest(db)
     files = []
     for name in sorted(path.glob(f"*{SUFFIX}")):
         file = ValueFile(name)
@@ -158,6 +156,17 @@ def open_values(path: Path, db: Any) -> ValueLog:
         files.append(ValueFile(path / f"{APPENDED[1:].hex()}{SUFFIX}"))
     resolve(tuple(files), key, value)  # to find out whether the newest file is complete
     return ValueLog(path, tuple(files))
+
+
+def _newest(db: Readable) -> tuple[bytes, bytes]:
+    """Return the last appended key and what LevelDB has under it; both are empty if there is none.
+
+    Checksums are verified, because a damaged key would have files removed that are still needed.
+    """
+    with open_cursor(db) as cursor:
+        cursor.seek(APPENDED_END)
+        key = step_back(cursor)
+        return (key, cursor.value()) if key.startswith(APPENDED) else (b"", b"")
 
 
 def resolve(files: Files, key: bytes, value: bytes) -> bytes:
