@@ -1,0 +1,5 @@
+"""What programs that were written for a release can rely on.
+
+``releases/`` has one file for each release, which never changes.  Each line is one name, option,
+route, message, error code or metric.  ``surface.py`` writes such a file.
+"""
