@@ -155,6 +155,12 @@ class OptionTests(SynchronousTestCase):
             file.write_text(wrong)
             self.assertEqual(CliRunner().invoke(main, ["get", "k"], env=env).exit_code, 2)
 
+    def test_options_of_the_first_release(self) -> None:
+        expected = Settings(output="text", patience=2.0)
+        self.assertEqual(self.settings("-o", "table", "--patience", "2", "get", "k"), expected)
+        env = {"URING_OUTPUT": "table", "URING_PATIENCE": "2"}
+        self.assertEqual(self.settings("get", "k", env=env), expected)
+
     def test_version_variable(self) -> None:
         """A variable of the user's own does not turn commands into ``uring --version``."""
         self.settings("get", "k", env={"URING_VERSION": "1"})

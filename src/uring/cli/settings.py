@@ -65,6 +65,8 @@ class Settings:
 
     endpoints: tuple[str, ...] = ()
     timeout: float = 10.0
+    patience: float | None = None
+    """How long to try again, as in the first release.  ``timeout`` is then for each attempt."""
     output: str | None = None
     """The form of the output, "text" or "json".  None: text on a terminal, otherwise JSON."""
     ca: str | None = None
@@ -162,6 +164,8 @@ def _keep(context: click.Context, option: click.Parameter, value: Any) -> None:
     source = context.get_parameter_source(option.name)
     if source in (None, ParameterSource.DEFAULT):
         return
+    if option.name == "output" and value == "table":  # the name in the first release
+        value = "text"
     is_unset = getattr(context.obj, option.name) == getattr(Settings(), option.name)
     if source is ParameterSource.COMMANDLINE or is_unset:
         setattr(context.obj, option.name, value)
@@ -195,7 +199,8 @@ OPTIONS = (
     ),
     _option(
         *("--output", "-o"),
-        type=click.Choice(["text", "json"]),
+        type=click.Choice(["text", "json", "table"]),
+        metavar="[text|json]",
         show_envvar=True,
         help="Form of the output.  [default: text on a terminal, JSON in a pipe or file]",
     ),
@@ -215,6 +220,11 @@ OPTIONS = (
         show_default=True,
         metavar="SECONDS",
         help="How long to try, also at other nodes and during an election.",
+    ),
+    _option(
+        "--patience",
+        type=click.FloatRange(0, 3600),
+        hidden=True,  # --timeout is enough, but scripts for the first release use this
     ),
 )
 
