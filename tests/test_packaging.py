@@ -1,4 +1,4 @@
-"""Wheels and editable installs, built and installed into environments of their own.
+"""Wheels, git URLs and editable installs, built and installed into environments of their own.
 
 Needs pip to reach a package index, for the build back-end and Twisted; says so where it cannot.
 """
@@ -16,13 +16,17 @@ from pathlib import Path
 
 from twisted.trial.unittest import SkipTest, TestCase
 
+from contrib.cluster import free_ports
+from tests.selection import slow
+
 ROOT = Path(__file__).resolve().parent.parent
 PACKED = ("src", "pyproject.toml", "README.md", "CHANGELOG.md", "LICENSE")
 NO_INDEX = ("No matching distribution found", "Could not find a version", "NewConnectionError")
 
 
+@slow
 class InstallTests(TestCase):
-    """Both ways to install."""
+    """The ways to install."""
 
     timeout = 600
 
@@ -105,6 +109,30 @@ class InstallTests(TestCase):
         python = self.new_environment()
         self.pip(python, "install", "--no-deps", "--quiet", str(wheel))
         self.assert_listed(python)
+
+    def test_git_url(self) -> None:
+        """An installation from a git URL has all dependencies, and serves without the checkout."""
+        author = ("-c", "user.name=test", "-c", "user.email=test@example.invalid")
+        for words in (("init",), ("add", "."), (*author, "commit", "-m", "All files")):
+            subprocess.run(["git", *words], cwd=self.checkout, capture_output=True, check=True)
+        repository = self.checkout.rename(self.place / "repository")
+        venv.create(self.place / "venv")
+        python = self.place / "venv" / "bin" / "python"
+        self.pip(python, "install", "--quiet", "--no-compile", f"git+{repository.as_uri()}")
+        shutil.rmtree(repository)
+        self.assert_serves(python.with_name("uring"))
+
+    def assert_serves(self, uring: Path) -> None:
+        port = free_ports(3)[0]
+        options = {"cwd": self.place, "env": self.environment, "text": True}
+        up = subprocess.Popen([uring, "up", f"--port={port}"], stdout=subprocess.PIPE, **options)
+        self.addCleanup(up.communicate, timeout=60)
+        self.addCleanup(up.terminate)
+        self.assertTrue(any(f"127.0.0.1:{port}" in line for line in up.stdout))
+        client = [uring, "--text", "--timeout=60", "-e"]
+        subprocess.run([*client, f"127.0.0.1:{port}", "put", "a", "1"], check=True, **options)
+        found = subprocess.check_output([*client, f"127.0.0.1:{port + 2}", "get", "a"], **options)
+        self.assertEqual(found, "1\n")
 
     def test_editable(self) -> None:
         """An editable install lets both runners list uring."""
