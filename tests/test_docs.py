@@ -81,7 +81,9 @@ class DocumentTests(SynchronousTestCase):
         known = main.list_commands(click.Context(main))
         wrong = []
         for path in documents():
-            text = path.read_text("utf-8")
+            whole = path.read_text("utf-8")
+            blocks = [block[0] for block in _FENCE.finditer(whole)]
+            text = "\n".join([*blocks, *re.findall(r"^    .*", prose(path), re.M)])
             for line in re.findall(r"^\s*(?:\$ )?uring ((?:-\S+ \S+ )*)(\w[\w-]*)", text, re.M):
                 if line[1] not in known:
                     wrong.append(f"{path.name}: uring {line[1]}")
