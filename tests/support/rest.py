@@ -39,6 +39,8 @@ def as_command(method: str, url: str, data: bytes | None) -> tuple[str, dict[str
             return "Txn", json.loads(data or b"")
         case "POST", ["lease"]:
             return "Grant", json.loads(data or b"")
+        case "GET", ["lease", lease]:
+            return "Lease", {"lease": int(lease)}
         case "POST", ["lease", lease]:
             return "KeepAlive", {"lease": int(lease)}
         case "DELETE", ["lease", lease]:
