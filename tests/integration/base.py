@@ -27,7 +27,7 @@ from uring.errors import UringError
 START_SECONDS = WAIT_SECONDS
 REQUEST_SECONDS = 30.0
 """The time-out of requests that are expected to get an answer."""
-POLL_SECONDS = 0.02
+POLL_SECONDS = 0.05
 SMALL_JOURNAL = "--journal-mb=16"
 
 
@@ -191,8 +191,11 @@ class CommandTestCase(ProcessTestCase):
 
     endpoints = ""
 
-    async def uring(self, *words: str, code: int = 0) -> str:
-        """Run the client, and return what it printed; its exit code must be ``code``."""
+    async def uring(self, *words: str, code: int = 0, warns: str = "") -> str:
+        """Run the client, and return what it printed; its exit code must be ``code``.
+
+        If it succeeds, its standard error output must be empty, or else contain ``warns``.
+        """
         environment = {
             **os.environ,
             "PYTHONPATH": str(SOURCE),
@@ -205,11 +208,14 @@ class CommandTestCase(ProcessTestCase):
         )
         self.assertEqual(found, code, f"{words}: {(out + err).decode()}")
         self.assertNotIn(b"Traceback", err)
-        self.assertTrue(code or not err, err)
+        if warns:
+            self.assertIn(warns, err.decode())
+        else:
+            self.assertTrue(code or not err, err)
         return str(out.decode())
 
-    async def json(self, *words: str, code: int = 0) -> Any:
-        return json.loads(await self.uring("-o", "json", *words, code=code))
+    async def json(self, *words: str, code: int = 0, warns: str = "") -> Any:
+        return json.loads(await self.uring("-o", "json", *words, code=code, warns=warns))
 
     def begin(self, *words: str, terminal: bool = False) -> Running:
         """Start the client, on a terminal of its own if need be, and let it run."""

@@ -107,7 +107,8 @@ class CommandTests(CommandTestCase):
         file = self.directory / "keys.jsonl"
         lines = [json.dumps({"key": key, "value": to_json(value)}) for key, value in values.items()]
         file.write_text("\n".join([*lines, '{"key": "leased", "value": "x", "ttl": 60}\n']))
-        self.assertEqual(await self.uring("import", str(file)), "1104 keys stored\n")
+        note = "fencing tokens begin anew"
+        self.assertEqual(await self.uring("import", str(file), warns=note), "1104 keys stored\n")
         found = {item.key: item.value async for item in client.keys("")}
         self.assertEqual(found, {**values, "leased": "x"})
         exported = await self.uring("export")
@@ -116,7 +117,7 @@ class CommandTests(CommandTestCase):
         self.assertEqual(await self.uring("del", "many/", "--prefix"), "1100 keys deleted\n")
         await self.uring("del", "many/", "--prefix", code=1)
         file.write_text(exported)
-        self.assertEqual(await self.json("import", str(file)), {"stored": 1104})
+        self.assertEqual(await self.json("import", str(file), warns=note), {"stored": 1104})
         self.assertEqual({item.key: item.value async for item in client.keys("")}, found)
         self.assertEqual(len((await self.uring("export", "many/000")).splitlines()), 10)
         file.write_text('{"key": "new", "value": "1"}\n{"key": "new"}\n')
