@@ -2,7 +2,8 @@
 
 The journal has a fixed size, and is used as a circular buffer of pages.  Each record contains the
 hard state and new log entries.  It begins on a new page, and is synced before the next record is
-written.  So a power cut can damage only the last record, which was never acknowledged.
+written.  So a power cut can damage only the last record, which was never acknowledged.  A
+last record that was damaged later looks the same, so such a record is always reported.
 
 The database stores the position of the first record that it lacks.  Records before this position
 may be overwritten.  Until this happens, followers can still get their entries.
@@ -279,9 +280,13 @@ class Journal:
             self._next = self.position
         self._check_end()
 
+    def _places_of_next(self) -> list[Position]:
+        """Return where the next record can be: after the last one, or on the second page."""
+        offsets = dict.fromkeys((self._next.offset, PAGE))
+        return [Position(self._next.sequence, offset) for offset in offsets]
+
     def _find_next(self) -> tuple[Position, Record] | None:
-        for offset in dict.fromkeys((self._next.offset, PAGE)):
-            position = Position(self._next.sequence, offset)
+        for position in self._places_of_next():
             record = self._read(position)
             if record is not None:
                 return position, record
@@ -305,9 +310,28 @@ class Journal:
                         f"record {expected} of the journal is missing, but {sequence} is there"
                     )
 
+    def find_incomplete(self) -> Position | None:
+        """Return the place of a record that follows the recovered ones, but cannot be read.
+
+        Raises :exc:`OSError`.
+        """
+        for position in self._places_of_next():
+            page = self.file.read(position.offset, PAGE)
+            sequence = _SEQUENCE.pack(position.sequence)
+            if page[_SEQUENCE_AT:].startswith(sequence):
+                return position
+            # The sequence number itself may be what is damaged.
+            mended = page[:_SEQUENCE_AT] + sequence + page[_SEQUENCE_AT + _SEQUENCE.size :]
+            if self._decode(position, mended) is not None:
+                return position
+        return None
+
     def _read(self, position: Position) -> Record | None:
         """Return the record at ``position``, or None if there is no complete one."""
-        block = self.file.read(position.offset, PAGE)
+        return self._decode(position, self.file.read(position.offset, PAGE))
+
+    def _decode(self, position: Position, block: bytes) -> Record | None:
+        """Return the record whose first page is ``block``, or None if it is not complete."""
         if len(block) < PAGE:
             return None
         checksum, length, sequence, *hard, first, count = _HEAD.unpack_from(block)

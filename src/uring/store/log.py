@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from attrs import define, field
 from msgspec.structs import replace
+from twisted.logger import Logger
 
 from uring.raft.encoding import DecodeError, decode_entry
 from uring.raft.storage import Compacted, SnapshotTemporarilyUnavailable, Unavailable
@@ -31,6 +32,8 @@ WINDOW_BYTES = 6 << 20
 STORED_BYTES = 1 << 20
 """The size of the newest entries that a flush stores in the database.  A restarted node needs them
 for followers that are slightly behind; until then, the journal has more of them."""
+
+_log = Logger(namespace="uring.store")
 
 
 @define(eq=False)
@@ -102,7 +105,17 @@ class LogStore:
             self._check_stored()
             for position, record in self.journal.recover():
                 self._recovered(position, record)
+            incomplete = self.journal.find_incomplete()
         last = self.last_index()
+        if incomplete is not None:
+            _log.warn(
+                "the last record of the journal (at byte {offset}) is incomplete, and is ignored; "
+                "the log ends at entry {last}.  This is normal after a power cut or a crash during "
+                "a write.  Otherwise the disk has damaged the record, and this node has lost "
+                "writes that it had acknowledged: check the disk",
+                offset=incomplete.offset,
+                last=last,
+            )
         if self.hard_state.commit > last:
             raise StoreDamaged(f"log ends at {last}, before commit index {self.hard_state.commit}")
 
