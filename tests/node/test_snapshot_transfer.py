@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from msgspec.structs import force_setattr
+from twisted.logger import LogLevel, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import get, put, values
@@ -15,6 +16,7 @@ from uring.errors import StillLearning
 from uring.keyspace.commands import RangeResult
 from uring.node import snapshot_transfer
 from uring.node.cluster_version import VERSION
+from uring.peers.framing import PeerLimits
 from uring.peers.hello import Hello
 from uring.peers.messages import SnapshotAck, SnapshotChunk
 from uring.raft.messages import InstallSnapshot
@@ -224,6 +226,60 @@ class TransferTests(TransferTestCase):
         self.leader.node.transfers.send(message)
         self.pass_time(5)
         self.assertGreaterEqual(self.newcomer.node.engine.status()["applied_index"], before)
+        self.complete()
+
+
+class LargeRecordTests(TransferTestCase):
+    """The state has a record that does not fit in a message."""
+
+    def bench(self, node_id, **options):
+        self.patch(snapshot_transfer, "PART_BYTES", 1000)
+        self.patch(snapshot_transfer, "PeerLimits", lambda: PeerLimits(frame_bytes=5000))
+        bench = super().bench(node_id, **options)
+        if node_id == 1:
+            bench.submit(put("large", "x" * 9000))
+            bench.settle()
+        return bench
+
+    def complete(self):
+        super().complete()
+        self.assertEqual(values(self.newcomer.query(get("large"), stale=True)), ["x" * 9000])
+
+    def test_sent_in_parts(self):
+        """The record arrives, although every seventh message is lost and others are repeated."""
+        count = 0
+
+        def drop(message):
+            nonlocal count
+            if not isinstance(message, SnapshotChunk | SnapshotAck):
+                return False
+            count += 1
+            if isinstance(message, SnapshotChunk):
+                self.assertLessEqual(len(message.data), 1000)
+                if count % 5 == 0:
+                    self.newcomer.node.peers.receive(1, [message])
+            return count % 7 == 0
+
+        self.pass_time(100, drop)
+        self.complete()
+
+    def test_follower_of_the_previous_release(self):
+        """It gets no parts, and the leader logs what to do.  After its upgrade, it gets them."""
+
+        def as_previous_release(message):
+            if isinstance(message, SnapshotAck):
+                force_setattr(message, "accepts_parts", False)
+            elif isinstance(message, SnapshotChunk):
+                self.assertEqual((message.offset, message.more), (0, False))
+            return False
+
+        with capturedLogs() as events:
+            self.pass_time(32, as_previous_release)
+        problems = [formatEvent(each) for each in events if each["log_level"] != LogLevel.info]
+        problems = [each for each in problems if "snapshot" in each]
+        self.assertRegex(problems[0], r"a record of 9\d+ bytes, .* node 2 .* upgrade that node")
+        self.assertIn("node 2 has made no progress for 30 s", problems[1])
+        self.pass_time(45)
         self.complete()
 
 

@@ -3,11 +3,14 @@
 When the core decides that a follower needs a snapshot, a LevelDB snapshot of the present state is
 opened for reading, while writing continues.  Each follower is sent one chunk at a time, and its
 acknowledgement requests the next.  So a slow follower costs the memory of one chunk.
+
+A chunk has whole records, so it can be larger than a message.  It is then sent in parts.
 """
 
 from __future__ import annotations
 
-from typing import Any
+import math
+from typing import Any, NamedTuple
 
 from attrs import define, field
 from twisted.python.failure import Failure
@@ -16,17 +19,27 @@ from uring.errors import stops_node_on_error
 from uring.keyspace.history import compacted_keys
 from uring.node.context import Context
 from uring.peers.codec import decode_messages, encode_messages
+from uring.peers.framing import PeerLimits
 from uring.peers.messages import SnapshotAck, SnapshotChunk
 from uring.raft.messages import InstallSnapshot
 from uring.raft.types import SnapshotMeta
 from uring.store.disk import Job
-from uring.store.snapshots import SnapshotSummary
+from uring.store.snapshots import SnapshotReader, SnapshotSummary, SnapshotWriter
 
 CHUNK_BYTES = 256 * 1024
+PART_BYTES = 1 << 20
 PATIENCE_SECONDS = 30.0
 """A transfer without progress for this time is cancelled; the core then begins another."""
 HOLD_SECONDS = 30.0
 """How long the log is kept for a follower that has just received a snapshot."""
+
+
+class Part(NamedTuple):
+    """A chunk or a part of it, with the summary of the snapshot if nothing follows."""
+
+    data: bytes
+    more: bool
+    summary: SnapshotSummary | None
 
 
 @define
@@ -34,21 +47,42 @@ class Outgoing:
     """A snapshot that is sent to a follower.  Times are seconds of the node's clock."""
 
     message: InstallSnapshot
-    reader: Any
+    reader: SnapshotReader
     position: bytes = b""
     """Where the last chunk begins."""
+    offset: int = 0
+    """Where the last part begins in this chunk."""
+    accepts_parts: bool = False
     reading: bool = False
     acknowledged: float = 0.0
     """When the follower last requested a chunk."""
     sent: float = 0.0
+    _chunk: tuple[bytes, bytes, bytes | None] | None = field(default=None, init=False)
+    """The position and the data of the chunk that was read last, and the next position."""
+
+    def read(self) -> Part:
+        """Return the part at the present position and offset.  Runs in a thread."""
+        if self._chunk is None or self._chunk[0] != self.position:
+            self._chunk = self.position, *self.reader.read(self.position, CHUNK_BYTES)
+        _, data, following = self._chunk
+        end = self.offset + PART_BYTES if self.accepts_parts else len(data)
+        more = end < len(data)
+        summary = self.reader.summary() if following is None and not more else None
+        return Part(data[self.offset : end], more, summary)
 
 
 @define
 class Incoming:
     message: InstallSnapshot
-    writer: Any
+    writer: SnapshotWriter
     writing: bool = False
     received: float = 0.0
+    parts: list[bytes] = field(factory=list)
+    """The first parts of the chunk at the position of the writer."""
+
+    @property
+    def offset(self) -> int:
+        return sum(map(len, self.parts))
 
 
 @define(eq=False)
@@ -79,11 +113,11 @@ class SnapshotTransfers:
         self.context.log.info("sending snapshot {index} to node {to}", index=index, to=message.to)
         self._read(outgoing, b"")
 
-    def _read(self, outgoing: Outgoing, position: bytes) -> None:
-        """Read the chunk at ``position`` in a thread, then send it."""
+    def _read(self, outgoing: Outgoing, position: bytes, offset: int = 0) -> None:
+        """Read the chunk at ``position`` in a thread, then send it from ``offset`` on."""
         if outgoing.reading:
             return
-        outgoing.reading, outgoing.position = True, position
+        outgoing.reading, outgoing.position, outgoing.offset = True, position, offset
 
         @stops_node_on_error
         def done(result: Any) -> None:
@@ -96,28 +130,38 @@ class SnapshotTransfers:
                 self.context.log.failure("a snapshot could not be read", failure=result)
                 self._cancel(outgoing)
                 return
-            (data, summary), message = result, outgoing.message
-            outgoing.sent = self.context.clock.seconds()
-            chunk = SnapshotChunk(
+            self._send_part(outgoing, result)
+
+        self.context.background.submit(outgoing.read, done)
+
+    def _send_part(self, outgoing: Outgoing, part: Part) -> None:
+        message, summary = outgoing.message, part.summary
+        if len(part.data) > PeerLimits().frame_bytes:
+            self.context.log.error(
+                "the snapshot has a record of {size} bytes, which node {to} cannot receive; "
+                "upgrade that node",
+                size=len(part.data),
                 to=message.to,
-                from_=self.context.id,
-                term=message.term,
-                index=message.snapshot.meta.index,
-                position=position,
-                data=data,
-                last=summary is not None,
-                header=encode_messages([message]),
-                count=summary.count if summary else 0,
-                length=summary.length if summary else 0,
-                digest=summary.digest if summary else b"",
             )
-            self.context.mesh.send(message.to, [chunk])
-
-        def read() -> tuple[bytes, SnapshotSummary | None]:
-            data, following = outgoing.reader.read(position, CHUNK_BYTES)
-            return data, outgoing.reader.summary() if following is None else None
-
-        self.context.background.submit(read, done)
+            outgoing.sent = math.inf  # the next attempt follows when this one has timed out
+            return
+        outgoing.sent = self.context.clock.seconds()
+        chunk = SnapshotChunk(
+            to=message.to,
+            from_=self.context.id,
+            term=message.term,
+            index=message.snapshot.meta.index,
+            position=outgoing.position,
+            offset=outgoing.offset,
+            data=part.data,
+            more=part.more,
+            last=summary is not None,
+            header=encode_messages([message]),
+            count=summary.count if summary else 0,
+            length=summary.length if summary else 0,
+            digest=summary.digest if summary else b"",
+        )
+        self.context.mesh.send(message.to, [chunk])
 
     def on_ack(self, ack: SnapshotAck) -> None:
         outgoing = self._outgoing.get(ack.from_)
@@ -136,7 +180,8 @@ class SnapshotTransfers:
             self.context.raft.report_snapshot(ack.from_, True)
             self.context.schedule_turn()
         else:
-            self._read(outgoing, ack.position)
+            outgoing.accepts_parts = ack.accepts_parts
+            self._read(outgoing, ack.position, ack.offset)
 
     def _cancel(self, outgoing: Outgoing) -> None:
         self._drop(outgoing.message.to)
@@ -152,12 +197,21 @@ class SnapshotTransfers:
     def tick(self, now: float) -> None:
         election = self.context.settings.election
         for outgoing in list(self._outgoing.values()):
-            if now - outgoing.acknowledged > PATIENCE_SECONDS or not self.context.raft.is_leader:
+            if not self.context.raft.is_leader:
                 self._cancel(outgoing)
-            elif now - outgoing.sent > 2 * election:
-                self._read(outgoing, outgoing.position)  # the chunk or its answer is lost
+            elif now - outgoing.acknowledged > PATIENCE_SECONDS:
+                self.context.log.warn(
+                    "the snapshot for node {to} has made no progress for {seconds:.0f} s, "
+                    "and is cancelled",
+                    to=outgoing.message.to,
+                    seconds=PATIENCE_SECONDS,
+                )
+                self._cancel(outgoing)
+            elif now - outgoing.sent > 2 * election:  # the chunk or its answer is lost
+                self._read(outgoing, outgoing.position, outgoing.offset)
         incoming = self._incoming
         if incoming and not incoming.writing and now - incoming.received > 2 * PATIENCE_SECONDS:
+            self.context.log.warn("the rest of a snapshot has not arrived; its start is removed")
             self._abandon()
 
     def held_from(self, now: float) -> int:
@@ -199,10 +253,19 @@ class SnapshotTransfers:
                 reason = "the disk has less than half of its reserve left"
                 self._ack(chunk, b"", status="refused", detail=reason)
             return
-        if chunk.position != incoming.writer.position:
-            self._ack(chunk, incoming.writer.position)
-            return
-        self._write(incoming, chunk)
+        self._receive(incoming, chunk)
+
+    def _receive(self, incoming: Incoming, chunk: SnapshotChunk) -> None:
+        """Write a chunk when it is complete.  Until then, ask for what is missing."""
+        position = incoming.writer.position
+        if chunk.position == position and not (chunk.offset or chunk.more):
+            incoming.parts.clear()  # a new leader may send in one message what the last has begun
+        if (chunk.position, chunk.offset) == (position, incoming.offset):
+            incoming.parts.append(chunk.data)
+            if not chunk.more:
+                self._write(incoming, chunk)
+                return
+        self._ack(chunk, position, offset=incoming.offset)
 
     def _is_disk_full(self) -> bool:
         """Tell whether less than half of the reserve is free.
@@ -216,7 +279,8 @@ class SnapshotTransfers:
         incoming.writing = True
 
         def write() -> None:
-            incoming.writer.write(chunk.data)
+            data, incoming.parts = b"".join(incoming.parts), []
+            incoming.writer.write(data)
             if chunk.last:
                 summary = SnapshotSummary(chunk.count, chunk.length, chunk.digest)
                 incoming.writer.finish(summary, incoming.message.snapshot.meta)
@@ -254,7 +318,12 @@ class SnapshotTransfers:
         return not self.context.runner.check_disk(result, what)
 
     def _ack(
-        self, chunk: SnapshotChunk, position: bytes, status: str = "next", detail: str = ""
+        self,
+        chunk: SnapshotChunk,
+        position: bytes,
+        status: str = "next",
+        detail: str = "",
+        offset: int = 0,
     ) -> None:
         ack = SnapshotAck(
             to=chunk.from_,
@@ -263,6 +332,8 @@ class SnapshotTransfers:
             position=position,
             status=status,
             detail=detail,
+            offset=offset,
+            accepts_parts=True,
         )
         self.context.mesh.send(chunk.from_, [ack])
 

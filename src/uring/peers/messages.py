@@ -86,6 +86,9 @@ class SnapshotChunk(_Addressed, frozen=True, kw_only=True):
     ``position`` is where it starts (empty for the first chunk).  ``header`` is the message of the
     core.  The last chunk also has the totals of the snapshot: ``count`` records, ``length`` bytes
     and their ``digest``.
+
+    A large chunk is sent in parts, if the follower accepts them.  ``data`` then begins at
+    ``offset`` in the chunk, and ``more`` tells whether another part follows.
     """
 
     term: int
@@ -97,15 +100,23 @@ class SnapshotChunk(_Addressed, frozen=True, kw_only=True):
     count: int
     length: int
     digest: bytes
+    offset: int = 0
+    more: bool = False
 
 
 class SnapshotAck(_Addressed, frozen=True, kw_only=True):
-    """``status`` is "next" (send the chunk at ``position``), "done" or "refused"."""
+    """``status`` is "next" (send the chunk at ``position``), "done" or "refused".
+
+    ``offset`` is the number of bytes of that chunk that the follower has.  ``accepts_parts`` is
+    False if it runs uring 0.1, which needs each chunk in one message.
+    """
 
     index: int
     position: bytes
     status: str
     detail: str = ""
+    offset: int = 0
+    accepts_parts: bool = False
 
 
 class Report(_Addressed, frozen=True, kw_only=True):

@@ -123,10 +123,10 @@ class SnapshotReader(StateView):
         size = 0
         following = start
         for key, value in self._items(start):
-            record = _LENGTHS.pack(len(key), len(value)) + key + value
-            size += len(record)
+            size += _LENGTHS.size + len(key) + len(value)
             if records and size > max_bytes:
                 return records, following
+            record = _LENGTHS.pack(len(key), len(value)) + key + value
             records.append(record)
             following = key + b"\x00"
             if key >= self._frontier:
