@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from uring.cli.local.cluster import START_SECONDS, wait_for
+from uring.cli.local.cluster import wait_for
 from uring.client import Client, Reply, Swap, WebSocketSession
 
 
@@ -60,7 +60,7 @@ class RaftClient:
         """Remove ``key``; return the value it had."""
         return await self.rest.delete(key)
 
-    async def wait_until_up(self, timeout: float = START_SECONDS) -> dict[str, Any]:
+    async def wait_until_up(self, timeout: float = 120.0) -> dict[str, Any]:
         """Return the node's first status; raises the last UringError after ``timeout`` seconds."""
         return await self.wait_for(lambda status: True, timeout)
 

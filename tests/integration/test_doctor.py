@@ -9,7 +9,7 @@ from typing import Any
 
 from contrib import Cluster, UringServer
 from contrib.certificates import Authority
-from tests.integration.base import CommandTestCase, free_ports
+from tests.integration.base import START_SECONDS, CommandTestCase, free_ports
 from tests.support.patience import WAIT_SECONDS
 from uring.api.diagnosis.findings import Finding
 from uring.cli import exit_codes
@@ -185,8 +185,8 @@ class DoctorTests(CommandTestCase):
         self.directory.mkdir()
         two = self.cluster(1)
         for cluster in (one, two):
-            await cluster.start()
-            await cluster.join()
+            await cluster.start(START_SECONDS)
+            await cluster.join(START_SECONDS)
         first, second = one.servers[0].address, two.servers[0].address
         self.endpoints = f"{first},{second}"
         finding = (await self.found())["wrong-cluster"]

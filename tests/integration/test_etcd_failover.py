@@ -9,7 +9,7 @@ from typing import Any
 import treq
 from twisted.web.client import ResponseFailed
 
-from tests.integration.base import ProcessTestCase, free_ports
+from tests.integration.base import START_SECONDS, ProcessTestCase, free_ports
 
 KEY = b64encode(b"a").decode()
 COUNT = 20
@@ -22,8 +22,8 @@ class FailoverTests(ProcessTestCase):
         ports = free_ports(3)
         for server, port in zip(cluster.servers, ports, strict=True):
             server.options = (*server.options, f"--etcd=127.0.0.1:{port}")
-        await cluster.start()
-        await cluster.join()
+        await cluster.start(START_SECONDS)
+        await cluster.join(START_SECONDS)
         leader = await self.leader(*cluster.clients)
         other = leader % 3  # the index of another node
         url, lines = f"http://127.0.0.1:{ports[other]}/v3", bytearray()

@@ -7,7 +7,7 @@ import shutil
 from twisted.internet.defer import Deferred, DeferredList
 
 from contrib import RaftClient
-from tests.integration.base import ProcessTestCase
+from tests.integration.base import START_SECONDS, ProcessTestCase
 from uring.errors import Conflict, NotFound
 
 
@@ -17,7 +17,7 @@ class MemberTests(ProcessTestCase):
     async def test_stranger_and_adding_twice_at_once(self) -> None:
         """A stranger shows its status; adding it twice at once, on a follower, adds it once."""
         cluster = self.cluster(3)
-        await cluster.start()
+        await cluster.start(START_SECONDS)
         founder, follower, stranger = cluster.clients
         await self.leader(founder)
         await self.registered(founder, 2)
@@ -149,7 +149,7 @@ class SnapshotTests(ProcessTestCase):
     async def test_newcomer_after_a_compaction(self) -> None:
         """A new member gets the state as it is, and survives a kill right after."""
         cluster = self.cluster(3, "--snapshot-entries=40", "--trailing-entries=10")
-        await cluster.start()
+        await cluster.start(START_SECONDS)
         founder, _, newcomer = cluster.clients
         await self.leader(founder)
         for number in range(100):

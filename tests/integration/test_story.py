@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contrib import RaftClient
-from tests.integration.base import ProcessTestCase, free_ports
+from tests.integration.base import START_SECONDS, ProcessTestCase, free_ports
 
 
 class StoryTests(ProcessTestCase):
@@ -12,7 +12,7 @@ class StoryTests(ProcessTestCase):
     async def test_three_leaders_killed(self) -> None:
         """Leaders are killed and restarted with one peer and no -b; no value is ever lost."""
         cluster = self.cluster(3)
-        await cluster.start()
+        await cluster.start(START_SECONDS)
         clients = dict(enumerate(cluster.clients, 1))
         addresses = {server.node_id: server.address for server in cluster.servers}
         servers = {server.node_id: server for server in cluster.servers}
