@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import subprocess
 from importlib.util import find_spec
@@ -10,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from bench.cluster import NODES, Cluster, fetch
+from contrib.disks import Folder
 
 
 def program() -> str | None:
@@ -29,9 +31,13 @@ class Etcd(Cluster):
     shares_connections = True
     sync_metric = "etcd_disk_wal_fsync_duration_seconds"
 
+    def __init__(self, directory: Path, disk: type[Folder], path: str) -> None:
+        super().__init__(directory, disk)
+        self._program = os.path.abspath(shutil.which(path) or path)
+
     def version(self) -> str:
         """Return the version of etcd."""
-        command = [program() or "etcd", "--version"]
+        command = [self._program, "--version"]
         output = subprocess.run(command, capture_output=True, text=True, check=True).stdout
         return output.splitlines()[0].rpartition(" ")[2]
 
@@ -41,7 +47,7 @@ class Etcd(Cluster):
         members = [f"n{other}={peers[other]}" for other in range(max(NODES, node + 1))]
         client = f"http://127.0.0.1:{self.ports[node]}"
         return [
-            program() or "etcd",
+            self._program,
             *("--name", f"n{node}", "--data-dir", "data", "--log-level", "error"),
             *("--listen-client-urls", client, "--advertise-client-urls", client),
             *("--listen-peer-urls", peers[node], "--initial-advertise-peer-urls", peers[node]),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import statistics
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 Results = dict[str, dict[str, list[dict[str, float]]]]
 """The figures of each round, by system and workload."""
@@ -22,6 +22,9 @@ METRICS = {
     "p99_ratio": "99th percentile during the transfer of a snapshot, compared with before",
     "late": "Iterations of a reactor that were late by more than 50 ms",
     "peak_mb": "Peak memory of a node in MB",
+    "client_cpu_us": "Processor time of the client for each request, in microseconds",
+    "start_seconds": "Processor time of a client until the end of its first call, in seconds",
+    "client_mb": "Peak memory of a client in MB",
 }
 
 
@@ -38,36 +41,47 @@ def spread(values: Sequence[float]) -> str:
     return middle if low == high else f"{middle} ({low} to {high})"
 
 
-def table(results: Results, metric: str) -> str:
-    """Return a table of one metric, or nothing if it was not measured or is always 0.
+def _divide(own: Sequence[float], other: Sequence[float]) -> list[float]:
+    # A measurement that was ended early has fewer rounds of some systems.
+    return [first / second for first, second in zip(own, other, strict=False) if second]
 
-    A ratio compares the first system with another one in the same round.
+
+def _ratios(
+    values: dict[str, list[float]], metric: str, peers: Collection[str]
+) -> dict[str, list[float]]:
+    """Return ratios within each round, by their titles.
+
+    They compare each system with the better one of ``peers`` or, without any, the first system with
+    each other one.
     """
-    first, *others = results
-    rows = []
-    for workload in results[first]:
+    first, *others = values
+    rivals = [values[name] for name in values if name in peers]
+    if not rivals:
+        return {f"{first} / {name}": _divide(values[first], values[name]) for name in others}
+    better = max if metric == "rate" else min
+    best = [better(each) for each in zip(*rivals, strict=False)]
+    own = [name for name in values if name not in peers]
+    return {f"{name} / better peer": _divide(values[name], best) for name in own}
+
+
+def table(results: Results, metric: str, peers: Collection[str]) -> str:
+    """Return a table of one metric, or nothing if it was not measured or is always 0."""
+    head, rows = [], []
+    for workload in next(iter(results.values()), ()):
         values = {
             system: [each[metric] for each in rounds.get(workload, []) if metric in each]
             for system, rounds in results.items()
         }
         if any(map(any, values.values())):
-            # A measurement that was ended early has fewer rounds of some systems.
-            ratios = [
-                [
-                    own / other
-                    for own, other in zip(values[first], values[name], strict=False)
-                    if other
-                ]
-                for name in others
-            ]
-            rows.append([workload, *map(spread, [*values.values(), *ratios])])
+            columns = values | _ratios(values, metric, peers)
+            head = ["", *columns]
+            rows.append([workload, *map(spread, columns.values())])
     if not rows:
         return ""
-    head = ["", *results, *(f"{first} / {name}" for name in others)]
     lines = [f"| {' | '.join(cells)} |" for cells in [head, ["---"] * len(head), *rows]]
     return "\n".join([f"**{METRICS[metric]}**", "", *lines, ""])
 
 
-def report(results: Results) -> str:
+def report(results: Results, peers: Collection[str] = ()) -> str:
     """Return all tables, as Markdown."""
-    return "\n".join(filter(None, (table(results, metric) for metric in METRICS)))
+    return "\n".join(filter(None, (table(results, metric, peers) for metric in METRICS)))
