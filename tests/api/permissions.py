@@ -25,6 +25,7 @@ ROUTES: list[tuple[str, str, Any, str, bool]] = [
     ("GET", "/readyz?verbose", None, NOBODY, True),
     ("GET", "/version", None, NOBODY, True),
     ("GET", "/openapi.json", None, NOBODY, True),
+    ("GET", "/asyncapi.json", None, NOBODY, True),
     ("GET", "/dashboard", None, NOBODY, True),
     ("GET", "/dashboard/style.css", None, NOBODY, True),
     ("GET", "/dashboard/app.js", None, NOBODY, True),
@@ -113,6 +114,7 @@ ROUTES: list[tuple[str, str, Any, str, bool]] = [
     ("GET", "/partitions", None, READ, False),
     ("POST", "/mring/plan", {"add": ["n1"]}, READ, True),
     ("POST", "/mring/commit", {"plan": PLAN}, WRITE, False),
+    ("POST", "/mring/handoff/limits", {"per_node": 4, "in_all": 64}, ADMIN, False),
     ("POST", "/mring/abandon", {"node": "n9"}, ADMIN, False),
 ]
 
@@ -176,6 +178,9 @@ COMMANDS: list[tuple[str, str, dict[str, Any], str, bool]] = [
     ("MRing", "Abandon", {"node": "n9"}, ADMIN, False),
     ("MRing", "Join", {"node": "n3", "instance": "i", "address": "h:1"}, WRITE, False),
     ("MRing", "Renew", {"lease": 1}, WRITE, True),
+    ("MRing", "Limit", {"per_node": 4, "in_all": 64}, ADMIN, False),
+    ("MRing", "BeginHandoff", {"vnode": 0, "lease": 1}, WRITE, False),
+    ("MRing", "CancelHandoff", {"vnode": 0, "lease": 1, "began": 1}, WRITE, False),
     ("MRing", "FinishHandoff", {"vnode": 0, "lease": 1, "joined": 1}, WRITE, False),
 ]
 

@@ -25,6 +25,7 @@ from uring.api.rest.routes import as_json, refuse, shielded, sized
 from uring.api.rest.server_sent_events import serve_events
 from uring.api.schema import replies
 from uring.api.schema.arguments import Revision
+from uring.api.schema.asyncapi import asyncapi
 from uring.errors import MethodNotAllowed, NotFound, UringError
 
 _log = Logger(namespace="uring.rest")
@@ -160,6 +161,10 @@ class Rest(KeyspaceRoutes, RingRoutes, ClusterRoutes, Dashboard):
     @app.route("/openapi.json", methods=["GET"])
     def openapi(self, request: Request) -> bytes:
         return sized(request, replies.JSON, openapi())
+
+    @app.route("/asyncapi.json", methods=["GET"])
+    def asyncapi(self, request: Request) -> bytes:
+        return sized(request, replies.JSON, asyncapi())
 
     @app.route("/watch", methods=["GET"])
     def watch(self, request: Request) -> Deferred[bytes] | bytes:

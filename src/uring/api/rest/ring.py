@@ -11,7 +11,7 @@ from werkzeug.exceptions import MethodNotAllowed
 
 from uring.api.rest.parameters import ReadParameters, parse_id, parse_query, text_after
 from uring.api.rest.routes import Routes, as_json, body, refuse, respond, shielded
-from uring.api.schema import ring
+from uring.api.schema import ring, transfers
 from uring.api.schema.arguments import Outcome
 from uring.api.schema.decode import convert
 from uring.errors import NotFound
@@ -69,13 +69,17 @@ class RingRoutes(Routes):
 
     @app.route("/mring/vnode/<vnode>", methods=["GET"])
     async def ring_vnode(self, request: Request, vnode: str) -> bytes:
-        view = convert({"vnode": parse_id(vnode, 0)}, ring.GetVnode)
+        view = convert({"vnode": parse_id(vnode, 0)}, transfers.GetVnode)
         return respond(request, await self.view(request, view))
 
     @app.route("/mring/handoff", methods=["GET"])
     async def ring_handoffs(self, request: Request) -> bytes:
-        view = parse_query(request.uri, ring.GetHandoffs)
+        view = parse_query(request.uri, transfers.GetHandoffs)
         return respond(request, await self.view(request, view))
+
+    @app.route("/mring/handoff/limits", methods=["POST"])
+    async def limit_handoffs(self, request: Request) -> bytes:
+        return await self.run(request, body(request, transfers.Limit))
 
     @app.route("/mring/plan", methods=["POST"])
     async def plan_ring(self, request: Request) -> bytes:

@@ -11,7 +11,7 @@ from typing import Any, Literal, TypeAlias
 import msgspec
 from msgspec import Raw, Struct
 
-from uring.api.schema import kv, locks, members, ring
+from uring.api.schema import kv, locks, members, ring, transfers
 from uring.api.schema.arguments import Arguments, Prefix, Revision
 from uring.api.schema.decode import decode
 from uring.errors import BadRequest
@@ -96,7 +96,7 @@ _NOT_IN_AS = ("As", "Select", "Auth")
 _MEMBERS = _with_rid(members.COMMANDS)
 PROTOCOLS: dict[Protocol, Commands] = {
     "KV": {**_with_rid(kv.COMMANDS), "Lock": locks.Lock, "Unlock": locks.Unlock, **CONTROL},
-    "MRing": {**_with_rid(ring.COMMANDS), **CONTROL},
+    "MRing": {**_with_rid((*ring.COMMANDS, *transfers.COMMANDS)), **CONTROL},
     "URing": {**_MEMBERS, "Members": _MEMBERS["GetNodes"], **CONTROL},
     "Status": {"Get": CONTROL["Status"], **CONTROL},
     "Version": {"Get": CONTROL["Version"], **CONTROL},
