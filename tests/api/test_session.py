@@ -120,7 +120,7 @@ class ConversationTests(SessionTestCase):
         """What breaks inside is answered with 500 and logged once; the session goes on."""
         self.select("KV")
 
-        def broken(gateway: FakeGateway, commands: Sequence[Command], done: Any) -> None:
+        def broken(gateway: FakeGateway, commands: Sequence[Command], *others: Any) -> None:
             raise RuntimeError("broken")
 
         self.patch(FakeGateway, "submit", broken)

@@ -71,6 +71,8 @@ class Contender:
     """One client that waits for a lock, or holds it.  Implements :class:`uring.watch.Sink`."""
 
     _engine: Engine
+    _client: object
+    """The connection, whose later commands must not overtake this one."""
     _arguments: Lock
     _send: Callable[[bytes], None]
     _send_now: Callable[[bytes], None]
@@ -146,7 +148,7 @@ class Contender:
         if given.ttl is not None:
             commands.insert(0, Grant(round(given.ttl * 1000), given.lease))
         answers: Deferred[Sequence[Any]] = Deferred()
-        self._engine.submit(commands, answers.callback)
+        self._engine.submit(commands, answers.callback, None, self._client)
         *granted, result = await answers
         if isinstance(result, TxnResult):
             if result.succeeded:

@@ -185,6 +185,7 @@ class Session:
         self.subscriptions.check_room(rid)
         contender = Contender(
             self.gateway,
+            self,
             arguments,
             self.send,
             lambda message: send_now((message,)) if self.in_flight <= 1 else self.send(message),
@@ -286,7 +287,7 @@ class Session:
             if is_read:
                 self.gateway.query(requests, done, is_stale)
             else:
-                self.gateway.submit(requests, done)
+                self.gateway.submit(requests, done, None, self)
         except Exception:
             _log.failure("a request failed")
             done([replies.INTERNAL] * len(requests))
