@@ -31,7 +31,9 @@ _NOTICES = {
     "Compacted": ("rid", "channel", "revision", "oldest"),
     "Snapshot": ("rid", "channel", "revision", "items", "last"),
     "Progress": ("rid", "channel", "revision"),
-    "Ended": ("rid", "channel", "code", "error"),
+    "Ended": ("rid", "code", "error"),
+    "Acquired": ("rid", "revision"),
+    "Lost": ("rid", "revision"),
 }
 """The messages of a node that are not replies, with the fields that they always have."""
 
