@@ -12,6 +12,7 @@ from typing import Any
 from attrs import define, evolve, field
 from twisted.internet.interfaces import IListeningPort
 from twisted.internet.protocol import Factory
+from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from uring.api.diagnosis.procfs import Machine, Process
@@ -23,14 +24,28 @@ from uring.server.new_cluster import require_finished
 from uring.server.options import Settings
 from uring.server.run_as_owner import as_owner, reachable
 from uring.server.security import secure
-from uring.store.directory import JOURNAL, LOCK, DataDirectory, open_directory
+from uring.store.directory import JOURNAL, LOCK, DataDirectory, has_format_1, open_directory
 from uring.store.failures import DirectoryError
 from uring.store.snapshots import DATABASE
 
+_log = Logger(namespace="uring.store")
+
 
 def open_data(settings: Settings) -> DataDirectory:
-    """Open the data directory of a node.  Raises DirectoryError or ValueError."""
-    size = settings.journal_mb << 20
+    """Open the data directory of a node; convert it if necessary.
+
+    Raises DirectoryError or ValueError.
+    """
+    path, size = Path(settings.data_dir), settings.journal_mb << 20
+    if has_format_1(path):
+        from uring.format1 import directories
+
+        directories.convert(path, settings.node_id, size)
+        _log.warn(
+            "converted {path} from format 1; delete {original} if you will not go back",
+            path=str(path),
+            original=str(path / directories.ORIGINAL),
+        )
     directory = open_directory(settings.data_dir, settings.node_id, journal_bytes=size)
     directory.state.cache.limit = settings.cache_mb << 20
     try:
@@ -40,6 +55,20 @@ def open_data(settings: Settings) -> DataDirectory:
         directory.close()
         raise
     return directory
+
+
+def conversion_problem(path: Path, node_id: int) -> str | None:
+    """Return why a start could not convert a directory of format 1, or None.  Changes nothing."""
+    if not has_format_1(path):
+        return None
+    from uring.format1 import directories
+
+    try:
+        with as_owner(path) as place:
+            directories.check(place, node_id)
+    except DirectoryError as problem:
+        return str(problem)
+    return None
 
 
 def listen(reactor: Any, endpoint: str, factory: Factory) -> IListeningPort:
@@ -128,6 +157,10 @@ class _Checks:
         holder = self._machine.lock_holder(path / LOCK)
         if holder is not None and self._listens(holder, self.settings.endpoint):
             self._running = holder
+        elif has_format_1(path):
+            if problem := conversion_problem(path, self.settings.node_id):
+                self.problems.append(problem)
+            admin_token.read(path)
         elif (path / JOURNAL).exists() or (path / DATABASE).exists() or not existing.is_dir():
             open_data(self.settings).close()
             admin_token.read(path)
@@ -135,9 +168,9 @@ class _Checks:
             try:
                 with TemporaryDirectory(prefix=".uring-check-", dir=existing) as new:
                     open_directory(new, self.settings.node_id, journal_bytes=1 << 20).close()
-            except OSError as problem:
+            except OSError as error:
                 raise ValueError(
-                    f"{path}: nothing can be written in {existing} ({problem.strerror}); give this "
+                    f"{path}: nothing can be written in {existing} ({error.strerror}); give this "
                     "user the right to write there, or name another --data-dir"
                 ) from None
 

@@ -38,6 +38,8 @@ from uring.store.value_log import open_values
 LOCK = "LOCK"
 JOURNAL = "journal"
 JOURNAL_NEW = "journal.new"
+CONVERTING = "converting"
+"""The folder of an unfinished conversion from format 1."""
 
 
 @define(eq=False)
@@ -85,6 +87,17 @@ class DataDirectory:
             self._lock.close()
 
 
+def has_format_1(path: Path) -> bool:
+    """Tell whether :mod:`uring.format1` must convert the directory, or complete its conversion."""
+    # Users may have a folder "log" of their own, so only a database with this name counts.
+    return any(os.path.exists(path / name) for name in ("log/CURRENT", "state", CONVERTING))
+
+
+def has_data(path: Path) -> bool:
+    """Tell whether ``path`` is the data directory of a node, in any format."""
+    return (path / JOURNAL).is_file() or has_format_1(path)
+
+
 def open_directory(
     path: str | os.PathLike[str],
     node_id: int,
@@ -98,8 +111,8 @@ def open_directory(
     unchanged.
     """
     directory = Path(path)
-    with _explained(directory), ExitStack() as opened:
-        lock = opened.enter_context(_lock(directory))
+    with explained(directory), ExitStack() as opened:
+        lock = opened.enter_context(lock_directory(directory))
         found = _open(directory, node_id, journal_bytes, window_bytes, lock, opened)
         opened.pop_all()  # they stay open
     return found
@@ -113,8 +126,8 @@ def _open(
     lock: BinaryIO,
     opened: ExitStack,
 ) -> DataDirectory:
-    if (directory / "state").exists():
-        _check_format(directory, 1)
+    if has_format_1(directory):
+        raise DirectoryError(f"{directory}: has format 1; start the node, which converts it")
     if not (directory / JOURNAL).exists():
         _create(directory, node_id, journal_bytes)
     repair(directory)
@@ -196,7 +209,7 @@ def _check_applied(log: LogStore, state: StateStore) -> None:
     log.use_state(lambda: Snapshot(state.snapshot_meta))
 
 
-def _lock(directory: Path) -> BinaryIO:
+def lock_directory(directory: Path) -> BinaryIO:
     """Create the directory if necessary, and return its lock, which is held until it is closed."""
     missing = [path for path in (directory, *directory.parents) if not path.exists()]
     directory.mkdir(parents=True, exist_ok=True)
@@ -218,7 +231,7 @@ def _lock(directory: Path) -> BinaryIO:
 
 
 @contextmanager
-def _explained(directory: Path) -> Iterator[None]:
+def explained(directory: Path) -> Iterator[None]:
     """Turn failures into a DirectoryError of one line with the path and what to do."""
     try:
         yield

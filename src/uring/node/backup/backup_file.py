@@ -22,6 +22,7 @@ BLOCK_BYTES_MAX = 1 << 30
 transaction are in the same record."""
 _LENGTH = struct.Struct(">I")
 _DIGEST_BYTES = 32
+_FIRST_KEY_OF_FORMAT_1 = b"\x01applied"
 
 
 class Manifest(Struct, frozen=True):
@@ -69,16 +70,25 @@ class BackupReader:
     summary: Summary | None = field(default=None, init=False)
     """None before the last chunk."""
     _hash: Any = field(factory=hashlib.sha256, init=False)
+    _first_chunk: bytes = field(init=False)
 
     def __attrs_post_init__(self) -> None:
         if self._take(len(MAGIC)) != MAGIC:
             raise BackupDamaged("this is not a backup of uring, or it has another version")
         self.manifest = _decoded(self._next_block(), Manifest)
+        self._first_chunk = self._next_block()
+
+    @property
+    def has_format_1(self) -> bool:
+        """Whether :mod:`uring.format1` must convert the records.  The manifest does not tell."""
+        return self._first_chunk.startswith(_FIRST_KEY_OF_FORMAT_1, 2 * _LENGTH.size)
 
     def chunks(self) -> Iterator[bytes]:
         """Yield every chunk.  Raises BackupDamaged, at the latest after the last one."""
-        while chunk := self._next_block():
+        chunk = self._first_chunk
+        while chunk:
             yield chunk
+            chunk = self._next_block()
         self.summary = _decoded(self._next_block(), Summary)
         expected = self._hash.digest()
         if self._file.read(_DIGEST_BYTES + 1) != expected:

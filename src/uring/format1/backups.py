@@ -1,0 +1,64 @@
+"""Converts a backup of format 1.  The file is like a present one, but its records differ."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import struct
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from uring.format1.reader import RECORD
+from uring.format1.state import write_directory
+from uring.node.backup.backup_file import BackupDamaged, BackupReader
+from uring.store.directory import explained
+from uring.store.failures import StoreDamaged
+from uring.store.identity import ID_BYTES, Identity
+from uring.store.journal import JOURNAL_BYTES
+from uring.store.leveldb import sync_directory
+from uring.store.records import Covered
+
+_LENGTHS = struct.Struct(">II")
+
+
+def unpack(
+    backup: BackupReader,
+    data_dir: Path,
+    node_id: int,
+    cluster_id: bytes,
+    progress: Callable[[int], None],
+) -> None:
+    """Create ``data_dir`` with the state in ``backup`` and without members, or not at all.
+
+    ``progress`` is called with the size of each chunk.  Raises BackupDamaged, DirectoryError.
+    """
+    identity = Identity(cluster_id, node_id, os.urandom(ID_BYTES), 0)
+    covered = Covered(backup.manifest.index, backup.manifest.term)
+    partial = data_dir.with_name(f".{data_dir.name}.partial")
+    with explained(data_dir):
+        data_dir.parent.mkdir(parents=True, exist_ok=True)
+        shutil.rmtree(partial, ignore_errors=True)
+        try:
+            records = _records(backup, progress)
+            write_directory(partial, identity, covered, records, (), JOURNAL_BYTES)
+            partial.rename(data_dir)
+        except StoreDamaged as error:
+            raise BackupDamaged(f"the backup is damaged: {error}") from error
+        finally:
+            shutil.rmtree(partial, ignore_errors=True)
+        sync_directory(data_dir.parent)
+
+
+def _records(
+    backup: BackupReader, progress: Callable[[int], None]
+) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the replicated records.  The others are about the members of the old cluster."""
+    for chunk in backup.chunks():
+        end = 0
+        while end < len(chunk):
+            key_size, value_size = _LENGTHS.unpack_from(chunk, end)
+            start = end + _LENGTHS.size
+            key, end = chunk[start : start + key_size], start + key_size + value_size
+            if key.startswith(RECORD):
+                yield key[len(RECORD) :], chunk[start + key_size : end]
+        progress(len(chunk))

@@ -1,0 +1,83 @@
+"""The placement of vnodes in format 1.
+
+Its log contains the requested change of a ring, and not the result.  Workers may already have moved
+their data, so the conversion must compute exactly the assignment that the old node has shown.  The
+algorithm is the present one, except that it ends its search early if a clash cannot be avoided.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from uring.ring.model import Definition, Node, count_vnodes
+from uring.ring.placement.clashes import PlacementState
+from uring.ring.placement.local_search import Budget, reduce_clashes
+from uring.ring.placement.minimal_moves import rearrange
+from uring.ring.placement.shares import Moves, NodeShare, Owners
+from uring.ring.plans import contiguous
+
+_FULL_SEARCH = Budget(idle_steps=1000, exchanges=400_000)
+_SHORT_SEARCH = Budget(idle_steps=60, exchanges=40_000, uses_paths=False)
+_CHECKED_SIZE_MAX = 1 << 16
+"""Larger rings always get the full search."""
+
+
+def assign(definition: Definition, before: Owners, nodes: tuple[Node, ...]) -> Owners:
+    """Return the assignment after the nodes of ``definition`` have been replaced by ``nodes``."""
+    if definition.strategy == "continuous":
+        return contiguous(definition.size, nodes)
+    targets, counts = before[:], count_vnodes(before)
+    loads = {node.slot: counts[node.slot] for node in definition.nodes}
+    shares = [NodeShare(node.slot, node.weight, node.zone) for node in nodes]
+    rearrange(targets, loads, shares, definition.replicas, _search)
+    return targets
+
+
+def _search(
+    state: PlacementState,
+    moves: Moves,
+    before: Owners | None,
+    limits: Mapping[int, tuple[int, int]],
+) -> None:
+    is_short = (
+        before is not None
+        and state.size <= _CHECKED_SIZE_MAX
+        and _must_clash(before, moves, limits, state.replicas)
+    )
+    reduce_clashes(state, moves, before, limits, _SHORT_SEARCH if is_short else _FULL_SEARCH)
+
+
+def _must_clash(
+    before: Owners, moves: Moves, limits: Mapping[int, tuple[int, int]], replicas: int
+) -> bool:
+    """Tell whether a node must keep vnodes that clash, or a vnode clashes with every taker."""
+    size = len(before)
+    owned: dict[int, list[int]] = {slot: [] for slot in limits}
+    for vnode, slot in enumerate(before):
+        if slot in owned:
+            owned[slot].append(vnode)
+    for slot, vnodes in owned.items():
+        if _most_without_clash(vnodes, size, replicas) < min(len(vnodes), limits[slot][0]):
+            return True
+    if any(len(vnodes) > limits[slot][0] for slot, vnodes in owned.items()):
+        return False
+    steps = [step for step in range(1 - replicas, replicas) if step]
+    return any(
+        limits.keys() <= {before[(vnode + step) % size] for step in steps}
+        for vnode in moves
+        if before[vnode] not in limits
+    )
+
+
+def _most_without_clash(vnodes: Sequence[int], size: int, replicas: int) -> int:
+    """Return how many of the ascending ``vnodes`` one node can own without a clash."""
+    most = 0
+    for place, first in enumerate(vnodes):
+        if first - vnodes[0] >= replicas:
+            break
+        count, last = 1, first
+        for vnode in vnodes[place + 1 :]:
+            if vnode - last >= replicas and vnode - first <= size - replicas:
+                count, last = count + 1, vnode
+        most = max(most, count)
+    return most

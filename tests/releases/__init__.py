@@ -1,0 +1,1 @@
+"""Data that earlier releases have written, and tests that the present program opens it whole."""

@@ -1,0 +1,193 @@
+"""Lets a release write data directories and a backup, and stores them as a fixture.
+
+    python -m tests.releases.make_fixtures COMMIT TWISTD
+
+TWISTD is the ``twistd`` of an environment in which that commit is installed.  The archive
+``fixtures/COMMIT.tar.xz`` contains:
+
+- ``stopped``, ``killed``: the only member of a cluster, after SIGTERM and after SIGKILL
+- ``power-cut``: the same, without anything that was not synced (format 1 only)
+- ``backup``: its backup
+- ``single.json``: what it has shown to clients, its tokens, and the leases of its workers
+- ``member-1`` to ``member-3``: the members of a cluster after SIGKILL.  2 and 3 began with a
+  snapshot, and 3 lacks the later half of the log.
+- ``cluster.json``: what this cluster has shown
+"""
+
+import json
+import shutil
+import signal
+import subprocess
+import sys
+import tarfile
+import time
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from websockets.sync.client import connect
+
+from tests.releases.contents import call, contents, request
+
+FIXTURES = Path(__file__).with_name("fixtures")
+FIRST_PORT = 18181
+TTL_SECONDS = 3600
+COMPACTING = ("--snapshot-entries=10", "--trailing-entries=2")
+
+
+class Release:
+    def __init__(self, twistd, folder):
+        self.twistd, self.folder = twistd, folder
+        usage = subprocess.run([twistd, "uring", "--help"], capture_output=True, check=True).stdout
+        self.has_format_1 = b"--journal-mb" not in usage
+
+    @contextmanager
+    def node(self, name, node_id, *options, end=signal.SIGKILL):
+        """Run a node; yield its address."""
+        address = f"127.0.0.1:{FIRST_PORT + node_id - 1}"
+        command = [self.twistd, "-n", "--pidfile=", "uring", "-e", address, "-i", str(node_id)]
+        command += ["-d", name, *options, *([] if self.has_format_1 else ["--journal-mb=16"])]
+        process = subprocess.Popen(command, cwd=self.folder, stdout=subprocess.DEVNULL)
+        try:
+            wait_for(address, "/livez" if "--peer" in options else "/readyz")
+            yield address
+        finally:
+            process.send_signal(end)
+            process.wait()
+
+
+def wait_for(address, path):
+    for _ in range(600):
+        with suppress(OSError):
+            return request(address, None, "GET", path)
+        time.sleep(0.1)
+    raise TimeoutError(f"{address}{path} does not answer")
+
+
+class Writer:
+    """Stores something of every kind, in two halves."""
+
+    def __init__(self, address, has_format_1):
+        self.address, self.has_format_1 = address, has_format_1
+        self.tokens, self.workers = {}, {}
+        self.add_token("admin")
+
+    def send(self, *arguments, **options):
+        return call(self.address, self.tokens.get("admin"), *arguments, **options)
+
+    def ring(self, name, **fields):
+        headers = {"Authorization": f"Bearer {self.tokens['admin']}"}
+        with connect(f"ws://{self.address}/uring", additional_headers=headers) as socket:
+            command = {name: {"rid": 1, **fields}}
+            socket.send(json.dumps({"As": {"protocol": "MRing", "cmd": command}}))
+            reply = json.loads(socket.recv())
+        assert reply["code"] == 200, reply
+        return reply["data"]
+
+    def add_token(self, role, **fields):
+        self.tokens[role] = self.send("POST", "/tokens", {"role": role, **fields})["token"]
+
+    def join(self, name, **fields):
+        worker = {"instance": name, "address": f"{name}.example:9000", "ttl": TTL_SECONDS}
+        self.workers[name] = self.ring("Join", node=name, **worker, **fields)["lease"]
+
+    def lock(self, name):
+        lease = self.send("POST", "/lease", {"ttl": TTL_SECONDS})["id"]
+        self.send("PUT", f"/kv/{name}%2F{lease:016x}?lease={lease}", b"holder")
+        return lease
+
+    def hand_off(self, finish=True):
+        found = self.send("GET", "/mring/handoff?count=1000")
+        alive = {each["node"] for each in found["nodes"] if each["alive"]}
+        pending = next(h for h in found["handoffs"] if {h["owner"], h["target"]} <= alive)
+        fields = {"vnode": pending["vnode"], "lease": self.workers[pending["owner"]]}
+        if self.has_format_1:
+            fields["began"] = self.ring("BeginHandoff", **fields)["began"]
+        else:
+            fields["joined"] = pending["joined"]
+        if finish:
+            self.ring("FinishHandoff", **fields)
+
+    def first_half(self):
+        for number in range(30):
+            self.send("PUT", f"/kv/key%2F{number % 20}", f"välue {number}".encode())
+        self.send("PUT", "/kv/binary", bytes(range(256)))
+        self.released = self.lock("jobs")
+        self.lock("jobs")
+        self.add_token("read", name="monitor", prefixes=["key/"])
+        self.send("POST", "/mring", {"size": 200, "strategy": "minimal", "replicas": 2})
+        self.join("w1", zone="east")
+        self.join("w2", zone="west", weight=2)
+        self.hand_off()
+
+    def second_half(self):
+        self.send("DELETE", f"/lease/{self.released}")
+        self.add_token("write", name="application")
+        self.join("w3", zone="east")
+        self.hand_off()
+        if self.has_format_1:
+            self.send("POST", "/mring/handoff/limits", {"per_node": 7, "in_all": 9})
+        self.send("DELETE", f"/lease/{self.workers['w3']}")
+        self.send("DELETE", "/mring/node/w1")
+        self.hand_off(finish=False)
+        # Format 1 writes its state before a change of the ring, so a kill leaves these in the log.
+        self.lock("reports")
+        self.send("DELETE", "/kv/key%2F7")
+        self.send("POST", "/kv/key%2F8/cas", {"check": "välue 28", "store": "swapped"})
+        self.send("PUT", "/kv/once", b"first", headers={"Idempotency-Key": "request-1"})
+        self.send("PUT", "/kv/once", b"second")
+
+    def save(self, path):
+        found = {"contents": contents(self.address, self.tokens["admin"]), "tokens": self.tokens}
+        found["workers"] = self.workers
+        path.write_text(json.dumps(found, indent=1))
+
+
+def write_single(release):
+    folder, node = release.folder, partial(release.node, "stopped", 1)
+    with node("--bootstrap", *COMPACTING, end=signal.SIGTERM) as address:
+        writer = Writer(address, release.has_format_1)
+        writer.first_half()
+    if release.has_format_1:
+        shutil.copytree(folder / "stopped", folder / "power-cut", ignore=lambda *_: ["log"])
+    with node():
+        writer.second_half()
+    shutil.copytree(folder / "stopped", folder / "killed")
+    if release.has_format_1:
+        shutil.copytree(folder / "killed" / "log", folder / "power-cut" / "log")
+    with node(end=signal.SIGTERM):
+        writer.save(folder / "single.json")
+        (folder / "backup").write_bytes(request(address, writer.tokens["admin"], "GET", "/backup"))
+
+
+def write_cluster(release):
+    with ExitStack() as members:
+        address = members.enter_context(release.node("member-1", 1, "--bootstrap", *COMPACTING))
+        writer = Writer(address, release.has_format_1)
+        writer.first_half()
+        second = members.enter_context(release.node("member-2", 2, "--peer", address))
+        with release.node("member-3", 3, "--peer", address) as third:
+            for node_id, other in ((2, second), (3, third)):
+                writer.send("POST", f"/node/{node_id}", {"address": other})
+                wait_for(other, "/readyz")
+        writer.second_half()
+        writer.save(release.folder / "cluster.json")
+
+
+def anonymous(member):
+    return member.replace(uid=0, gid=0, uname="", gname="", mtime=0, deep=False)
+
+
+def main(commit, twistd):
+    with TemporaryDirectory() as name:
+        release = Release(twistd, Path(name))
+        write_single(release)
+        write_cluster(release)
+        with tarfile.open(FIXTURES / f"{commit}.tar.xz", "w:xz") as archive:
+            for path in sorted(release.folder.iterdir()):
+                archive.add(path, path.name, filter=anonymous)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
