@@ -29,7 +29,7 @@ from uring.auth.tokens import Token, digest, is_id
 from uring.engine.interface import Engine
 from uring.engine.requests import update
 from uring.errors import UringError
-from uring.store.directory import JOURNAL
+from uring.store.directory import has_data
 
 FILE = "admin-token"
 """The name of the file in the data directory."""
@@ -52,7 +52,7 @@ def create(data_dir: Path) -> str:
 
     Raises TokenFileError, OSError.
     """
-    if not (data_dir / JOURNAL).is_file():
+    if not has_data(data_dir):
         raise TokenFileError(f"{data_dir}: no data directory of a node; add --data-dir DIR")
     name, secret = secrets.token_hex(ID_BYTES), secrets.token_urlsafe(SECRET_BYTES)
     path, partial = data_dir / FILE, data_dir / f"{FILE}.new"
