@@ -32,7 +32,7 @@ def events(changes: Sequence[Change]) -> Iterator[dict[str, Any]]:
         yield from _definition_changed(kinds["definition"][""], kinds.get("target", {}))
     for name, change in kinds.get("worker", {}).items():
         if change.kv is None:
-            yield {"NodeGone": {"node": name}}
+            yield {"NodeGone": {"node": name, "vnodes": []}}  # the first release had this list
         else:
             yield {"NodeJoined": {"node": name, "address": decode_worker(change.kv.value).address}}
     for vnode, change in kinds.get("moved", {}).items():
