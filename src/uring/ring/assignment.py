@@ -3,16 +3,20 @@
 :func:`assign` is a pure function from the keys that were read to the next transaction of the
 keeper.  A partition that a running worker owns is never taken from it: the worker is told to stop
 its work, and the partition moves when the worker has confirmed this, or when its lease has ended.
+
+If others have changed the keys so that a partition has several owners, all of them must stop.  The
+partition is then assigned anew, so that its owner has the greatest token.
 """
 
 from __future__ import annotations
 
 from array import array
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence, Set
 
 import msgspec
-from attrs import define, field, frozen
+from attrs import define, evolve, field, frozen
+from msgspec.structs import replace
 
 from uring.keyspace.commands import Compare, DeleteRange, Op, Put, Txn
 from uring.ring.partitions import WEIGHT_MAX, Owned, Ownership, Partitions
@@ -47,15 +51,36 @@ def assign(found: Partitions, too_new: Collection[int] = (), now: float = 0.0) -
     receivers = _receivers(found, too_new)
     if not found.count or not receivers:
         return None
-    targets = _targets(found, receivers, now)
-    changes = _Changes(found, receivers, targets, int(now))
-    ops = [*changes.stops(), *changes.moves()]
+    conflicts = found.conflicts()
+    blocked = {part for each in conflicts for part in found.parts(each)}
+    regular = evolve(found, owned=[each for each in found.owned if each not in conflicts])
+    changes = _Changes(regular, receivers, _targets(regular, receivers, blocked, now), int(now))
+    repairs = list(_resolve(found, conflicts, int(now)))
+    ops = [*repairs, *changes.stops(), *changes.moves()]
     if not ops:
         return None
-    is_last = len(ops) <= CHANGES_MAX and not changes.is_unfinished
+    is_last = len(ops) <= CHANGES_MAX and not changes.is_unfinished and not repairs
     last = Put(found.key("count"), None)
     unchanged = Compare(found.key("count"), "mod", "=", found.revision)
     return Assignment(Txn((unchanged,), (*_grouped(ops[:CHANGES_MAX]), last), label=LABEL), is_last)
+
+
+def _resolve(found: Partitions, conflicts: Set[Owned], now: int) -> Iterator[Op]:
+    """Tell all owners that conflict to stop; when they know it, delete those that have stopped."""
+    owners = [each for each in found.owned if each in conflicts]
+    running = [each for each in owners if found.is_served(each) and not each.ownership.next]
+    for each in running:
+        yield _stop(found, each, found.worker_name(each.worker), now)
+    for each in () if running else owners:
+        if not found.is_served(each):
+            yield DeleteRange(found.key("owners", each.worker, each.number))
+
+
+def _stop(found: Partitions, owned: Owned, next_: str | None, now: int) -> Txn:
+    """Tell an owner to stop its work, unless it has released the partition meanwhile."""
+    key = found.key("owners", owned.worker, owned.number)
+    value = Ownership(owned.ownership.count, next_, now)
+    return Txn((Compare(key, "mod", "=", owned.revision),), (Put(key, _ENCODE(value)),))
 
 
 def _receivers(found: Partitions, too_new: Collection[int]) -> dict[str, int]:
@@ -73,20 +98,22 @@ def _receivers(found: Partitions, too_new: Collection[int]) -> dict[str, int]:
     return receivers
 
 
-def _targets(found: Partitions, receivers: dict[str, int], now: float) -> dict[int, str]:
+def _targets(
+    found: Partitions, receivers: dict[str, int], blocked: Set[int], now: float
+) -> dict[int, str]:
     """Return the name of the worker that each partition should have.
 
-    Partitions that wait for a stopped worker are left out.
+    Partitions that are ``blocked``, or wait for a stopped worker, are left out.
     """
     names = list(receivers)
     slots = {name: slot for slot, name in enumerate(names)}
     running = {worker: slot for slot, worker in enumerate(receivers.values())}
     owners = array("H", (len(names),)) * found.count  # this slot stands for no worker
-    waiting: set[int] = set()
+    waiting = set(blocked)
     given_up: dict[int, int | None] = {}
     for each in found.owned:
         name, present = found.worker_name(each.worker) or "", each.ownership
-        parts = range(each.number, found.count, present.count)
+        parts = found.parts(each)
         if present.next in slots:
             name = present.next
         elif name not in slots and each.worker in found.stopped.keys() - found.workers.keys():
@@ -159,16 +186,13 @@ class _Changes:
             name, present = self.targets[each.number], each.ownership
             keeps = self.receivers[name] == each.worker and present.count == self.found.count
             if not keeps and present.next != name:
-                key = self.found.key("owners", each.worker, each.number)
-                value = Ownership(present.count, name, self.now)
-                unchanged = Compare(key, "mod", "=", each.revision)
-                yield Txn((unchanged,), (Put(key, _ENCODE(value)),))
+                yield _stop(self.found, each, name, self.now)
 
     def moves(self) -> Iterator[Op]:
         """Give the partitions without a running owner to their targets."""
         assigned: set[int] = set()
         for each in self.found.owned:
-            parts = range(each.number, self.found.count, each.ownership.count)
+            parts = self.found.parts(each)
             assigned.update(parts)
             if self.found.is_served(each) or each.number not in self.targets:
                 continue
@@ -185,9 +209,9 @@ class _Changes:
         return self.receivers[self.targets[part]]
 
     def _give(self, part: int, failed: int = 0) -> Put:
-        worker, ownership = self._receiver(part), Ownership(self.found.count)
+        worker, ownership = self._receiver(part), Ownership(self.found.count, assigned_at=self.now)
         if failed not in (0, worker):
-            ownership = Ownership(self.found.count, failed_on=failed, failed_at=self.now)
+            ownership = replace(ownership, failed_on=failed, failed_at=self.now)
         return Put(self.found.key("owners", worker, part), _ENCODE(ownership))
 
 

@@ -23,7 +23,7 @@ from uring.keyspace.changes import Change
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
 from uring.ring.assignment import LABEL, assign, failed_on
-from uring.ring.partitions import PREFIX, Partitions, load, name_of, partitions_range
+from uring.ring.partitions import PREFIX, Partitions, is_report, load, name_of, partitions_range
 from uring.watch import Notification, Subscription, Watch
 
 SETTLE_SECONDS, SETTLE_SECONDS_MAX = 0.5, 5.0
@@ -134,6 +134,10 @@ class Keeper:
         (keys,) = await read(self._engine, partitions_range(name), stale=True)
         is_large = len(keys.items) > LARGE_KEYS
         found = await self._compute(is_large, lambda: load(name, keys.items))
+        if not found.count:  # they were deleted, or never existed
+            for each in (self._settled, self._joining, self._engine.measures.partitions):
+                each.pop(name, None)
+            return
         too_new, now = self._too_new(found), self._wall_time()
         next_, unserved = await self._compute(
             is_large, lambda: (assign(found, too_new, now), found.count_unserved())
@@ -141,8 +145,6 @@ class Keeper:
         if not self._is_leader():
             return
         self._engine.measures.partitions[name] = found.count, len(found.workers), unserved
-        if not found.count:  # they were deleted
-            del self._engine.measures.partitions[name]
         if next_ is None:
             if any(failed_on(each, now) for each in found.owned):
                 self._later.setdefault(name, self._clock.seconds() + FAILED_CHECK_SECONDS)
@@ -179,7 +181,7 @@ class Keeper:
     def on_events(self, batch: Sequence[Notification]) -> None:
         for notification in batch:
             for event in notification.events:
-                if isinstance(event, Change) and event.label != LABEL:
+                if isinstance(event, Change) and event.label != LABEL and not is_report(event.name):
                     self._changed[name_of(event.name)] = None
         self._work()
 

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from typing import Any
 
 from uring.keyspace.records import KeyValue
-from uring.ring.partitions import Partitions, load, name_of
+from uring.ring.partitions import Owned, Partitions, load, name_of
+
+BEGIN_SECONDS = 10
+"""The time in which a worker should have reported a new partition."""
 
 
 def view_all(items: Iterable[KeyValue], now: float) -> list[dict[str, Any]]:
@@ -38,7 +42,32 @@ def view(found: Partitions, now: float) -> dict[str, Any]:
         "unserved": ranges([part for part in range(found.count) if part not in served]),
         "waits_for": sorted({*found.stopped.values()} - {*map(found.worker_name, found.workers)}),
         "stopping": list(_stopping(found, now)),
+        "idle": list(_idle(found, now)),
+        "conflicts": ranges(sorted({p for each in found.conflicts() for p in found.parts(each)})),
     }
+
+
+def _idle(found: Partitions, now: float) -> Iterator[dict[str, Any]]:
+    """Yield the workers that own partitions and do not work on them, with the reason."""
+    idle: defaultdict[tuple[int, str], list[int]] = defaultdict(list)
+    for each in filter(found.is_served, found.owned):
+        if reason := _why_idle(found, each, now):
+            idle[each.worker, reason] += found.parts(each)
+    for (worker, reason), parts in idle.items():
+        name = found.worker_name(worker)
+        yield {"worker": name, "reason": reason, "ranges": ranges(sorted(parts))}
+
+
+def _why_idle(found: Partitions, owned: Owned, now: float) -> str | None:
+    if found.worker_keys[owned.worker].lease != owned.worker:
+        return "foreign_key"
+    report = found.reports.get(owned.worker)
+    if report is None or owned.ownership.next is not None:
+        return None
+    if owned.token > report.seen:
+        assigned_at = owned.ownership.assigned_at  # 0 if an older release has assigned it
+        return "not_begun" if 0 < assigned_at <= now - BEGIN_SECONDS else None
+    return "failing" if owned.number in report.failing else None
 
 
 def _stopping(found: Partitions, now: float) -> Iterator[dict[str, Any]]:

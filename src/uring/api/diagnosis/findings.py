@@ -29,6 +29,8 @@ class Kind(StrEnum):
     SLOW_DISK = "slow disk"
     DISK_FULL = "disk nearly full"
     UNSERVED = "unserved work"
+    IDLE = "owner does not work"
+    SEVERAL_OWNERS = "several owners"
     NOT_STOPPING = "work does not stop"
     LAGGING = "lagging member"
     MEMBER_DOWN = "member down"

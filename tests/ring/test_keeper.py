@@ -1,0 +1,130 @@
+"""The keeper and the doctor, when others have changed the keys of partitions."""
+
+from __future__ import annotations
+
+import json
+
+from twisted.internet.defer import Deferred
+
+from tests.client.test_partition_registration import RegistrationTestCase
+from tests.client.test_partitions import TTL
+from uring.api.diagnosis.cluster_view import ProbeResult
+from uring.api.diagnosis.findings import Kind
+from uring.api.diagnosis.unserved_work import check_work
+from uring.client.partitions.membership import Membership
+from uring.keyspace import keys
+from uring.keyspace.records import KeyValue
+from uring.ring.partition_views import BEGIN_SECONDS, view_all
+from uring.ring.partitions import PREFIX
+
+
+class RepairTests(RegistrationTestCase):
+    def test_owners_of_another_cluster(self):
+        """Owner keys that are older than the worker with their ID are assigned anew."""
+        for number in range(8):
+            self.put(f"partitions/jobs/owners/1/{number}", '{"count": 8}')
+        copied = max(item.created for item in self.stored().values())
+        self.begin("a")
+        self.assertEqual(self.loads(), {"a": 8})
+        self.assertGreater(min(self.tokens().values()), copied)
+
+    def test_revived_owner(self):
+        """If a former owner's key is stored again, the final owner gets a still greater token."""
+        self.begin("a", count=2)
+        before = self.stored("owners/")
+        self.begin("b", count=2)
+        (moved,) = before.keys() - self.stored("owners/").keys()
+        self.patch(self, "assertNotIn", lambda *_: None)  # the revived owner begins at once
+        self.put(moved, before[moved].value)
+        revived = self.stored("owners/")[moved].created
+        self.pass_time(1.0)
+        self.assertEqual(self.loads(), {"a": 1, "b": 1})
+        self.assertGreater(self.tokens()[int(moved[-1])], revived)
+        self.assertEqual(len(self.stored("owners/")), 2)
+
+    def test_other_count(self):
+        """A number of partitions that is no multiple of the former one restarts all work."""
+        self.begin("a")
+        self.begin("b")
+        for count in (4, 6):
+            before = self.tokens()
+            self.put("partitions/jobs/count", str(count))
+            self.pass_time(1.0)
+            self.assertEqual(self.loads(), dict.fromkeys("ab", count // 2))
+            self.assertGreater(min(self.tokens().values()), max(before.values()))
+
+    def test_misspelled_owner(self):
+        """A key that the keeper could never delete does not keep it busy."""
+        self.put("partitions/jobs/owners/007/1", '{"count": 8}')
+        self.begin("a", settle=3.0)
+        before = self.stored()
+        self.pass_time(3.0)
+        self.assertEqual((self.stored(), self.loads()), (before, {"a": 8}))
+
+    def test_deleted_names_are_forgotten(self):
+        self.begin("a")
+        self.stop("a")
+        self.delete(self.stored())
+        self.put("partitions/never/workers/7", "{}")
+        self.pass_time(0.2)
+        keeper, metrics = self.keeper, self.cluster.gateway.measures.partitions
+        self.assertEqual([keeper._settled, keeper._joining, keeper._later, metrics], [{}] * 4)
+
+
+class DoctorTests(RegistrationTestCase):
+    def setUp(self):
+        super().setUp()
+        self.pass_time(1.0)  # the time 0 stands for an unknown one
+
+    def findings(self):
+        stored = keys.iterate(self.cluster.gateway.state, PREFIX, keys.after(PREFIX))
+        views = view_all((KeyValue(*each) for each in stored), self.clock.seconds())
+        return list(check_work([ProbeResult("n1:8080", True, partitions=views)]))
+
+    def assertIdle(self, reason):
+        (finding,) = self.findings()
+        self.assertEqual(finding.kind, Kind.IDLE)
+        self.assertIn(reason, finding.evidence[0])
+
+    def test_working(self):
+        self.begin("a", settle=2 * BEGIN_SECONDS)
+        self.assertEqual(self.findings(), [])
+
+    def test_not_begun(self):
+        """A worker whose lease is renewed, but that does not get to its partitions, is reported."""
+        self.patch(Membership, "_update", lambda *_: None)
+        self.begin("a")
+        self.assertEqual(self.findings(), [])
+        self.pass_time(BEGIN_SECONDS + 1)
+        self.assertIdle("owns 8, and has not begun them")
+
+    def test_older_release(self):
+        """Workers that make no reports are trusted."""
+        self.begin("a", settle=2.0)
+        self.delete(self.stored("reports/"))
+        self.pass_time(2 * BEGIN_SECONDS)
+        self.assertEqual(self.findings(), [])
+
+    def test_failing(self):
+        async def work(part):
+            if part.number:
+                raise OSError("no database")
+            await Deferred()
+
+        jobs = self.jobs(count=2)
+        self.running["a"] = jobs, self.start(jobs.run(work))
+        self.pass_time(9.0)
+        self.assertIdle("owns 1, and fails on them")
+        self.flushLoggedErrors(OSError)
+
+    def test_imported_worker(self):
+        self.put("partitions/jobs/count", "4")
+        self.put("partitions/jobs/workers/9", "{}", self.done(self.client.grant(TTL)))
+        self.pass_time(1.0)
+        self.assertIdle("owns 4, and has a key that it has not stored itself")
+
+    def test_several_owners(self):
+        self.begin("a", count=1)
+        self.keeper.stop()
+        self.put("partitions/jobs/owners/9/0", json.dumps({"count": 1}))
+        self.assertEqual([each.kind for each in self.findings()], [Kind.SEVERAL_OWNERS])
