@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 import sys
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -24,6 +25,13 @@ from uring.store.failures import DirectoryError
 MIB = 1024 * 1024
 RESERVE = 128 * MIB
 """Space that remains free on the disk, because a node that uses the same disk needs it."""
+CLOCK_SECONDS = 5.0
+"""The difference between the clocks of two machines that is not worth a warning."""
+WRONG_CLOCK = (
+    "By the clock of this machine, the backup is from the future.  Fencing tokens are taken from "
+    "this clock, and may be smaller than those after an earlier restore: correct the clock, remove "
+    "the new directory, and restore again."
+)
 
 
 @contextmanager
@@ -170,6 +178,8 @@ def restore(
             directory = data_dir or Path(f"raft-leveldb-{node_id}")
             with progress_bar("restoring", file.stat().st_size) as progress:
                 manifest = restoring.restore_file(file, directory, node_id, advertise, progress)
+            if time.time() < manifest.taken - CLOCK_SECONDS:
+                click.echo(WRONG_CLOCK, err=True)
             done = f"{directory}: restored from a backup of cluster"
     cluster, revision = manifest.cluster, manifest.revision
     text = f"{done} {cluster}, revision {revision}"

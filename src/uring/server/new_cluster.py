@@ -8,10 +8,14 @@ interruption does no harm to the old cluster, and the procedure can be repeated.
 from __future__ import annotations
 
 import os
+import time
 
+from uring.keyspace.counters import REVISION_MAX, clock_revision
+from uring.keyspace.state import Readable, Transaction
 from uring.keyspace.state_machine import StateMachine
 from uring.node.member import Member
 from uring.raft.types import ConfState, HardState
+from uring.server.former_owners import replace_owners
 from uring.store.directory import DataDirectory
 from uring.store.failures import DirectoryError
 from uring.store.identity import ID_BYTES
@@ -19,7 +23,10 @@ from uring.store.identity import ID_BYTES
 UNFINISHED = bytes(ID_BYTES)
 """The cluster ID of a directory between :func:`begin` and :func:`finish`; no cluster has it."""
 COUNTER_GAP = 1 << 32
-"""Revisions and lease IDs that are skipped, because the old cluster may have assigned them."""
+"""The least number of revisions that are skipped if the clock is wrong."""
+CLOCK_SHARE = 100
+"""A wrong clock still tells which restore is the later one, so its count adds to that gap.  It is
+divided by this number, so that a series of restores cannot use up the revisions."""
 
 
 def require_finished(directory: DataDirectory) -> None:
@@ -36,15 +43,34 @@ def begin(directory: DataDirectory) -> None:
     directory.set_cluster_id(UNFINISHED, replace=True)
 
 
-def finish(directory: DataDirectory, address: str) -> None:
+def first_revision(present: int, now: float) -> int:
+    """Return the revision at which a new cluster continues a state of the revision ``present``."""
+    by_clock = min(clock_revision(now), REVISION_MAX)
+    return by_clock if by_clock > present else present + COUNTER_GAP + by_clock // CLOCK_SHARE
+
+
+def renew_state(
+    state: Readable, transaction: Transaction, now: float, keep_owners: bool = False
+) -> None:
+    """Change the keyspace so that no token of the old cluster is valid, or is assigned again."""
+    machine = StateMachine()
+    present = machine.revision(state)
+    first = first_revision(present, now)
+    machine.raise_counters(transaction, first - present)
+    if not keep_owners:
+        machine.raise_counters(transaction, replace_owners(state, transaction, first) - first)
+
+
+def finish(directory: DataDirectory, address: str, keep_owners: bool = False) -> None:
     """Make the node at ``address`` ("host:port") the only member; synced on return.
 
-    The state must have everything that the log has.  Raises StoreFailed.
+    The state must have everything that the log has.  ``keep_owners`` leaves locks and partitions as
+    they are, which is safe only if no cluster has got further.  Raises StoreFailed.
     """
     identity, state, log = directory.identity, directory.state, directory.log
     index, term = state.applied_index, state.applied_term
     transaction = state.begin()
-    StateMachine().raise_counters(transaction, COUNTER_GAP)
+    renew_state(state, transaction, time.time(), keep_owners)
     member = Member(address, identity.instance_id)
     transaction.addresses = {identity.node_id: member.line()}
     transaction.conf_state = ConfState(voters=(identity.node_id,))

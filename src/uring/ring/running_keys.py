@@ -1,0 +1,54 @@
+"""Which keys of clients stand for a running process, rather than for data.
+
+Such a key is true only in its own cluster, and only until it is deleted.  If it is stored again, a
+former owner returns.  Export, import, copy, restore and recovery therefore treat these keys apart,
+and all of them ask this module.  Keys are given as clients see them, without their key space.
+"""
+
+from __future__ import annotations
+
+import re
+
+_LOCK = re.compile(rb"(?s).+/(-?[0-9a-f]{1,16})")
+_WORKER = re.compile(
+    rb"(?s)partitions/[^/]+/(?:(?:workers|reports)/\d+|owners/\d+/\d+|stopped/.+)",
+)
+_COUNT = re.compile(rb"(partitions/[^/]+/)count")
+LOCK_DIGITS = 16
+"""The length of the lease in the keys of uring's locks; etcd's clients write no leading zeros."""
+
+
+def is_running(key: bytes, lease: int) -> bool:
+    """Tell whether a key that is attached to ``lease``, 0 for none, stands for a process."""
+    return is_lock_key(key, lease) or is_worker_key(key)
+
+
+def is_lock_key(key: bytes, lease: int) -> bool:
+    """Tell whether the holder of ``lease`` holds or awaits a lock or an election by this key."""
+    found = _LOCK.fullmatch(key)
+    return bool(lease and found and (int(found[1], 16) - lease) % 2**64 == 0)
+
+
+def is_worker_key(key: bytes) -> bool:
+    """Tell whether a key stands for a worker, or for its ownership of a partition."""
+    return _WORKER.fullmatch(key) is not None
+
+
+def resembles_lock_key(key: bytes, has_value: bool) -> bool:
+    """Tell whether a key whose lease is not known any more was probably that of a lock.
+
+    A key such as ``session/12`` is more likely data, unless it is empty, as etcd's locks are.
+    """
+    found = _LOCK.fullmatch(key)
+    return found is not None and (len(found[1]) == LOCK_DIGITS or not has_value)
+
+
+def workers_that_use(key: bytes) -> bytes | None:
+    """Return the prefix of the workers whose work would be interrupted by a change of ``key``."""
+    found = _COUNT.fullmatch(key)
+    return None if found is None else found[1] + b"workers/"
+
+
+def worker_of(key: bytes) -> bytes:
+    """Return the key of the worker for a key of its ownership, and any other key unchanged."""
+    return re.sub(rb"\A(partitions/[^/]+)/owners/(\d+)/\d+\Z", rb"\1/workers/\2", key)

@@ -1,0 +1,110 @@
+"""The holders of locks and the workers in a state that is restored or recovered.
+
+The state may be older than what they did last.  If they have kept running, their old keys would
+give them locks and partitions back, with old tokens.  So their leases are ended.  But they may not
+notice that until the time of the lease is over.  Each lease is therefore replaced by one of the
+same length that nobody knows, and thus nobody renews.  Its keys keep others waiting meanwhile.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import groupby
+
+import msgspec
+from attrs import define, field
+
+from uring.keyspace import keys, leases
+from uring.keyspace.commands import Grant, Lease, Put
+from uring.keyspace.keys import Batch, after
+from uring.keyspace.limits import LEASES_MAX
+from uring.keyspace.records import CLIENT, KeyValue
+from uring.keyspace.state import Readable, Transaction
+from uring.ring.partitions import PREFIX, Ownership, Partitions, Stopped, load, name_of
+from uring.ring.running_keys import is_lock_key, is_running, is_worker_key
+
+
+def replace_owners(state: Readable, transaction: Transaction, revision: int) -> int:
+    """Replace the owners that ``state`` has, after ``revision``; return the last revision used.
+
+    The changes are not added to the history, so the caller must skip these revisions.
+    """
+    replacement = _Replacement(transaction, Batch(revision))
+    partitions, items = list(_all_partitions(state)), list[KeyValue]()
+    for lease in leases.list_all(state, 0, LEASES_MAX):
+        names = leases.keys_of(state, lease.id)
+        if any(_stands_for_holder(name, lease.id) for name in names):
+            attached = [KeyValue(name, state.get(name) or b"") for name in names]
+            replacement.replace_lease(lease, attached)
+            items += attached
+    # The order of creation tells who has a lock.
+    for item in sorted(items, key=lambda each: each.create_revision):
+        replacement.store_again(item)
+    for found in partitions:
+        replacement.reserve_partitions(found)
+    return replacement.batch.revision
+
+
+def _stands_for_holder(name: bytes, lease: int) -> bool:
+    """Tell whether a process that renews ``lease`` owns something by the key ``name``."""
+    is_grace = name.startswith(PREFIX) and name.split(b"/")[2:3] == [b"stopped"]  # never renewed
+    return name[:1] == CLIENT and is_running(name[1:], lease) and not is_grace
+
+
+def _all_partitions(state: Readable) -> Iterator[Partitions]:
+    items = (KeyValue(*each) for each in keys.iterate(state, PREFIX, after(PREFIX)))
+    for name, each in groupby(items, lambda item: name_of(item.name)):
+        yield load(name, each)
+
+
+@define
+class _Replacement:
+    _transaction: Transaction
+    batch: Batch
+    _new_leases: dict[int, int] = field(factory=dict, init=False)
+
+    def replace_lease(self, lease: Lease, attached: list[KeyValue]) -> None:
+        for item in attached:
+            self._delete(item.name)
+        leases.end(self._transaction, lease, self.batch.revision)
+        granted = leases.grant(self._transaction, Grant(lease.ttl_ms))
+        assert isinstance(granted, Lease), granted  # there was such a lease a moment ago
+        self._new_leases[lease.id] = granted.id
+
+    def store_again(self, item: KeyValue) -> None:
+        """Create a key of an ended lease anew, so that its old token is refused."""
+        lease = self._new_leases[item.lease]
+        if is_worker_key(item.key):
+            return
+        self._put(item.name, item.value, lease)
+        is_ours = item.key.endswith(leases.lock_suffix(item.lease))
+        if is_lock_key(item.key, item.lease) and not is_ours:
+            # uring's clients heed a key of etcd's clients only if it has the lease in its name.
+            self._put(item.name.rpartition(b"/")[0] + leases.lock_suffix(lease), item.value, lease)
+
+    def reserve_partitions(self, found: Partitions) -> None:
+        """Let the partitions of each worker wait, as they do for a worker that was stopped.
+
+        When a worker has ended its work, it deletes its key below ``stopped/``.
+        """
+        waiting: dict[int, int] = {}
+        for each in found.owned:
+            if each.worker in found.stopped and each.worker not in found.workers:
+                continue  # this worker had stopped for good
+            self._delete(found.key("owners", each.worker, each.number))
+            if found.is_served(each) and each.worker in self._new_leases:
+                lease = waiting[each.worker] = self._new_leases[each.worker]
+                ownership = msgspec.json.encode(Ownership(each.ownership.count))
+                self._put(found.key("owners", lease, each.number), ownership)
+        for worker, lease in waiting.items():
+            stopped = msgspec.json.encode(Stopped(lease))
+            self._put(found.key("stopped", f"former-worker-{worker}"), stopped, lease)
+
+    def _put(self, name: bytes, value: bytes, lease: int = 0) -> None:
+        keys.put(self._transaction, Put(name, value, lease), self.batch)
+        self.batch.revision += 1
+
+    def _delete(self, name: bytes) -> None:
+        record = self._transaction.get(name)
+        if record is not None:
+            keys.delete(self._transaction, name, record, self.batch)

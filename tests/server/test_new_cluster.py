@@ -1,0 +1,90 @@
+"""Tokens and owners in the state of a cluster that is restored or recovered."""
+
+from __future__ import annotations
+
+from tests.keyspace.base import KeyspaceTestCase
+from tests.support.commands import get, put
+from uring.keyspace import history, keys, leases
+from uring.keyspace.commands import Grant, KeepAlive
+from uring.keyspace.counters import EPOCH, PER_SECOND
+from uring.keyspace.records import KeyValue
+from uring.ring.assignment import assign
+from uring.ring.partitions import PREFIX, load
+from uring.server.new_cluster import first_revision, renew_state
+
+YEAR = 365 * 24 * 3600
+NOW = EPOCH + 2 * YEAR
+
+
+class RevisionTests(KeyspaceTestCase):
+    def test_restored_again(self):
+        """A later restore of any backup is ahead of all that the earlier clusters have assigned."""
+        first = first_revision(5000, NOW)
+        reached = first + 60 * PER_SECOND // 2
+        for backup in (7, 5000, first + 10, reached):
+            self.assertGreater(first_revision(backup, NOW + 60), reached)
+
+    def test_wrong_clock(self):
+        """With a clock that is behind the backup, each restore still has greater revisions."""
+        backup = first_revision(1, NOW)
+        self.assertGreater(first_revision(backup, 0.0), backup + 2**31)
+        earlier, later = (first_revision(backup, NOW - YEAR + each) for each in (0, 60))
+        self.assertGreater(later, earlier + 1000)
+
+    def test_range(self):
+        """Revisions stay exact in JavaScript, and leave 16 bits to the transfers of a ring."""
+        revision = 1
+        for number in range(1000):
+            revision = first_revision(revision, NOW + 40 * YEAR + number)
+        self.assertLess(revision << 16, 2**63)
+        self.assertLess(first_revision(1, 1e18), 2**53)
+
+
+class OwnerTests(KeyspaceTestCase):
+    def item(self, key):
+        return self.query(get(key)).items[0]
+
+    def partitions(self):
+        found = keys.iterate(self.state, PREFIX, keys.after(PREFIX))
+        return load("jobs", (KeyValue(*each) for each in found))
+
+    def test_locks(self):
+        """Holders lose their leases and tokens, and their keys block the lock for one more TTL."""
+        self.apply(Grant(5000), Grant(7000), Grant(9000))
+        names = ["job/2", f"job/{1:016x}", "attached"]
+        self.apply(put(names[0], "a", 2), put(names[1], "b", 1), put(names[2], "c", 1))
+        self.apply(put("service", "address", 3))
+        service, newest = self.item("service"), self.machine.revision(self.state)
+        renew_state(self.state, self.state, NOW)
+        alive = [self.one(KeepAlive(lease)).alive for lease in (1, 2, 3)]
+        self.assertEqual((alive, self.item("service")), ([False, False, True], service))
+        items = [self.item(name) for name in names]
+        self.assertEqual([each.value for each in items], [b"a", b"b", b"c"])
+        lengths = [leases.load(self.state, each.lease).ttl_ms for each in items]
+        self.assertEqual(lengths, [7000, 5000, 5000])
+        self.assertTrue(newest < items[0].create_revision < items[1].create_revision)
+        self.assertEqual(self.item(f"job/{items[0].lease:016x}").lease, items[0].lease)
+        # The history has none of these changes, so that no watch may begin before them.
+        last = max(each.mod_revision for each in items)
+        self.assertGreaterEqual(history.floor(self.state), last)
+        self.assertGreater(self.one(put("a", "")).revision, last)
+
+    def test_workers(self):
+        """No worker has its partitions, and they wait for it, also after a second recovery."""
+        self.apply(Grant(5000), put("partitions/jobs/count", "4"))
+        self.apply(put("partitions/jobs/workers/1", "{}", 1))
+        self.apply(assign(self.partitions()).txn)
+        for now in (NOW, NOW + 1):
+            renew_state(self.state, self.state, now)
+            found = self.partitions()
+            ((lease, name),) = found.stopped.items()
+            self.assertEqual((found.workers, name), ({}, "former-worker-1"))
+            self.assertEqual([each.worker for each in found.owned], [lease] * 4)
+        self.apply(put("partitions/jobs/workers/2", "{}"))
+        self.assertIsNone(assign(self.partitions()))
+
+    def test_kept(self):
+        self.apply(Grant(5000), put(f"job/{1:016x}", "", 1))
+        before = self.item(f"job/{1:016x}")
+        renew_state(self.state, self.state, NOW, keep_owners=True)
+        self.assertEqual(self.item(f"job/{1:016x}"), before)
