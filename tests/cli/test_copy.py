@@ -14,6 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 from tests.api.etcd.base import b64
 from uring.cli import exit_codes
 from uring.cli.copy import Copy
+from uring.errors import BadRequest
 from uring.testing import TestingNode, start_node
 
 ALL = {"key": "AA==", "range_end": "AA=="}
@@ -51,6 +52,25 @@ class RepeatedCopyTests(SynchronousTestCase):
         self.assertEqual(target.keys, {b"a"})
         copy.run()
         self.assertEqual(target.keys, set())
+
+    def test_refused(self) -> None:
+        """A key that the target refuses is named, and the others of its batch are copied."""
+
+        class Source:
+            def pages(self, prefix):
+                yield [{"key": key, "mod_revision": "5"} for key in (b"a", b"large", b"z")]
+
+        class SmallTarget(Target):
+            def change(self, kind, prefix, items):
+                items = list(items)
+                if any(each["key"] == b"large" for each in items):
+                    raise BadRequest("too large")
+                super().change(kind, prefix, items)
+
+        target = SmallTarget()
+        copy = Copy(Source(), target, b"", b"")
+        copy.run()
+        self.assertEqual((target.keys, copy.refused), ({b"a", b"z"}, {b"large": "too large"}))
 
 
 class CopyTests(TestCase):
@@ -93,6 +113,13 @@ class CopyTests(TestCase):
         names += [b64(f"b{number:03}") for number in range(150)]
         self.assertEqual([item["key"] for item in found], [*names, b64("d")])
         self.assertEqual([item.get("value") for item in found[:8]], [large] * 7 + [None])
+
+    async def test_no_data_of_uring(self) -> None:
+        """etcd:// is not silently taken for an empty cluster if other programs have keys there."""
+        source, target = await self.node(), await self.node()
+        await self.ask(source, "kv/put", key=b64("a"))
+        text, code = await self.copy(f"etcd://{source.etcd}", target.etcd)
+        self.assertEqual(code, exit_codes.NOT_FOUND, text)
 
     async def test_wrong_address(self) -> None:
         """An address that does not serve etcd's API is refused with the reason."""
