@@ -13,7 +13,8 @@ from twisted.internet.defer import CancelledError
 from twisted.internet.threads import deferToThread
 
 from uring.cli import exit_codes
-from uring.cli.executable import NOT_EXECUTABLE, require_executable
+from uring.cli.executable import BY_SIGNAL, NOT_EXECUTABLE, require_executable
+from uring.cli.orphan_guard import guarded
 from uring.cli.process_tree import ProcessTree
 from uring.cli.run import Settings, Stop, show
 from uring.client import Lock, LockLost
@@ -21,6 +22,9 @@ from uring.client.witness_program import is_from_terminal
 
 GRACE_SECONDS = 10.0
 """The time from SIGTERM to SIGKILL for a command whose lock was lost."""
+ORPHAN_SHARE = 0.25
+"""If this process is killed, the command has this share of the TTL instead, if that is shorter.
+The lease is renewed after each third of it, so the command ends before the lock is free."""
 
 
 async def hold(lock: Lock, command: tuple[str, ...], settings: Settings) -> None:
@@ -31,7 +35,8 @@ async def hold(lock: Lock, command: tuple[str, ...], settings: Settings) -> None
     try:
         async with lock:
             if command:
-                code = await _run(lock, command)
+                with guarded(min(GRACE_SECONDS, lock.ttl * ORPHAN_SHARE)) as guard:
+                    code = await _run(lock, command, guard)
             else:
                 show(settings, {"key": lock.key, "token": lock.token}, f"{lock.key} {lock.token}")
                 with suppress(CancelledError):  # Ctrl-C is the normal end
@@ -41,23 +46,36 @@ async def hold(lock: Lock, command: tuple[str, ...], settings: Settings) -> None
     raise Stop(code)
 
 
-async def _run(lock: Lock, command: tuple[str, ...]) -> int:
+async def _run(lock: Lock, command: tuple[str, ...], guard: Callable[[int], None]) -> int:
     """Run ``command`` to its end, and return its exit code; end it when the lock is lost."""
     variables = {"URING_LOCK_TOKEN": str(lock.token), "URING_LOCK_KEY": lock.key}
     child: Popen[bytes] | None = None
     _leave_interrupts_to(lambda: child)
-    try:  # the command may need descriptors, such as those of <(...) in a shell
-        child = Popen(command, env={**os.environ, **variables}, close_fds=False)
+    try:
+        child = Popen(
+            command,
+            env={**os.environ, **variables},
+            close_fds=False,  # the command may need some, such as those of <(...) in a shell
+            preexec_fn=lambda: guard(os.getpid()),  # it never runs without the guard's knowledge
+        )
     except OSError as error:
         raise Stop(NOT_EXECUTABLE, f"{command[0]}: {error.strerror}") from None
-    processes = ProcessTree(child)
+    processes = ProcessTree(guard)
+    processes.add(child.pid)
     lost: Any = lock.when_lost()
     lost.addCallback(lambda _: _end(processes))
     while True:
         try:
-            return await deferToThread(processes.wait)
+            return await deferToThread(_wait, child, processes)
         except CancelledError:  # a signal to us: the lock is kept until the command has ended
             _end(processes)
+
+
+def _wait(child: Popen[bytes], processes: ProcessTree) -> int:
+    """Wait for all processes that have got a signal; return the child's code as a shell does."""
+    code = child.wait()
+    processes.wait()
+    return code if code >= 0 else BY_SIGNAL - code
 
 
 def _leave_interrupts_to(command: Callable[[], Popen[bytes] | None]) -> None:

@@ -9,46 +9,83 @@ from __future__ import annotations
 import os
 import select
 import signal
+import time
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from subprocess import Popen
 
-from attrs import field, frozen
+from attrs import define, field
 
-from uring.cli.executable import BY_SIGNAL
+POLL_SECONDS = 0.01
 
 
-@frozen
+@define
 class ProcessTree:
-    """A child process and its descendants.  Without Linux, it is only the child."""
+    """Some processes and their descendants.  Without Linux, the descendants are not found."""
 
-    _child: Popen[bytes]
-    _signalled: list[int] = field(factory=list, init=False)
-    """The pidfds of the processes that have got a signal."""
+    _on_add: Callable[[int], None] = lambda pid: None
+    """Is called with each descendant that is found."""
+    _pidfds: dict[int, int | None] = field(factory=dict, init=False)
+    """A pidfd stands for its process even if another one gets the ID.  None without Linux."""
+
+    def add(self, pid: int) -> None:
+        """Add a process.  Descendants that were added remain so when their parents end."""
+        if self._is_running(pid):
+            return
+        try:
+            self._pidfds[pid] = os.pidfd_open(pid)
+        except ProcessLookupError:
+            pass
+        except (OSError, AttributeError):
+            self._pidfds[pid] = None
 
     def send(self, number: int) -> None:
         """Send a signal to every process."""
-        found = [self._child.pid] if self._child.poll() is None else []
+        found = list(filter(self._is_running, self._pidfds))
         for pid in found:
-            with suppress(OSError, AttributeError):  # it has ended, or this is not Linux
-                process = os.pidfd_open(pid)
-                self._signalled.append(process)
-                signal.pidfd_send_signal(process, signal.SIGSTOP)  # it must not start others now
-                for file in Path(f"/proc/{pid}/task").glob("*/children"):
-                    found += map(int, file.read_text().split())
-        for process in self._signalled:
-            with suppress(OSError):  # it has ended, or belongs to another user
-                signal.pidfd_send_signal(process, number)
-                signal.pidfd_send_signal(process, signal.SIGCONT)
-        if not self._signalled:
-            self._child.send_signal(number)
+            self._signal(pid, signal.SIGSTOP)  # it must not start others now
+            for child in _children(pid):
+                if not self._is_running(child):
+                    self.add(child)
+                    self._on_add(child)
+                    found.append(child)
+        for pid in found:
+            self._signal(pid, number)
+            self._signal(pid, signal.SIGCONT)
 
-    def wait(self) -> int:
-        """Wait for the child, and for all processes that have got a signal.
+    def wait(self, seconds: float = float("inf")) -> None:
+        """Wait until all processes that were added have ended, or for ``seconds``."""
+        deadline = time.monotonic() + seconds
+        while any(map(self._is_running, list(self._pidfds))) and time.monotonic() < deadline:
+            time.sleep(POLL_SECONDS)
 
-        Returns the exit code of the child as a shell does.
-        """
-        code = self._child.wait()
-        for process in self._signalled:
-            select.select([process], [], [])
-        return code if code >= 0 else BY_SIGNAL - code
+    def _is_running(self, pid: int) -> bool:
+        if pid not in self._pidfds:
+            return False
+        pidfd = self._pidfds[pid]
+        if pidfd is None:
+            return self._signal(pid, 0)
+        ended = select.poll()
+        ended.register(pidfd, select.POLLIN)
+        return not ended.poll(0)
+
+    def _signal(self, pid: int, number: int) -> bool:
+        """Send a signal; return False if the process has ended, or belongs to another user."""
+        try:
+            pidfd = self._pidfds[pid]
+            if pidfd is None:
+                os.kill(pid, number)
+            else:
+                signal.pidfd_send_signal(pidfd, number)
+        except (OSError, KeyError):
+            return False
+        return True
+
+
+def _children(pid: int) -> list[int]:
+    found: list[int] = []
+    with suppress(OSError):  # it has ended
+        for file in Path(f"/proc/{pid}/task").glob("*/children"):
+            with suppress(OSError):  # this thread has ended
+                found += map(int, file.read_text().split())
+    return found

@@ -1,0 +1,52 @@
+"""The command of ``uring lock``, when ``uring lock`` is killed."""
+
+from __future__ import annotations
+
+import sys
+from subprocess import PIPE, Popen
+
+from twisted.internet import reactor
+from twisted.internet.threads import deferToThread
+from twisted.trial.unittest import TestCase
+
+from tests.selection import slow
+from uring.testing import start_node
+
+STUBBORN = "trap '' TERM; (sleep 50; :) & echo $$; wait"
+
+
+@slow
+class KilledTests(TestCase):
+    timeout = 60
+
+    async def holder(self, script):
+        """Return the process of ``uring lock`` when its command has printed a line."""
+        node = await start_node()
+        self.addCleanup(node.stop)
+        words = ["-e", node.endpoint, "lock", "--ttl", "4", "job", "--", "sh", "-c", script]
+        process = Popen([sys.executable, "-m", "uring", *words], stdout=PIPE)
+        self.addCleanup(process.stdout.close)
+        self.addCleanup(process.wait)
+        self.addCleanup(process.kill)
+        await deferToThread(process.stdout.readline)
+        return process
+
+    async def assertEnds(self, process):
+        """Check that the command ends long before its sleep; each process has the pipe open."""
+        reading = deferToThread(process.stdout.read)
+        self.assertEqual(await reading.addTimeout(30, reactor), b"")
+
+    async def test_descendants(self):
+        """All processes of the command end, even if they ignore SIGTERM."""
+        process = await self.holder(STUBBORN)
+        process.kill()
+        await self.assertEnds(process)
+
+    async def test_while_stopping(self):
+        """Processes that were told to stop end, too, although their parent has ended already."""
+        orphan = "trap '' TERM; echo; while kill -0 $$; do sleep 0.1; done; echo; sleep 50"
+        process = await self.holder(f"({orphan}) 2> /dev/null & wait")
+        process.terminate()
+        await deferToThread(process.stdout.readline)
+        process.kill()
+        await self.assertEnds(process)
