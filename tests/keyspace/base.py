@@ -10,10 +10,13 @@ from tests.support.memory_state import MemoryState
 from uring.keyspace.commands import Command, Query, Range, RangeResult
 from uring.keyspace.encoding import Proposal, encode
 from uring.keyspace.keys import auth_revision
-from uring.keyspace.state_machine import Applied, StateMachine
+from uring.keyspace.state_machine import RULES, Applied, StateMachine
 
 
 class KeyspaceTestCase(SynchronousTestCase):
+    version = RULES
+    """The cluster version whose rules apply."""
+
     def setUp(self) -> None:
         self.state = MemoryState()
         self.machine = StateMachine()
@@ -23,7 +26,9 @@ class KeyspaceTestCase(SynchronousTestCase):
         """Apply one batch."""
         self.sequence += 1
         tokens = auth_revision(self.state)
-        data = encode(Proposal(1, 1, self.sequence, self.sequence, list(commands), tokens))
+        data = encode(
+            Proposal(1, 1, self.sequence, self.sequence, list(commands), tokens, self.version)
+        )
         return self.machine.apply(self.state, self.sequence, data)
 
     def one(self, command: Command) -> Any:

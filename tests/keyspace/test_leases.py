@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.keyspace.base import KeyspaceTestCase
-from uring.keyspace import leases, state_machine
+from uring.keyspace import leases, version_1
 from uring.keyspace.commands import (
     KEEP_LEASE,
     DeleteRange,
@@ -61,7 +61,8 @@ class LeaseTests(KeyspaceTestCase):
 
         Nodes could not send one record with all the data to each other.
         """
-        self.patch(state_machine, "DELETED_BYTES_MAX", 500_000)
+        self.version = 1
+        self.patch(version_1, "DELETED_BYTES_MAX", 500_000)
         self.apply(Grant(5000), *(Put(name, bytes(200_000), 1) for name in (A, B, C)))
         applied = self.apply(Revoke(1))
         self.assertEqual([each.revision for each in applied.events], [5, 5, 6])

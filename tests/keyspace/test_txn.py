@@ -88,8 +88,8 @@ class TxnTests(KeyspaceTestCase):
         self.apply(*(Put(b"k%d" % number, b"") for number in range(9)))
         iterate, read = MemoryState.iterate, []
 
-        def count(state: MemoryState, prefix: bytes, start: bytes) -> Iterator[tuple[bytes, bytes]]:
-            for item in iterate(state, prefix, start):
+        def count(state: MemoryState, *bounds: bytes) -> Iterator[tuple[bytes, bytes]]:
+            for item in iterate(state, *bounds):
                 read.append(item[0])
                 yield item
 
@@ -177,6 +177,7 @@ class OnceTests(KeyspaceTestCase):
 
     def test_oldest_results_go(self) -> None:
         """The number and the size of the stored results are limited."""
+        self.version = 1
         self.patch(idempotency, "ONCE_KEPT_MAX", 3)
         for number in range(4):
             self.apply(Once(f"k{number}", Put(A, str(number).encode())))

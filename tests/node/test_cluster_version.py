@@ -43,6 +43,8 @@ class CommandTests(SynchronousTestCase):
                 "Grant": 2,
                 "KeepAlive": 1,
                 "Revoke": 1,
+                "RevokeWithin": 2,
+                "RaiseCounters": 2,
                 "Expire": 2,
                 "Compact": 1,
                 "Once": 2,

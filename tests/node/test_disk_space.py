@@ -10,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.node.test_node import NodeTestCase
 from tests.support.commands import cas, delete, get, put, value, values
+from tests.support.memory_state import MemoryState
 from tests.support.node import TICK, Bench
 from uring.errors import DiskFull
 from uring.keyspace.commands import Command, Grant, KeepAlive, Once, Put, Revoke, Txn
@@ -48,8 +49,8 @@ class GrowthTests(SynchronousTestCase):
             Once("o", delete("k")),
             Txn((), (Put(AUTH, b"the other tokens"),)),
         ]
-        self.assertEqual([grows(each) for each in growing], [True] * len(growing))
-        self.assertEqual([grows(each) for each in others], [False] * len(others))
+        self.assertEqual([grows(each, MemoryState()) for each in growing], [True] * len(growing))
+        self.assertEqual([grows(each, MemoryState()) for each in others], [False] * len(others))
 
 
 class ReserveTests(NodeTestCase):

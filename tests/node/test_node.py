@@ -218,7 +218,9 @@ class DiskTests(NodeTestCase):
             raise state.health.fail(OSError("no space left on device"))
 
         self.patch(StateStore, "_write", full)
-        (answer,) = bench.query(Range(CLIENT, after(CLIENT), limit=10), stale=True)
+        answers = bench.query(Range(CLIENT, after(CLIENT)), stale=True)
+        bench.reader.run_all()
+        (answer,) = answers
         self.assertIsInstance(answer, Unavailable)
         self.assertEqual(bench.stopped, [])
         bench.pass_time(2 * TICK)

@@ -12,6 +12,7 @@ from uring.errors import Unavailable
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT
+from uring.node import queries
 from uring.node.queries import QUICK_KEYS, SWITCH_SECONDS, short_switch_interval
 from uring.store.failures import StoreFailed
 
@@ -93,6 +94,7 @@ class ComputeTests(NodeTestCase):
 class SwitchIntervalTests(SynchronousTestCase):
     def test_short_while_it_lasts(self) -> None:
         """Threads take short turns until the last one who wants them has finished."""
+        self.patch(queries, "_is_allowed", True)
         usual = sys.getswitchinterval()
         with short_switch_interval():
             with short_switch_interval():

@@ -26,6 +26,7 @@ PUBLIC = frozenset(
         b"/readyz",
         b"/version",
         b"/openapi.json",
+        b"/asyncapi.json",
         b"/dashboard",
         *(b"/dashboard/" + name.encode() for name in ASSETS),
     )

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, TypeVar
 from weakref import WeakSet
 
@@ -14,13 +15,22 @@ from twisted.internet.defer import Deferred, DeferredLock, fail
 
 from uring.auth.permissions import ADMIN, READ, Permission, needed, outside, refusal
 from uring.auth.tokens import Access, Token
-from uring.engine.callbacks import Check, Done, one_by_one, single
+from uring.engine.callbacks import Check, Done, one_by_one, single, with_refusals
 from uring.engine.interface import BackupSource, Engine, Position
 from uring.engine.metrics import Measures
 from uring.errors import Forbidden, Unauthorized, UringError
-from uring.keyspace.commands import Command, GetLease, GetLeases, LeaseHolders, Query, Revoke
+from uring.keyspace.commands import (
+    Command,
+    GetLease,
+    LeaseHolders,
+    Query,
+    Refused,
+    Revoke,
+    RevokeWithin,
+)
 from uring.keyspace.keys import after
-from uring.keyspace.records import SYSTEM
+from uring.keyspace.leases import OTHER_KEYS
+from uring.keyspace.records import CLIENT, SYSTEM
 from uring.watch import Sink, Subscription, Watch
 from uring.watch.subscription import Mode
 
@@ -122,7 +132,8 @@ class Guard:
     ) -> None:
         if self._unrestricted_revision != self.access.revision:
             if len(commands) > 1:
-                one_by_one(self.submit, commands, done)
+                submit = partial(self.submit, client=client or done)
+                one_by_one(submit, commands, done)
                 return
             (command,) = commands
             why = self._objection(needed(command))
@@ -130,41 +141,45 @@ class Guard:
                 done([why])
                 return
             if type(command) is Revoke and self.token is not None and self.token.prefixes:
-                self._revoke(command, self.token, done)
+                self._revoke(command, self.token, done, client)
                 return
-        self.gateway.submit(commands, done, self.check_again)
+        self.gateway.submit(commands, done, self.check_again, client)
 
     def query(
         self, queries: Sequence[Query], done: Done, stale: bool = False, check: Check | None = None
     ) -> None:
+        """See Engine.  The allowed queries stay together, so that they read the same state."""
         if self._unrestricted_revision != self.access.revision:
-            if len(queries) > 1:
-                one_by_one(lambda query, each: self.query(query, each, stale), queries, done)
+            problems = self.check_again(queries)
+            done = with_refusals(problems, done)
+            queries = [each for each, why in zip(queries, problems, strict=True) if why is None]
+            if not queries:
+                done(())
                 return
-            (query,) = queries
-            why = self._objection(needed(query))
-            if why is not None:
-                done([why])
-                return
-            if type(query) is GetLease and self.token is not None:
-                done = _within(self.token, done)
-            if type(query) is GetLeases and self.token is not None:
-                done = _visible(self.token, done)
+            if self.token is not None and self.token.prefixes:
+                done = _without_other_keys(self.token, queries, done)
         self.gateway.query(queries, done, stale, self.check_again)
 
-    def _revoke(self, command: Revoke, token: Token, done: Done) -> None:
-        """End a lease if the token has access to all of its keys, and no ring node holds it."""
+    def _revoke(self, command: Revoke, token: Token, done: Done, client: object) -> None:
+        """End a lease if the token has access to all of its keys, and no ring node holds it.
+
+        The state machine checks this again, because keys can be attached meanwhile.  etcd and
+        cluster version 1 cannot do that, so the lease is read first.
+        """
 
         def on_lease(found: Any) -> None:
-            if isinstance(found, UringError):
+            if isinstance(found, UringError | Refused):
                 done([found])
             elif any(name[:1] == SYSTEM for name in found[1]):
                 why = "only a token without prefixes can end this lease, because a node of the ring"
                 done([Forbidden(f"{why} holds it")])
             else:
-                self.gateway.submit([command], done, self.check_again)
+                prefixes = tuple(CLIENT + prefix.encode() for prefix in token.prefixes)
+                within = RevokeWithin(command.lease, prefixes)
+                self.gateway.submit([within], done, self.check_again, client)
 
-        self.gateway.query([GetLease(command.lease)], _within(token, single(on_lease)))
+        queries = [GetLease(command.lease)]
+        self.gateway.query(queries, _without_other_keys(token, queries, single(on_lease)))
 
     def compute(self, work: Callable[[], T]) -> Deferred[T]:
         return self.gateway.compute(work)
@@ -233,31 +248,21 @@ class Guard:
         return self.gateway.catch_up()
 
 
-def _within(token: Token, done: Done) -> Done:
-    """Return a callback that refuses a lease with keys that ``token`` has no access to."""
+def _without_other_keys(token: Token, queries: Sequence[Query], done: Done) -> Done:
+    """Return a callback that hides the leases with keys that ``token`` has no access to."""
 
-    def check(found: Any) -> None:
-        if not isinstance(found, UringError) and _has_other_keys(token, found[1]):
-            found = Forbidden("the lease has keys that this token does not have access to")
-        done([found])
-
-    return single(check)
-
-
-def _visible(token: Token, done: Done) -> Done:
-    """Return a callback that leaves out the leases with keys that ``token`` has no access to."""
-
-    def select(found: Any) -> None:
+    def hide(query: Query, found: Any) -> Any:
         if isinstance(found, LeaseHolders):
             shown = (
                 holder
                 for holder in found.items
                 if not _has_other_keys(token, [item.name for item in holder.items])
             )
-            found = LeaseHolders(tuple(shown), found.last)
-        done([found])
+            return LeaseHolders(tuple(shown), found.last)
+        is_lease = type(query) is GetLease and isinstance(found, tuple)
+        return Forbidden(OTHER_KEYS) if is_lease and _has_other_keys(token, found[1]) else found
 
-    return single(select)
+    return lambda answers: done(list(map(hide, queries, answers)))
 
 
 def _has_other_keys(token: Token, names: Sequence[bytes]) -> bool:

@@ -24,6 +24,7 @@ from uring.keyspace.commands import (
 )
 from uring.keyspace.keys import AUTH, after
 from uring.keyspace.records import CLIENT, SYSTEM
+from uring.keyspace.validation import only_reads
 
 _LEVELS = {"read": 0, "write": 1, "admin": 2}
 
@@ -42,22 +43,14 @@ READ, ADMIN = Permission("read"), Permission("admin")
 def needed(request: Command | Query) -> Permission:
     """Return the permission that a command or query needs."""
     if isinstance(request, Once):
-        # The result is stored, whatever it is.
-        return Permission("write", needed(request.command).ranges)
+        return needed(request.command)
     if isinstance(request, Put | DeleteRange | Txn | Range):
         ranges = tuple(dict.fromkeys(_ranges(request)))
-        is_read = isinstance(request, Range) or not _writes(request)
-        return Permission("read" if is_read else "write", ranges)
+        return Permission("read" if only_reads(request) else "write", ranges)
     if isinstance(request, Compact | RaiseCounters):
         return ADMIN
     # The keys of a lease are checked when they are known: see uring.api.guard.
     return READ if isinstance(request, GetLease | GetLeases) else Permission("write")
-
-
-def _writes(op: Op) -> bool:
-    if isinstance(op, Txn):
-        return any(map(_writes, (*op.then, *op.otherwise)))
-    return not isinstance(op, Range)
 
 
 def _ranges(op: Op) -> Iterator[tuple[bytes, bytes]]:
@@ -86,8 +79,10 @@ def outside(token: Token, ranges: Iterable[tuple[bytes, bytes]]) -> Forbidden | 
     """Return why ``token`` does not give access to all of these keys, or None."""
     if not token.prefixes:
         return None
-    prefixes = [CLIENT + prefix.encode() for prefix in token.prefixes]
+    prefixes = tuple(CLIENT + prefix.encode() for prefix in token.prefixes)
     for name, end in ranges:
+        if not end and name.startswith(prefixes):
+            continue  # the usual case, of which a lease or a transaction has thousands
         if name[:1] == CLIENT and not any(
             name.startswith(prefix) and end <= after(prefix) for prefix in prefixes
         ):

@@ -6,6 +6,10 @@ cannot be guessed.
 
 Each batch in the log names the revision of this key.  A batch that was checked against older tokens
 has no effect.
+
+Release 0.1.0 let clients overwrite the key.  A value that cannot be decoded does not count: the
+tokens before it stay valid.  If these are not known any more, nobody has access until
+``uring recover --admin-token`` adds a token.
 """
 
 from __future__ import annotations
@@ -14,6 +18,7 @@ import hashlib
 import hmac
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Literal, TypeAlias, get_args
 
 import msgspec
@@ -40,6 +45,9 @@ TEXT_BYTES_MAX = 256
 """Longer tokens are rejected without hashing them; valid ones have 60 bytes."""
 RECOVERED = "recovered"
 """The name of a token that was added by a command on a node's machine."""
+DAMAGED = "the stored tokens are damaged; run `uring recover --admin-token` on a node's machine"
+RecordBefore: TypeAlias = Callable[[bytes, int], bytes | None]
+"""See :func:`uring.keyspace.history.record_before`."""
 _ID = re.compile(r"[0-9a-f]{16}")
 
 
@@ -64,8 +72,24 @@ def load(found: RangeResult) -> tuple[Token, ...]:
 
 
 def decode(value: bytes) -> tuple[Token, ...]:
-    """Return the tokens in the value of the key AUTH."""
-    return _DECODER.decode(value)
+    """Return the tokens in the value of the key AUTH.  Raises Conflict."""
+    try:
+        tokens = _DECODER.decode(value)
+    except (msgspec.MsgspecError, ValueError, RecursionError):
+        raise Conflict(DAMAGED) from None
+    if any(token.role not in ROLES for token in tokens):
+        raise Conflict(DAMAGED)
+    return tokens
+
+
+def _last_valid(record: bytes | None, before: RecordBefore) -> tuple[Token, ...] | None:
+    """Return the tokens before the damaged ``record``, None if they are not known."""
+    while record:
+        item = KeyValue(AUTH, record)
+        with suppress(Conflict):
+            return decode(item.value)
+        record = b"" if item.version == 1 else before(AUTH, item.mod_revision)
+    return None if record is None else ()
 
 
 def _store(found: RangeResult, tokens: tuple[Token, ...]) -> Txn:
@@ -99,9 +123,11 @@ def added(txn: Txn) -> Token:
 def recover(found: RangeResult, token: Token) -> Txn:
     """Return the transaction that adds an admin's token whatever tokens there are.
 
-    It can be repeated.
+    It can be repeated, and replaces a damaged value.
     """
-    others = [each for each in load(found) if each.id != token.id]
+    others = []
+    with suppress(Conflict):
+        others = [each for each in load(found) if each.id != token.id]
     return _store(found, (*others, replace(token, created=found.revision)))
 
 
@@ -152,6 +178,10 @@ class Access:
     """Called after each change.  They must not raise."""
     _is_current: bool = True
     _tokens: dict[str, Token] = field(factory=dict, init=False)
+    is_damaged: bool = field(default=False, init=False)
+    """Whether the value of the key cannot be decoded."""
+    is_locked: bool = field(default=False, init=False)
+    """Whether the tokens before that value are not known either, so that nobody has access."""
     _waiting: list[Deferred[None]] = field(factory=list, init=False)
 
     @property
@@ -182,22 +212,33 @@ class Access:
     @property
     def is_open(self) -> bool:
         """Whether there are certainly no tokens, so that everything is allowed."""
-        return self.is_current and not self._tokens
+        return self.is_current and not self.required
 
     @property
     def required(self) -> bool:
         """Whether there are tokens, so that each client needs one."""
-        return bool(self._tokens)
+        return bool(self._tokens) or self.is_locked
 
-    def load(self, state: Readable) -> None:
-        """Read the tokens from the state."""
+    def load(self, state: Readable, before: RecordBefore = lambda name, revision: None) -> None:
+        """Read the tokens from the state, whatever it contains."""
         revision = auth_revision(state)
-        if revision != self.revision:
-            self.revision, record = revision, state.get(AUTH)
+        if revision == self.revision:
+            return
+        self.revision, record = revision, state.get(AUTH)
+        tokens: tuple[Token, ...] | None
+        try:
             tokens = () if record is None else decode(KeyValue(AUTH, record).value)
-            self._tokens = {token.id: token for token in tokens}
-            for call in self.on_change:
-                call()
+            self.is_damaged = False
+        except Conflict:
+            tokens, self.is_damaged = _last_valid(record, before), True
+        self._tokens, self.is_locked = {each.id: each for each in tokens or ()}, tokens is None
+        for call in self.on_change:
+            call()
+
+    def repair(self) -> Txn:
+        """Return the transaction that replaces a damaged value by the tokens that are valid."""
+        put = Put(AUTH, msgspec.msgpack.encode(tuple(self._tokens.values())))
+        return Txn((Compare(AUTH, "mod", "=", self.revision),), (put,))
 
     def knows(self, token: Token) -> bool:
         """Tell whether ``token`` exists and has not changed."""

@@ -16,6 +16,10 @@ from uring.keyspace.records import KeyValue
 KEEP_LEASE = -1
 CAS = "cas"
 """The label of compare-and-swaps, by which watches tell them from other transactions."""
+ASSIGNMENT = "assignment"
+"""The label of transactions that assign partitions, which are accepted on a full disk, too."""
+IMPORT = "import"
+"""The label of transactions by which a client stores system keys; a full disk refuses them."""
 
 Target: TypeAlias = Literal["value", "version", "create", "mod", "lease"]
 Operator: TypeAlias = Literal["=", "!=", "<", ">"]
@@ -66,8 +70,8 @@ class Range(_Entry, frozen=True, tag="R"):
     mod: tuple[int, int] = (0, 0)
     """The lowest and highest mod revision; 0 for any."""
     revision: int = 0
-    """Read the keys as they were at this revision; 0 for the present one.  Transactions can read
-    only the present one."""
+    """Read the keys as they were at this revision; 0 for the present one.  Transactions that
+    change keys can read only the present one."""
 
 
 class Compare(_Entry, frozen=True):
@@ -118,6 +122,15 @@ class Revoke(_Entry, frozen=True, tag="V"):
     lease: int
 
 
+class RevokeWithin(Revoke, frozen=True, tag="W"):
+    """End a lease, unless it has a key that begins with none of ``prefixes``.
+
+    This needs cluster version 2.
+    """
+
+    prefixes: tuple[bytes, ...]
+
+
 class Expire(_Entry, frozen=True, tag="E"):
     """End a lease whose time is over, unless it was renewed more than ``renewals`` times.
 
@@ -151,9 +164,8 @@ class Once(_Entry, frozen=True, tag="O"):
     command: Put | DeleteRange | Txn
 
 
-Command: TypeAlias = (
-    Put | DeleteRange | Txn | Grant | KeepAlive | Revoke | Expire | Compact | RaiseCounters | Once
-)
+LeaseCommand: TypeAlias = Grant | KeepAlive | Revoke | RevokeWithin | Expire
+Command: TypeAlias = Put | DeleteRange | Txn | LeaseCommand | Compact | RaiseCounters | Once
 
 
 class PutResult(Struct, frozen=True, array_like=True, tag="P", gc=False):
@@ -201,6 +213,8 @@ class Lease(Struct, frozen=True, gc=False):
     renewals: int = 0
     revision: int = 0
     """The revision after the command that has ended the lease."""
+    is_ending: bool = False
+    """Whether the lease has ended, but still has keys, which further commands must delete."""
 
 
 class CompactResult(Struct, frozen=True):
@@ -247,5 +261,6 @@ class LeaseHolders(Struct, frozen=True):
     last: int
 
 
-Query: TypeAlias = Range | GetLease | GetLeases
+Query: TypeAlias = Range | Txn | GetLease | GetLeases
+"""A transaction is a query if it only reads."""
 Answer: TypeAlias = Any

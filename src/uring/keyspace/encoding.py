@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 import msgspec
 from msgspec import Raw, Struct
+from msgspec.structs import astuple
 
 from uring.keyspace.commands import Command
 
@@ -19,7 +20,8 @@ class Proposal(Struct, array_like=True, forbid_unknown_fields=True):
 
     ``sequence`` counts the batches of one ``incarnation`` of node ``proposer``; all below ``floor``
     are settled and will not be proposed again.  ``tokens`` is the revision of the tokens that the
-    commands were checked against (see :mod:`uring.auth.tokens`).
+    commands were checked against (see :mod:`uring.auth.tokens`).  ``version`` is the cluster
+    version whose rules apply.  Version 1 is left out, because its programs refuse unknown fields.
     """
 
     proposer: int
@@ -28,6 +30,7 @@ class Proposal(Struct, array_like=True, forbid_unknown_fields=True):
     floor: int
     commands: list[Command]
     tokens: int = 0
+    version: int = 1
 
 
 _ENCODER = msgspec.msgpack.Encoder()
@@ -41,6 +44,8 @@ def encode(content: Proposal | Command | Sequence[Command]) -> bytes:
     Raises :exc:`ProposalError` for text that is not Unicode and for integers beyond 64 bits.
     """
     try:
+        if type(content) is Proposal and content.version == 1:
+            return _ENCODER.encode(astuple(content)[:-1])
         return _ENCODER.encode(content)
     except (ValueError, OverflowError) as problem:
         raise ProposalError(f"cannot be encoded: {problem}") from None
@@ -66,10 +71,12 @@ def join(
     count: int,
     commands: Sequence[bytes],
     tokens: int,
+    version: int = 1,
 ) -> bytes:
     """Return a proposal that consists of ``count`` encoded commands."""
     whole = Raw(b"".join((_head(count), *commands)))
-    return _ENCODER.encode((proposer, incarnation, sequence, floor, whole, tokens))
+    fields = (proposer, incarnation, sequence, floor, whole, tokens)
+    return _ENCODER.encode(fields if version == 1 else (*fields, version))
 
 
 def _head(count: int) -> bytes:

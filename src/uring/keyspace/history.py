@@ -11,7 +11,7 @@ from __future__ import annotations
 import heapq
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
-from itertools import islice, takewhile
+from itertools import filterfalse, takewhile
 from operator import attrgetter, itemgetter
 
 from attrs import frozen
@@ -122,6 +122,15 @@ def read(state: Readable, revision: int, size: int) -> list[Change]:
     return found
 
 
+def record_before(state: Readable, name: bytes, revision: int) -> bytes | None:
+    """Return the record that a key had before its change at ``revision``.
+
+    The record is empty if the key did not exist, and None if the change is not kept any more.
+    """
+    changes = (each for each in read(state, revision, 1) if each.revision == revision)
+    return next((each.old for each in changes if each.name == name), None)
+
+
 # -- compaction ------------------------------------------------------------------------------------
 
 
@@ -189,13 +198,24 @@ class OldState:
     def get(self, key: bytes) -> bytes | None:
         return self._undone[key] if key in self._undone else self._present.get(key)
 
-    def iterate(self, prefix: bytes, start: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
+    def iterate_keys(self, prefix: bytes, start: bytes = b"", stop: bytes = b"") -> Iterator[bytes]:
+        present = self._present.iterate_keys(prefix, start, stop)
+        undone = filter(self._undone.get, self._changed(prefix, start, stop))
+        return heapq.merge(undone, filterfalse(self._undone.__contains__, present))
+
+    def _changed(self, prefix: bytes, start: bytes, stop: bytes) -> Iterator[bytes]:
         begin = bisect_left(self._names, max(prefix, start))
-        names = takewhile(lambda name: name.startswith(prefix), islice(self._names, begin, None))
+        end = bisect_left(self._names, stop) if stop else len(self._names)
+        names = map(self._names.__getitem__, range(begin, end))
+        return takewhile(lambda name: name.startswith(prefix), names)
+
+    def iterate(
+        self, prefix: bytes, start: bytes = b"", stop: bytes = b""
+    ) -> Iterator[tuple[bytes, bytes]]:
+        names = self._changed(prefix, start, stop)
         undone = ((name, self._undone[name]) for name in names)
-        others = (
-            item for item in self._present.iterate(prefix, start) if item[0] not in self._undone
-        )
+        present = self._present.iterate(prefix, start, stop)
+        others = (item for item in present if item[0] not in self._undone)
         for name, record in heapq.merge(undone, others, key=itemgetter(0)):
             if record is not None:
                 yield name, record

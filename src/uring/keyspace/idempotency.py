@@ -2,7 +2,11 @@
 
 ``i`` and the key hold the place of the request, a hash of the command, and the result; ``j`` and
 the place hold the key; ``o`` holds the next place, the oldest place, and the size of all results.
-The oldest results are deleted first, at the same moment on every replica.
+The oldest requests are forgotten first, at the same moment on every replica.
+
+From cluster version 2 on, only the number of later requests decides when a request is forgotten.
+A large result is stored apart, under ``q`` and a number, with the counters under ``u``.  If other
+large results displace it, a repeated request is still recognised, and its outcome is "unknown".
 """
 
 from __future__ import annotations
@@ -13,20 +17,44 @@ from collections.abc import Callable
 
 import msgspec
 
-from uring.keyspace.commands import DeleteResult, Once, PutResult, Refused, Result, TxnResult
-from uring.keyspace.limits import ONCE_KEPT_BYTES_MAX, ONCE_KEPT_MAX, ONCE_KEY_BYTES_MAX
+from uring.keyspace.commands import (
+    DeleteResult,
+    Once,
+    OpResult,
+    PutResult,
+    RangeResult,
+    Refused,
+    Result,
+    TxnResult,
+)
+from uring.keyspace.keys import Batch
+from uring.keyspace.limits import (
+    ONCE_KEPT_BYTES_MAX,
+    ONCE_KEPT_MAX,
+    ONCE_KEY_BYTES_MAX,
+    ONCE_RESULT_BYTES_MAX,
+    ONCE_SMALL_BYTES,
+)
 from uring.keyspace.state import Transaction
 
-_COUNTERS = b"o"
+_COUNTERS, _LARGE, _LARGE_COUNTERS = b"o", b"q", b"u"
 _TRIPLE = struct.Struct(">QQQ")
 _PLACE = struct.Struct(">Q")
 _HASH_BYTES = 16
 _HEAD_BYTES = _PLACE.size + _HASH_BYTES
+_CONVERTED = bytes(_HASH_BYTES)
+"""The hash of a request of format 1, whose command and result are not known."""
 _ENCODER = msgspec.msgpack.Encoder()
 _DECODER = msgspec.msgpack.Decoder(PutResult | DeleteResult | TxnResult)
+_UNKNOWN = Refused(
+    "outcome_unknown",
+    "a request with this idempotency key was applied, but its result is not kept; read the keys",
+)
 
 
-def apply(transaction: Transaction, command: Once, run: Callable[[], Result]) -> Result:
+def apply(
+    transaction: Transaction, command: Once, batch: Batch, run: Callable[[], Result]
+) -> Result:
     """Return the result of ``run``, or the result of an earlier run under the same key.
 
     Results of refused commands are not kept: nothing has happened.
@@ -40,28 +68,74 @@ def apply(transaction: Transaction, command: Once, run: Callable[[], Result]) ->
     kept = transaction.get(name)
     if kept is None:
         result = run()
-        if not isinstance(result, Refused):
-            _keep(transaction, name, wanted + _ENCODER.encode(result))
+        if isinstance(result, OpResult):
+            _keep(transaction, name, wanted, result, batch)
         return result
-    if kept[_PLACE.size : _HEAD_BYTES] != wanted:
+    found = kept[_PLACE.size : _HEAD_BYTES]
+    if found not in (wanted, _CONVERTED):
         return Refused("idempotency_key_reused", "the idempotency key was used for another request")
-    earlier: Result = _DECODER.decode(kept[_HEAD_BYTES:])
+    data: bytes | None = kept[_HEAD_BYTES:]
+    if data and data.startswith(_LARGE):  # an encoded result begins with another byte
+        data = transaction.get(data)
+    if not data:
+        return _UNKNOWN
+    batch.work.size += len(data)
+    earlier: Result = _DECODER.decode(data)
     return earlier
 
 
-def _keep(transaction: Transaction, name: bytes, result: bytes) -> None:
+def _keep(
+    transaction: Transaction, name: bytes, hashed: bytes, result: OpResult, batch: Batch
+) -> None:
+    """Store a request, and forget the oldest one if there are too many."""
+    is_limited_by_size = batch.version == 1
+    data = _ENCODER.encode(result) if is_limited_by_size else _stored(transaction, result, batch)
     following, oldest, size = _TRIPLE.unpack(transaction.get(_COUNTERS) or bytes(_TRIPLE.size))
-    transaction.put(name, _PLACE.pack(following) + result)
-    transaction.put(b"j" + _PLACE.pack(following), name)
+    place = _PLACE.pack(following)
+    transaction.put(name, place + hashed + data)
+    transaction.put(b"j" + place, name)
     following += 1
-    size += _PLACE.size + len(result)
+    size = size + _HEAD_BYTES + len(data) if is_limited_by_size else 0
     while following - oldest > 1 and (
         following - oldest > ONCE_KEPT_MAX or size > ONCE_KEPT_BYTES_MAX
     ):
         place = b"j" + _PLACE.pack(oldest)
         old = transaction.get(place) or b""
-        size -= len(transaction.get(old) or b"")
+        if is_limited_by_size:
+            size = max(0, size - len(transaction.get(old) or b""))
         transaction.delete(old)
         transaction.delete(place)
         oldest += 1
     transaction.put(_COUNTERS, _TRIPLE.pack(following, oldest, size))
+
+
+def _stored(transaction: Transaction, result: OpResult, batch: Batch) -> bytes:
+    """Return a small result, the name of the record with a large one, or nothing for a huge one."""
+    if _size_of(result) > ONCE_RESULT_BYTES_MAX:
+        return b""
+    data = _ENCODER.encode(result)
+    if len(data) <= ONCE_SMALL_BYTES:
+        return data
+    counters = transaction.get(_LARGE_COUNTERS) or bytes(_TRIPLE.size)
+    following, oldest, size = _TRIPLE.unpack(counters)
+    name = _LARGE + _PLACE.pack(following)
+    transaction.put(name, data)
+    size += len(data)
+    while size > ONCE_KEPT_BYTES_MAX:
+        old = _LARGE + _PLACE.pack(oldest)
+        size -= len(transaction.get(old) or b"")
+        transaction.delete(old)
+        oldest += 1
+        batch.work.parts += 1
+    transaction.put(_LARGE_COUNTERS, _TRIPLE.pack(following + 1, oldest, size))
+    return name
+
+
+def _size_of(result: OpResult) -> int:
+    """Return the size of the keys and values in a result."""
+    if isinstance(result, TxnResult):
+        return sum(map(_size_of, result.results))
+    if isinstance(result, PutResult):
+        return len(result.previous.name) + len(result.previous.record) if result.previous else 0
+    items = result.items if isinstance(result, RangeResult) else result.previous
+    return sum([len(item.name) + len(item.record) for item in items])

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import heapq
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from operator import attrgetter
 
 from attrs import define, field
 
 from uring.keyspace import leases
+from uring.keyspace.budget import Work
 from uring.keyspace.changes import Change, Event
 from uring.keyspace.commands import (
     KEEP_LEASE,
-    DeleteRange,
     DeleteResult,
     Lease,
     Put,
@@ -38,6 +40,8 @@ AUTH = SYSTEM + b"auth"
 """The key whose value contains all tokens."""
 AUTH_REVISION = b"v"
 """Its mod revision, which each batch needs, is stored here: the value can have 100 kB."""
+SORTED_AT_ONCE = 20_000
+"""A sort keeps the interpreter lock, so longer lists are sorted in parts, and merged."""
 _SORT_KEYS = {
     "key": attrgetter("name"),
     "value": attrgetter("value"),
@@ -53,6 +57,9 @@ class Batch:
 
     revision: int
     """The revision of the last transaction that has changed anything."""
+    version: int
+    """The cluster version whose rules apply."""
+    work: Work
     events: list[Event] = field(factory=list, init=False)
     leases: list[Lease] = field(factory=list, init=False)
     """Leases that were granted, renewed or ended, as they are now."""
@@ -105,36 +112,45 @@ def put(transaction: Transaction, command: Put, batch: Batch, label: str = "") -
     revision = batch.revision + 1
     record = new_record(old, revision, value, lease)
     transaction.put(name, record)
-    _add_event(transaction, Change(revision, name, record, old or b"", label), batch)
+    batch.events.append(Change(revision, name, record, old or b"", label))
     return PutResult(revision, None if old is None else KeyValue(name, old))
 
 
-def delete(
-    transaction: Transaction, name: bytes, record: bytes, batch: Batch, label: str = ""
-) -> None:
-    """Delete a key at the revision after that of ``batch``; ``record`` is its present record."""
-    held = lease_of(record)
-    if held:
-        leases.detach(transaction, held, name)
-    transaction.delete(name)
-    _add_event(transaction, Change(batch.revision + 1, name, b"", record, label), batch)
-
-
-def _add_event(transaction: Transaction, change: Change, batch: Batch) -> None:
-    batch.events.append(change)
-    if change.name == AUTH:
-        transaction.put(AUTH_REVISION, change.revision.to_bytes(8))
-        batch.auth_changed = True
-
-
-def delete_range(
-    transaction: Transaction, command: DeleteRange, batch: Batch, label: str = ""
+def delete_all(
+    transaction: Transaction, items: Sequence[KeyValue], batch: Batch, label: str = ""
 ) -> DeleteResult:
-    """Delete the keys of a range; see :func:`put` for the revision."""
-    found = list(iterate(transaction, command.key, command.end))
-    for name, record in found:
-        delete(transaction, name, record, batch, label)
-    return DeleteResult(batch.revision + bool(found), tuple(KeyValue(*each) for each in found))
+    """Delete keys that were just read; see :func:`put` for the revision."""
+    revision, detached = batch.revision + 1, Counter[int]()
+    for item in items:
+        name, record = item.name, item.record
+        if held := lease_of(record):
+            leases.unlink(transaction, held, name)
+            detached[held] += 1
+        transaction.delete(name)
+        batch.events.append(Change(revision, name, b"", record, label))
+    for lease, count in detached.items():
+        leases.add_to_count(transaction, lease, -count)
+    return DeleteResult(batch.revision + bool(items), tuple(items))
+
+
+def note_tokens(transaction: Transaction, batch: Batch, seen: int) -> None:
+    """Record it if one of the events after the first ``seen`` is a change of the tokens."""
+    for event in batch.events[seen:]:
+        if type(event) is Change and event.name == AUTH:
+            transaction.put(AUTH_REVISION, event.revision.to_bytes(8))
+            batch.auth_changed = True
+
+
+def undo(transaction: Transaction, batch: Batch, kept: int) -> None:
+    """Take back the changes of ``batch`` that follow the first ``kept`` events."""
+    while len(batch.events) > kept:
+        change = batch.events.pop()
+        assert isinstance(change, Change)
+        if change.new and (lease := lease_of(change.new)):
+            leases.detach(transaction, lease, change.name)
+        if change.old and (lease := lease_of(change.old)):
+            leases.attach(transaction, lease, change.name)
+        transaction.put_all({change.name: change.old or None})
 
 
 # -- reading ---------------------------------------------------------------------------------------
@@ -144,39 +160,48 @@ def iterate(state: Readable, name: bytes, end: bytes) -> Iterator[tuple[bytes, b
     """Yield the keys of a range with their records, in ascending order."""
     if not end:
         record = state.get(name)
-        if record is not None:
-            yield name, record
-        return
-    for key, record in state.iterate(name[:1], name):
-        if key >= end:
-            return
-        yield key, record
+        return iter(() if record is None else ((name, record),))
+    return state.iterate(name[:1], name, end) if name < end else iter(())
 
 
-def read(state: Readable, query: Range, revision: int) -> RangeResult:
+def _count(state: Readable, name: bytes, end: bytes) -> int:
+    """Return the number of keys from ``name`` up to ``end``."""
+    return sum(1 for _ in state.iterate_keys(name[:1], name, end)) if name < end else 0
+
+
+def read(state: Readable, query: Range, revision: int, size_max: int = 0) -> RangeResult:
     """Return the keys that ``query`` asks for; ``revision`` is that of the state."""
+    record = None if query.end else state.get(query.key)
     if not query.end:
-        record = state.get(query.key)
         if record is None:
             return RangeResult(revision, (), 0)
         if query == Range(query.key):
             return RangeResult(revision, (KeyValue(query.key, record),), 1)
+    size_max = size_max or RANGE_BYTES_MAX
+    size = min(query.size or size_max, size_max)
     if query.delimiter:
-        return _read_level(state, query, revision)
+        return _read_level(state, query, revision, size)
     if query.count_only:
-        return RangeResult(revision, (), sum(1 for _ in iterate(state, query.key, query.end)))
+        return RangeResult(revision, (), _count(state, query.key, query.end) if query.end else 1)
+    keys = iter([(query.key, record)]) if record else iterate(state, query.key, query.end)
+    return _read_page(keys, state, query, revision, size)
+
+
+def _read_page(
+    keys: Iterator[tuple[bytes, bytes]], state: Readable, query: Range, revision: int, left: int
+) -> RangeResult:
+    """Read ``keys`` until the limit of ``query`` is reached, or they have ``left`` bytes."""
     found: list[KeyValue] = []
-    limit, left = query.limit, min(query.size or RANGE_BYTES_MAX, RANGE_BYTES_MAX)
+    limit = query.limit
     needs_all = bool(query.sort or any(query.create) or any(query.mod))
     needs_values = not query.keys_only or query.sort == "value"
-    keys = iterate(state, query.key, query.end)
     for count, (name, record) in enumerate(keys):
         if not needs_values:
             record = record[: value_start(record)]
         left -= len(name) + len(record)
         if count and (left < 0 or (limit == count and not needs_all)):
             if query.count_all:
-                count += 1 + sum(1 for _ in keys)
+                count += 1 + _count(state, name + b"\0", query.end)
             return RangeResult(revision, () if needs_all else tuple(found), count, True)
         found.append(KeyValue(name, record))
     items = _selected(found, query)
@@ -195,15 +220,19 @@ def _selected(found: list[KeyValue], query: Range) -> list[KeyValue]:
                 for item in found
                 if low <= getattr(item, field_) and (not high or getattr(item, field_) <= high)
             ]
-    if query.sort:
-        found = sorted(found, key=_SORT_KEYS[query.sort], reverse=query.descending)
-    return found
+    if not query.sort:
+        return found
+    key, reverse = _SORT_KEYS[query.sort], query.descending
+    parts = [
+        sorted(found[start : start + SORTED_AT_ONCE], key=key, reverse=reverse)
+        for start in range(0, len(found), SORTED_AT_ONCE)
+    ]
+    return parts[0] if len(parts) == 1 else list(heapq.merge(*parts, key=key, reverse=reverse))
 
 
-def _read_level(state: Readable, query: Range, revision: int) -> RangeResult:
+def _read_level(state: Readable, query: Range, revision: int, left: int) -> RangeResult:
     """Read one level of keys that are named like paths.  The keys in folders are not read."""
     start, items, folders = query.key, list[KeyValue](), list[bytes]()
-    left = min(query.size or RANGE_BYTES_MAX, RANGE_BYTES_MAX)
     while start:
         keys, start = iterate(state, start, query.end), b""
         for name, record in keys:

@@ -7,13 +7,18 @@ which it measured, so that a later renewal wins.
 The record is stored under ``l`` and the ID: length in milliseconds, renewals, number of keys.  For
 each attached key there is an empty record under ``a``, the ID and the key's name.  ``n`` holds the
 last ID that was assigned or skipped, and the number of leases.
+
+A lease with the length 0 has ended, and is only there until its remaining keys are deleted.
 """
 
 from __future__ import annotations
 
 import struct
+from collections.abc import Iterator
 from itertools import islice
+from operator import attrgetter
 
+from uring.keyspace.budget import Work
 from uring.keyspace.commands import (
     GetLeases,
     Grant,
@@ -24,6 +29,7 @@ from uring.keyspace.commands import (
     Refused,
 )
 from uring.keyspace.limits import (
+    LEASE_BYTES_SHOWN,
     LEASE_KEYS_MAX,
     LEASE_KEYS_SHOWN,
     LEASE_TTL_MS_MAX,
@@ -32,13 +38,14 @@ from uring.keyspace.limits import (
     LEASES_SHOWN,
 )
 from uring.keyspace.records import KeyValue
-from uring.keyspace.state import Readable, Transaction
+from uring.keyspace.state import Readable, Transaction, read_all
 
 _COUNTERS = b"n"
 _PAIR = struct.Struct(">QQ")
 _TRIPLE = struct.Struct(">QQQ")
 _ID = struct.Struct(">Q")
 _ID_END = 1 << 63
+OTHER_KEYS = "the lease has keys that this token does not have access to"
 GRANTS = 1 << 31
 """Renewals are counted from a multiple of this number, which differs between leases with one ID."""
 
@@ -53,11 +60,24 @@ def _attached(lease: int, name: bytes = b"") -> bytes:
 
 def load(state: Readable, lease: int) -> Lease:
     """Return a lease; it is not ``alive`` if there is none with this ID."""
-    record = state.get(_record(lease)) if 0 < lease < _ID_END else None
-    if record is None:
-        return Lease(lease, 0, False)
+    record = _read(state, lease)
+    return Lease(lease, 0, False) if record is None else _to_lease(lease, record)
+
+
+def _read(state: Readable, lease: int) -> bytes | None:
+    return state.get(_record(lease)) if 0 < lease < _ID_END else None
+
+
+def _to_lease(lease: int, record: bytes) -> Lease:
     ttl_ms, renewals, _ = _TRIPLE.unpack(record)
-    return Lease(lease, ttl_ms, True, renewals)
+    return Lease(lease, ttl_ms, ttl_ms > 0, renewals, is_ending=not ttl_ms)
+
+
+def count_keys(state: Readable, lease: int) -> int:
+    """Return the number of keys that are attached to ``lease``."""
+    record = _read(state, lease)
+    count: int = 0 if record is None else _TRIPLE.unpack(record)[2]
+    return count
 
 
 def lock_suffix(lease: int) -> bytes:
@@ -70,32 +90,40 @@ def lock_suffix(lease: int) -> bytes:
 
 def list_all(state: Readable, after: int, count: int) -> list[Lease]:
     """Return up to ``count`` leases with IDs greater than ``after``, in ascending order."""
-    found = []
-    for key, record in islice(state.iterate(b"l", _record(after + 1)), count):
-        ttl_ms, renewals, _ = _TRIPLE.unpack(record)
-        found.append(Lease(_ID.unpack(key[1:])[0], ttl_ms, True, renewals))
-    return found
+    records = islice(state.iterate(b"l", _record(after + 1)), count)
+    return [_to_lease(_ID.unpack(key[1:])[0], record) for key, record in records]
 
 
 def keys_of(state: Readable, lease: int, limit: int = LEASE_KEYS_MAX) -> list[bytes]:
     """Return the names of the keys that are attached to ``lease``, in ascending order."""
-    if not 0 < lease < _ID_END:
+    count = min(limit, count_keys(state, lease))
+    if not count:
         return []
     prefix = _attached(lease)
-    return [key[len(prefix) :] for key, _ in islice(state.iterate(prefix), limit)]
+    return [key[len(prefix) :] for key in islice(state.iterate_keys(prefix), count)]
+
+
+def attached(transaction: Transaction, lease: int, work: Work) -> Iterator[KeyValue]:
+    """Yield the keys that are attached to ``lease``, in ascending order."""
+    for name, record in read_all(transaction, keys_of(transaction, lease)):
+        if record is not None:
+            work.keys += 1
+            work.size += len(name) + len(record)
+            yield KeyValue(name, record)
 
 
 def holders(state: Readable, query: GetLeases) -> LeaseHolders:
     """Return leases with the first keys of each."""
     count = min(query.count, LEASES_SHOWN)
     found = list_all(state, query.after, count)
-    items = []
-    for lease in found:
+    items, size = [], 0
+    for lease in filter(attrgetter("alive"), found):
         names = keys_of(state, lease.id, LEASE_KEYS_SHOWN)
         kvs = tuple(KeyValue(name, state.get(name) or b"") for name in names)
-        items.append(
-            LeaseHolder(lease, kvs, _TRIPLE.unpack(state.get(_record(lease.id)) or b"")[2])
-        )
+        items.append(LeaseHolder(lease, kvs, count_keys(state, lease.id)))
+        size += sum([len(item.name) + len(item.record) for item in kvs])
+        if size > LEASE_BYTES_SHOWN:
+            return LeaseHolders(tuple(items), lease.id)
     return LeaseHolders(tuple(items), found[-1].id if len(found) == count else 0)
 
 
@@ -104,10 +132,10 @@ def holders(state: Readable, query: GetLeases) -> LeaseHolders:
 
 def refusal(state: Readable, lease: int, more: int) -> str:
     """Return why ``more`` keys cannot be attached to ``lease``, or nothing."""
-    record = state.get(_record(lease)) if 0 < lease < _ID_END else None
-    if record is None:
+    ttl_ms, _, count = _TRIPLE.unpack(_read(state, lease) or bytes(_TRIPLE.size))
+    if not ttl_ms:
         return f"lease {lease} does not exist, or has expired"
-    if _TRIPLE.unpack(record)[2] + more > LEASE_KEYS_MAX:
+    if count + more > LEASE_KEYS_MAX:
         return f"a lease can have at most {LEASE_KEYS_MAX} keys; use another lease"
     return ""
 
@@ -115,16 +143,21 @@ def refusal(state: Readable, lease: int, more: int) -> str:
 def attach(transaction: Transaction, lease: int, name: bytes) -> None:
     """Attach a key, which is not attached yet, to ``lease``; see :func:`refusal`."""
     transaction.put(_attached(lease, name), b"")
-    _count(transaction, lease, 1)
+    add_to_count(transaction, lease, 1)
 
 
 def detach(transaction: Transaction, lease: int, name: bytes) -> None:
     """Detach a key from ``lease``."""
+    unlink(transaction, lease, name)
+    add_to_count(transaction, lease, -1)
+
+
+def unlink(transaction: Transaction, lease: int, name: bytes) -> None:
+    """Detach one of many keys; :func:`add_to_count` must follow."""
     transaction.delete(_attached(lease, name))
-    _count(transaction, lease, -1)
 
 
-def _count(transaction: Transaction, lease: int, change: int) -> None:
+def add_to_count(transaction: Transaction, lease: int, change: int) -> None:
     record = transaction.get(_record(lease))
     if record is not None:
         ttl_ms, renewals, keys = _TRIPLE.unpack(record)
@@ -148,14 +181,14 @@ def grant(transaction: Transaction, command: Grant) -> Lease | Refused:
             "conflict", f"there are already {LEASES_MAX} leases, the maximum; revoke some"
         )
     lease, renewals = command.id, 0
-    if lease and load(transaction, lease).alive:
+    if lease and _read(transaction, lease):
         return Refused("conflict", f"lease {lease} already exists")
     last += 1
     if lease:
         # A late Expire of an earlier lease with this ID must not end the new one.
         renewals = last % GRANTS * GRANTS
     else:
-        while load(transaction, last).alive:
+        while _read(transaction, last):
             last += 1
         lease = last
     transaction.put(_COUNTERS, _PAIR.pack(last, count + 1))
@@ -171,6 +204,13 @@ def keep_alive(transaction: Transaction, command: KeepAlive) -> Lease:
     ttl_ms, renewals, keys = _TRIPLE.unpack(transaction.get(_record(lease.id)) or b"")
     transaction.put(_record(lease.id), _TRIPLE.pack(ttl_ms, renewals + 1, keys))
     return Lease(lease.id, ttl_ms, True, renewals + 1)
+
+
+def begin_end(transaction: Transaction, lease: Lease, revision: int) -> Lease:
+    """End ``lease`` at ``revision``, although some of its keys are not deleted yet."""
+    count = count_keys(transaction, lease.id)
+    transaction.put(_record(lease.id), _TRIPLE.pack(0, lease.renewals, count))
+    return Lease(lease.id, lease.ttl_ms, False, lease.renewals, revision, is_ending=True)
 
 
 def end(transaction: Transaction, lease: Lease, revision: int) -> Lease:

@@ -1,4 +1,7 @@
-"""Limits of commands.  The API checks them, and every replica checks them again."""
+"""Limits of commands.  The API checks them, and every replica checks them again.
+
+Those that replicas check are rules of the state machine: other values need a new cluster version.
+"""
 
 KEY_BYTES_MAX = 4096
 """Keys are parts of URLs and of every index block of the store."""
@@ -11,28 +14,51 @@ TXN_OPERATIONS_MAX = 128
 """Comparisons, and operations of each branch, as in etcd."""
 TXN_DEPTH_MAX = 8
 """Levels of nested transactions."""
+TXN_PARTS_MAX = 8192
+"""Comparisons and operations at all levels.  An assignment of partitions has up to 6022."""
+
+# The budget of a transaction that changes keys, for all its parts together.  Using it up takes
+# about 0.1 s, and nothing else is applied meanwhile.  The sizes are round numbers for the values,
+# and one MiB more for the names and revisions.
+TXN_KEYS_MAX = 20_000
+"""Keys that the ranges of its comparisons and operations visit, deleted ones included."""
 DELETED_KEYS_MAX = 10_000
-DELETED_BYTES_MAX = 32 << 20
-"""Keys that one operation can delete, and the size of those that one transaction can delete or
-replace.  This takes about 0.1 s, and nothing else is applied meanwhile.  The old values are in one
-record of the history, which nodes must be able to send to each other."""
-RANGE_BYTES_MAX = 64 << 20
-"""Keys and values in the result of one range."""
+DELETED_BYTES_MAX = 33 << 20
+"""The size of the keys that it deletes or replaces.  The old values are in one record of the
+history, which nodes must be able to send to each other."""
+RANGE_BYTES_MAX = 65 << 20
+"""The size of the other keys that it reads.  Also the size of the results of a query."""
+
+ENTRY_KEYS = 4096
+ENTRY_BYTES = 8 << 20
+"""When the commands of a log entry have visited so many keys in ranges, or have read or replaced so
+many bytes, the remaining ones are postponed."""
+
+QUERY_KEYS_MAX = 2_000_000
+QUERY_BYTES_MAX = 4 << 30
+"""What several ranges of one request can visit together, in a thread, if they change nothing."""
 
 LEASES_MAX = 100_000
 """A new leader reads all leases."""
 LEASE_KEYS_MAX = 10_000
-"""All keys of a lease are deleted at once when it ends, at one revision unless they have more than
+"""All keys of a lease are deleted at one revision when it ends, unless they have more than
 DELETED_BYTES_MAX."""
+LEASE_PART_BYTES = 4 << 20
+"""The keys of a larger lease are deleted in parts of this size, one for each command."""
 LEASE_TTL_MS_MIN = 1000
 """A shorter lease could end during an election."""
 LEASE_TTL_MS_MAX = 30 * 24 * 3600 * 1000
 LEASES_SHOWN = 1000
 LEASE_KEYS_SHOWN = 8
-"""Leases in one list, and keys of each of them."""
+LEASE_BYTES_SHOWN = 8 << 20
+"""Leases in one list, keys of each of them, and the size after which the list ends."""
 
 ONCE_KEY_BYTES_MAX = 255
 ONCE_KEPT_MAX = 262_144
+"""Requests that are recognised when they are repeated.  A client repeats a request for up to 10
+seconds, and a cluster can apply 20,000 of these requests per second."""
+ONCE_SMALL_BYTES = 512
+"""A result up to this size is kept as long as its request."""
+ONCE_RESULT_BYTES_MAX = 4 << 20
 ONCE_KEPT_BYTES_MAX = 64 << 20
-"""Results that are kept for repeated requests.  A client repeats a request for up to 10 seconds,
-and a cluster can apply 20,000 requests per second."""
+"""The size of one larger result that is kept, and that of all of them."""

@@ -6,6 +6,10 @@ There is a record for each disk that a proposer ever had, because only the incar
 are in order; their upper bits name the disk.  A record contains the incarnation, the floor (all
 lower sequence numbers are settled: applied, or given up), and one bit for each number from the
 floor on that was applied.
+
+An entry that has used up its budget postpones its remaining commands.  The batches that its
+proposer has made before it knew of this are postponed as a whole, so that the commands keep their
+order.  The record under ``p`` has the incarnation and the number of the last postponed batch.
 """
 
 from __future__ import annotations
@@ -50,3 +54,17 @@ def is_first_time(
     bits = applied.to_bytes((applied.bit_length() + 7) // 8, "big")
     transaction.put(key, _HEAD.pack(incarnation, floor + run) + bits)
     return True
+
+
+def postpone(transaction: Transaction, proposer: int, incarnation: int, sequence: int) -> None:
+    """Note that commands of a batch were not applied, and will be proposed again."""
+    key = _KEY.pack(b"p", proposer, incarnation >> _INSTANCE_SHIFT)
+    transaction.put(key, max(_HEAD.pack(incarnation, sequence), transaction.get(key) or b""))
+
+
+def follows_postponed(
+    transaction: Transaction, proposer: int, incarnation: int, floor: int
+) -> bool:
+    """Tell whether a batch with this floor was made while a postponed one was not settled."""
+    record = transaction.get(_KEY.pack(b"p", proposer, incarnation >> _INSTANCE_SHIFT))
+    return record is not None and (incarnation, floor) <= _HEAD.unpack(record)

@@ -12,18 +12,27 @@ class Readable(Protocol):
     def get(self, key: bytes) -> bytes | None:
         """Return the value under ``key``, or None."""
 
-    def iterate(self, prefix: bytes, start: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
-        """Yield (key, value) of every key with ``prefix``, from ``start`` on, in ascending order.
+    def iterate(
+        self, prefix: bytes, start: bytes = b"", stop: bytes = b""
+    ) -> Iterator[tuple[bytes, bytes]]:
+        """Yield (key, value) of every key with ``prefix``, in ascending order.
 
-        ``start`` is a whole key, not what follows the prefix.
+        ``start`` is the first key, and ``stop`` the first one that is left out.  Both are whole
+        keys, not what follows the prefix.
         """
+
+    def iterate_keys(self, prefix: bytes, start: bytes = b"", stop: bytes = b"") -> Iterator[bytes]:
+        """Yield the same keys as :meth:`iterate`, without reading their values."""
 
 
 class Transaction(Readable, Protocol):
     """A transaction, whose reads see its own writes."""
 
     def get_all(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
-        """Return a new dictionary of the values under ``keys``; faster than one by one."""
+        """Return a new dictionary of the values under ``keys``; faster than one by one.
+
+        If the values are large, some keys may be left out, and must be read with :meth:`get`.
+        """
 
     def put(self, key: bytes, value: bytes) -> None:
         """Store ``value`` under ``key``."""
@@ -36,3 +45,12 @@ class Transaction(Readable, Protocol):
 
     def delete(self, key: bytes) -> None:
         """Remove ``key``, which may be missing."""
+
+
+def read_all(
+    transaction: Transaction, keys: Sequence[bytes]
+) -> Iterator[tuple[bytes, bytes | None]]:
+    """Yield ``keys`` with their values.  Large values are read only when their turn comes."""
+    found = transaction.get_all(keys)
+    for key in keys:
+        yield key, found[key] if key in found else transaction.get(key)

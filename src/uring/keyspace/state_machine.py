@@ -9,14 +9,16 @@ from __future__ import annotations
 
 import hashlib
 import struct
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby
+from sys import maxsize
 from typing import Any
 
-from attrs import frozen
+from attrs import field, frozen
 from msgspec import Struct
 
-from uring.keyspace import history, idempotency, keys, leases, txn
+from uring.keyspace import answers, history, idempotency, keys, leases, sessions, txn, version_1
+from uring.keyspace.budget import OverBudget, Work
 from uring.keyspace.changes import Change, Event
 from uring.keyspace.commands import (
     Command,
@@ -24,7 +26,6 @@ from uring.keyspace.commands import (
     CompactResult,
     DeleteRange,
     Expire,
-    GetLease,
     Grant,
     KeepAlive,
     Lease,
@@ -33,21 +34,30 @@ from uring.keyspace.commands import (
     PutResult,
     Query,
     RaiseCounters,
-    Range,
     RangeResult,
     Refused,
     Result,
     Revoke,
+    RevokeWithin,
     Txn,
 )
 from uring.keyspace.counters import REVISION_MAX
 from uring.keyspace.encoding import ProposalError, decode
 from uring.keyspace.history import Record
 from uring.keyspace.keys import Batch
-from uring.keyspace.limits import DELETED_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX
+from uring.keyspace.limits import (
+    DELETED_BYTES_MAX,
+    ENTRY_BYTES,
+    ENTRY_KEYS,
+    KEY_BYTES_MAX,
+    LEASE_PART_BYTES,
+    VALUE_BYTES_MAX,
+)
 from uring.keyspace.records import CLIENT, LEASED, SYSTEM, KeyValue, lease_of, new_record
-from uring.keyspace.sessions import is_first_time
-from uring.keyspace.state import Readable, Transaction
+from uring.keyspace.state import Readable, Transaction, read_all
+
+RULES = 2
+"""The last cluster version that has changed what entries do."""
 
 _CLIENT = CLIENT[0]
 _RAISED = SYSTEM + b"raised"
@@ -74,11 +84,17 @@ class Applied(Struct, frozen=True):
     """The changes as they were added to the history."""
     floor: int = 0
     """The oldest revision that can be read, if the entry has changed it."""
+    is_postponed: bool = False
+    """Whether the commands without a result must be proposed again, because this entry or an
+    earlier one of the same proposer has used up its budget."""
 
 
 @frozen
 class StateMachine:
     """Applies commands to a transaction of the state, and has no state itself."""
+
+    work: Work = field(factory=Work, kw_only=True, eq=False)
+    """All work so far, by which a node divides its time, and shows that it makes progress."""
 
     def apply(self, transaction: Transaction, index: int, data: bytes) -> Applied:
         """Apply the entry at ``index``.  Never raises, whatever ``data`` contains."""
@@ -89,13 +105,21 @@ class StateMachine:
         identity = (batch.proposer, batch.incarnation, batch.sequence)
         if not 0 < min(identity) <= max(identity) < 1 << 63:
             return Applied(0, 0, index, None)
-        if not is_first_time(transaction, *identity, batch.floor):
+        if not sessions.is_first_time(transaction, *identity, batch.floor):
             return Applied(*identity, None)
         if batch.tokens != keys.auth_revision(transaction):
             return Applied(*identity, [])
+        if batch.version > 1 and sessions.follows_postponed(
+            transaction, *identity[:2], batch.floor
+        ):
+            sessions.postpone(transaction, *identity)
+            return Applied(*identity, [], is_postponed=True)
         before, size = history.present(transaction)
-        outcome = Batch(before)
+        outcome = Batch(before, batch.version, self.work)
         results = _apply_all(transaction, batch.commands, outcome)
+        is_postponed = len(results) < len(batch.commands) and not outcome.auth_changed
+        if is_postponed:
+            sessions.postpone(transaction, *identity)
         records: list[Record] = []
         if outcome.revision != before:
             records = history.append(transaction, outcome.revision, size, outcome.events)
@@ -107,16 +131,28 @@ class StateMachine:
             outcome.auth_changed,
             records,
             outcome.floor,
+            is_postponed,
         )
+
+    def excess(self, transaction: Transaction, command: Txn) -> Refused | None:
+        """Return the refusal if ``command`` would exceed its budget in the present state.
+
+        The command may be carried out, so ``transaction`` must not be committed.
+        """
+        try:
+            txn.attempt(transaction, command, Batch(self.revision(transaction), RULES, self.work))
+        except OverBudget as excess:
+            return txn.refusal(excess)
+        return None
 
     def get_keys(self, transaction: Transaction, names: Sequence[bytes]) -> list[RangeResult]:
         """Return the answer to ``Range(name)`` for each name, faster than :meth:`query`."""
-        revision, records = self.revision(transaction), transaction.get_all(names)
+        revision = self.revision(transaction)
         return [
             RangeResult(revision, (KeyValue(name, record),), 1)
-            if (record := records[name])
+            if record
             else RangeResult(revision, (), 0)
-            for name in names
+            for name, record in read_all(transaction, names)
         ]
 
     def query(self, state: Readable, query: Query) -> Any:
@@ -124,16 +160,7 @@ class StateMachine:
 
         Old revisions must be read in a thread.  If they do not exist, the answer is Refused.
         """
-        if type(query) is Range:
-            revision = self.revision(state)
-            if not query.revision:
-                return keys.read(state, query, revision)
-            refusal = history.refusal(state, query.revision, revision)
-            return refusal or keys.read(history.at(state, query), query, query.revision)
-        if type(query) is GetLease:
-            lease = leases.load(state, query.lease)
-            return lease, leases.keys_of(state, query.lease)
-        return leases.holders(state, query)  # type: ignore[arg-type]
+        return answers.answer(state, (query,))[0]
 
     def revision(self, state: Readable) -> int:
         """Return the revision of the last change; that of an empty state is 1."""
@@ -159,14 +186,25 @@ class StateMachine:
 
 
 def _apply_all(transaction: Transaction, commands: list[Command], batch: Batch) -> list[Result]:
-    """Apply commands.  Stop after a token change: the rest were checked against the old tokens."""
-    results: list[Result] = []
+    """Apply commands until the budget of the entry is used up, but at least one.
+
+    Also stop after a change of the tokens: the rest were checked against the old ones.
+    """
+    work, results = batch.work, list[Result]()
+    keys_end, size_end = work.keys + ENTRY_KEYS, work.size + ENTRY_BYTES
+    if batch.version == 1:
+        keys_end = size_end = maxsize
     for is_plain, run in groupby(commands, _is_plain_put):
-        if is_plain:
-            results += _put_all(transaction, list(run), batch)
-            continue
-        for command in run:
-            results.append(_apply(transaction, command, batch))
+        for each in [list(run)] if is_plain else run:
+            if work.keys >= keys_end or work.size >= size_end:
+                return results
+            if isinstance(each, list):
+                results += _put_all(transaction, each, batch, size_end)
+                continue
+            seen = len(batch.events)
+            work.parts += 1
+            results.append(_apply(transaction, each, batch))
+            keys.note_tokens(transaction, batch, seen)
             if batch.auth_changed:
                 return results
     return results
@@ -184,20 +222,33 @@ def _is_plain_put(command: Command) -> bool:
     )
 
 
-def _put_all(transaction: Transaction, puts: list[Any], batch: Batch) -> list[Result]:
-    """Apply plain puts, the most frequent commands, as :func:`_apply` does, with fewer calls."""
+def _put_all(
+    transaction: Transaction, puts: list[Any], batch: Batch, size_end: int = maxsize
+) -> list[Result]:
+    """Apply plain puts, the most frequent commands, as :func:`_apply` does, with fewer calls.
+
+    Stop when the size of the work has reached ``size_end``.
+    """
     records = transaction.get_all([put.key for put in puts])
     results: list[Result] = []
+    stored: dict[bytes, bytes] = {}
+    size = batch.work.size
     for put in puts:
         name = put.key
-        old = records[name]
-        if old and old[0] >= LEASED:
-            leases.detach(transaction, lease_of(old), name)
+        old = records[name] if name in records else transaction.get(name)
+        if old:
+            size += len(name) + len(old)
+            if old[0] >= LEASED:
+                leases.detach(transaction, lease_of(old), name)
         batch.revision = revision = batch.revision + 1
-        records[name] = record = new_record(old, revision, put.value)
+        records[name] = stored[name] = record = new_record(old, revision, put.value)
         batch.events.append(Change(revision, name, record, old or b""))
         results.append(PutResult(revision, KeyValue(name, old) if old else None))
-    transaction.put_all(records)
+        if size >= size_end:
+            break
+    transaction.put_all(stored)
+    batch.work.size = size
+    batch.work.parts += len(results)
     return results
 
 
@@ -205,15 +256,25 @@ def _apply(transaction: Transaction, command: Command, batch: Batch) -> Result:
     return _COMMANDS[type(command)](transaction, command, batch)
 
 
-def _apply_operation(transaction: Transaction, command: Put | DeleteRange, batch: Batch) -> Result:
-    result = txn.apply(transaction, Txn((), (command,)), batch)
-    return result if isinstance(result, Refused) else result.results[0]
+def _change(
+    transaction: Transaction, command: Put | DeleteRange | Txn, batch: Batch, is_kept: bool = False
+) -> Result:
+    """Apply a transaction, or a single operation as a transaction."""
+    whole = command if isinstance(command, Txn) else Txn((), (command,))
+    if batch.version == 1:
+        result = version_1.apply(transaction, whole, batch, is_kept)
+    else:
+        result = txn.apply(transaction, whole, batch)
+    return result if whole is command or isinstance(result, Refused) else result.results[0]
 
 
 def _once(transaction: Transaction, command: Once, batch: Batch) -> Result:
-    return idempotency.apply(
-        transaction, command, lambda: _apply(transaction, command.command, batch)
-    )
+    def run() -> Result:
+        if _is_plain_put(command.command):
+            return _put_all(transaction, [command.command], batch)[0]
+        return _change(transaction, command.command, batch, is_kept=True)
+
+    return idempotency.apply(transaction, command, batch, run)
 
 
 def _leased(change: Callable[[Transaction, Any], Lease | Refused]) -> Callable[..., Result]:
@@ -231,20 +292,41 @@ def _leased(change: Callable[[Transaction, Any], Lease | Refused]) -> Callable[.
 def _end_lease(transaction: Transaction, command: Revoke | Expire, batch: Batch) -> Result:
     """Delete a lease and its keys, unless it was renewed since the leader has measured."""
     lease = leases.load(transaction, command.lease)
-    if not lease.alive or (type(command) is Expire and command.renewals != lease.renewals):
+    is_renewed = type(command) is Expire and command.renewals != lease.renewals
+    if not lease.is_ending and (not lease.alive or is_renewed):
         return lease
-    names, size = leases.keys_of(transaction, lease.id), 0
-    for name in names:
-        record = transaction.get(name) or b""
-        size += len(record)
-        if size > DELETED_BYTES_MAX:  # the history can store the rest only at another revision
-            batch.revision += 1
-            size = len(record)
-        keys.delete(transaction, name, record, batch)
-    batch.revision += bool(names)
-    ended = leases.end(transaction, lease, batch.revision)
+    if type(command) is RevokeWithin:
+        names = leases.keys_of(transaction, lease.id)
+        batch.work.keys += len(names)
+        if not all(name.startswith(command.prefixes) for name in names):
+            return Refused("forbidden", leases.OTHER_KEYS)
+    if batch.version == 1:
+        ended = version_1.end_lease(transaction, lease, batch)
+    else:
+        ended = _end_in_parts(transaction, lease, batch)
     batch.leases.append(ended)
     return ended
+
+
+def _end_in_parts(transaction: Transaction, lease: Lease, batch: Batch) -> Lease:
+    """Delete a lease with its keys if they fit into one revision, otherwise some of the keys."""
+    size_max = LEASE_PART_BYTES if lease.is_ending else DELETED_BYTES_MAX
+    items, is_all = _first_keys(leases.attached(transaction, lease.id, batch.work), size_max)
+    if not is_all:
+        items, _ = _first_keys(iter(items), LEASE_PART_BYTES)
+    batch.revision = keys.delete_all(transaction, items, batch).revision
+    return (leases.end if is_all else leases.begin_end)(transaction, lease, batch.revision)
+
+
+def _first_keys(items: Iterator[KeyValue], size_max: int) -> tuple[list[KeyValue], bool]:
+    """Return keys with up to ``size_max`` bytes, but at least one, and whether these are all."""
+    found: list[KeyValue] = []
+    for item in items:
+        size_max -= len(item.name) + len(item.record)
+        if found and size_max < 0:
+            return found, False
+        found.append(item)
+    return found, True
 
 
 def _compact(transaction: Transaction, command: Compact, batch: Batch) -> CompactResult | Refused:
@@ -269,13 +351,14 @@ def _raise_counters(transaction: Transaction, command: RaiseCounters, batch: Bat
 
 
 _COMMANDS: dict[type, Callable[[Transaction, Any, Batch], Result]] = {
-    Put: _apply_operation,
-    DeleteRange: _apply_operation,
-    Txn: txn.apply,
+    Put: _change,
+    DeleteRange: _change,
+    Txn: _change,
     Once: _once,
     Grant: _leased(leases.grant),
     KeepAlive: _leased(leases.keep_alive),
     Revoke: _end_lease,
+    RevokeWithin: _end_lease,
     Expire: _end_lease,
     Compact: _compact,
     RaiseCounters: _raise_counters,

@@ -1,24 +1,28 @@
-"""Transactions: compare, then change or read several keys at one revision, as etcd does."""
+"""Transactions: compare, then change or read several keys at one revision, as etcd does.
+
+A transaction is carried out while its work is counted.  If it exceeds a limit, its changes are
+undone before anybody has seen them.  Checking it first would read everything twice.
+"""
 
 from __future__ import annotations
 
-import operator
-from collections import Counter
-from collections.abc import Callable, Iterator, Set
-from itertools import islice
-from typing import Any
+from collections.abc import Iterator
 
-from uring.keyspace import keys, leases
+from attrs import define, field
+
+from uring.keyspace import comparisons, keys, leases, validation
+from uring.keyspace.budget import Budget, Metered, OverBudget
 from uring.keyspace.changes import FailedTxn
 from uring.keyspace.commands import (
     CAS,
     KEEP_LEASE,
-    Compare,
     DeleteRange,
-    Op,
+    DeleteResult,
     OpResult,
     Put,
+    PutResult,
     Range,
+    RangeResult,
     Refused,
     Txn,
     TxnResult,
@@ -27,32 +31,63 @@ from uring.keyspace.keys import Batch
 from uring.keyspace.limits import (
     DELETED_BYTES_MAX,
     DELETED_KEYS_MAX,
-    TXN_DEPTH_MAX,
-    TXN_OPERATIONS_MAX,
+    RANGE_BYTES_MAX,
+    TXN_KEYS_MAX,
+    TXN_PARTS_MAX,
 )
-from uring.keyspace.records import MISSING, KeyValue
-from uring.keyspace.state import Readable, Transaction
+from uring.keyspace.records import KeyValue
+from uring.keyspace.state import Transaction
 
-OPERATORS: dict[str, Callable[[Any, Any], bool]] = {
-    "=": operator.eq,
-    "!=": operator.ne,
-    "<": operator.lt,
-    ">": operator.gt,
-}
-_FIELDS = {"version": "version", "create": "create_revision", "mod": "mod_revision"}
+NOTHING_TO_KEEP = "the key does not exist, so that it has no value or lease to keep"
+
+
+class Conflict(Exception):
+    """The state does not allow a transaction."""
+
+
+class TooManyChanges(OverBudget):
+    """A transaction deletes or replaces too much."""
 
 
 def apply(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult | Refused:
     """Apply ``command`` as a whole, or refuse it."""
-    wrong = problem(command)
+    try:
+        return attempt(transaction, command, batch)
+    except OverBudget as excess:
+        return refusal(excess)
+
+
+def refusal(excess: OverBudget) -> Refused:
+    # Programs know the code "conflict" for the limits of changes.
+    return Refused("conflict" if isinstance(excess, TooManyChanges) else "too_large", str(excess))
+
+
+def attempt(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult | Refused:
+    """Do the same as :func:`apply`, but raise OverBudget instead of refusing for that reason."""
+    parts = validation.count_parts(command)
+    batch.work.parts += parts
+    if parts > TXN_PARTS_MAX:
+        raise OverBudget(validation.TOO_MANY_PARTS)
+    wrong = validation.problem(command)
     if wrong:
         return Refused("bad_request", wrong)
-    outcomes = list(_outcomes(transaction, command))
-    wrong = _conflict(transaction, _chosen(command, iter(outcomes)))
-    if wrong:
-        return Refused("conflict", wrong)
-    before = len(batch.events)
-    result = _run(transaction, command, iter(outcomes), batch, command.label)
+    budget = Budget(TXN_KEYS_MAX, RANGE_BYTES_MAX)
+    state = Metered(transaction, budget, batch.work, charges_values=True)
+    run, before = Run(transaction, state, batch, command.label), len(batch.events)
+    try:
+        result = run.operations(command, iter(comparisons.outcomes(state, command)))
+        run.check_leases()
+    except Conflict as conflict:
+        keys.undo(transaction, batch, before)
+        return Refused("conflict", str(conflict))
+    except OverBudget:
+        keys.undo(transaction, batch, before)
+        raise
+    return finish(command, result, batch, before)
+
+
+def finish(command: Txn, result: TxnResult, batch: Batch, before: int) -> TxnResult:
+    """End a transaction that has begun when ``batch`` had ``before`` events."""
     if len(batch.events) > before:
         batch.revision += 1
     elif command.label == CAS:
@@ -60,155 +95,78 @@ def apply(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult | R
     return result
 
 
-# -- comparisons -----------------------------------------------------------------------------------
+@define(eq=False)
+class Run:
+    """Carries out the operations of one transaction.  Raises Conflict and OverBudget."""
 
+    transaction: Transaction
+    state: Metered
+    """The same transaction, for reading."""
+    batch: Batch
+    label: str
+    _deleted: int = field(default=0, init=False)
+    _replaced: int = field(default=0, init=False)
+    """The size of the old keys and values, which the history stores in one record."""
+    _leases: dict[int, None] = field(factory=dict, init=False)
+    """The leases that may have got more keys."""
 
-def _outcomes(state: Readable, txn: Txn) -> Iterator[bool]:
-    """Yield whether the comparisons hold: of ``txn``, then of those in the chosen branch.
+    def operations(self, txn: Txn, outcomes: Iterator[bool]) -> TxnResult:
+        batch = self.batch
+        succeeded, before = next(outcomes), len(batch.events)
+        results: list[OpResult] = []
+        for op in txn.then if succeeded else txn.otherwise:
+            if type(op) is Put:
+                results.append(self.put(op))
+            elif type(op) is DeleteRange:
+                results.append(self.delete(op))
+            elif type(op) is Range:
+                results.append(self.read(op, batch.revision + (len(batch.events) > before)))
+            elif type(op) is Txn:
+                results.append(self.operations(op, outcomes))
+        return TxnResult(batch.revision + (len(batch.events) > before), succeeded, tuple(results))
 
-    All of them are about the state before the transaction.
-    """
-    succeeded = all(_holds(state, compare) for compare in txn.compares)
-    yield succeeded
-    for op in txn.then if succeeded else txn.otherwise:
-        if type(op) is Txn:
-            yield from _outcomes(state, op)
+    def read(self, op: Range, revision: int) -> RangeResult:
+        return keys.read(self.state, op, revision)
 
+    def put(self, op: Put) -> PutResult:
+        old = self.transaction.get(op.key)
+        if old is not None:
+            size = len(op.key) + len(old)
+            self.batch.work.size += size
+            self._count_replaced(size)
+        elif op.value is None or op.lease == KEEP_LEASE:
+            raise Conflict(NOTHING_TO_KEEP)
+        if op.lease and op.lease != KEEP_LEASE and op.lease not in self._leases:
+            self._leases[op.lease] = None
+            self._check_lease(op.lease)
+        return keys.put(self.transaction, op, self.batch, self.label)
 
-def _holds(state: Readable, compare: Compare) -> bool:
-    is_missing = True
-    for item in keys.iterate(state, compare.key, compare.end):
-        if not _compare(KeyValue(*item), compare):
-            return False  # without reading the rest, which may be large
-        is_missing = False
-    return not is_missing or (compare.target != "value" and _compare(MISSING, compare))
+    def delete(self, op: DeleteRange) -> DeleteResult:
+        found = []
+        for name, record in keys.iterate(self.state, op.key, op.end):
+            self._deleted += 1
+            if self._deleted > DELETED_KEYS_MAX:
+                raise TooManyChanges(
+                    f"this deletes more than {DELETED_KEYS_MAX} keys; delete them in parts"
+                )
+            self._count_replaced(len(name) + len(record))
+            found.append(KeyValue(name, record))
+        return keys.delete_all(self.transaction, found, self.batch, self.label)
 
+    def _count_replaced(self, size: int) -> None:
+        self.state.exempt(size)
+        self._replaced += size
+        if self._replaced > DELETED_BYTES_MAX:
+            raise TooManyChanges(
+                f"this replaces more than {DELETED_BYTES_MAX >> 20} MiB; do it in parts"
+            )
 
-def _compare(kv: KeyValue, compare: Compare) -> bool:
-    value = getattr(kv, _FIELDS.get(compare.target, compare.target))
-    return OPERATORS[compare.operator](value, compare.operand)
+    def check_leases(self) -> None:
+        """Check the number of keys of each lease afterwards, so that only added keys count."""
+        for lease in self._leases:
+            self._check_lease(lease)
 
-
-# -- operations ------------------------------------------------------------------------------------
-
-
-def _chosen(txn: Txn, outcomes: Iterator[bool]) -> Iterator[Op]:
-    """Yield the operations that will be carried out."""
-    for op in txn.then if next(outcomes) else txn.otherwise:
-        if type(op) is Txn:
-            yield from _chosen(op, outcomes)
-        else:
-            yield op
-
-
-def _conflict(state: Readable, ops: Iterator[Op]) -> str:
-    """Return why the state does not allow ``ops``, or nothing."""
-    attached: Counter[int] = Counter()
-    size = 0  # of the old values, which the history stores in one record
-    for op in ops:
-        if type(op) is Put:
-            old = state.get(op.key)
-            size += len(old or b"")
-            if (op.value is None or op.lease == KEEP_LEASE) and old is None:
-                return "the key does not exist, so that it has no value or lease to keep"
-            if op.lease and op.lease != KEEP_LEASE:
-                attached[op.lease] += 1
-        elif type(op) is DeleteRange:
-            found = islice(keys.iterate(state, op.key, op.end), DELETED_KEYS_MAX + 1)
-            sizes = [len(record) for _, record in found]
-            size += sum(sizes)
-            if len(sizes) > DELETED_KEYS_MAX:
-                return f"the range has more than {DELETED_KEYS_MAX} keys; delete it in parts"
-        if size > DELETED_BYTES_MAX:
-            return f"this replaces more than {DELETED_BYTES_MAX >> 20} MiB; do it in parts"
-    return next(filter(None, (leases.refusal(state, *each) for each in attached.items())), "")
-
-
-def _run(
-    transaction: Transaction, txn: Txn, outcomes: Iterator[bool], batch: Batch, label: str
-) -> TxnResult:
-    succeeded, before = next(outcomes), len(batch.events)
-    results: list[OpResult] = []
-    for op in txn.then if succeeded else txn.otherwise:
-        if type(op) is Put:
-            results.append(keys.put(transaction, op, batch, label))
-        elif type(op) is DeleteRange:
-            results.append(keys.delete_range(transaction, op, batch, label))
-        elif type(op) is Range:
-            revision = batch.revision + (len(batch.events) > before)
-            results.append(keys.read(transaction, op, revision))
-        elif type(op) is Txn:
-            results.append(_run(transaction, op, outcomes, batch, label))
-    return TxnResult(batch.revision + (len(batch.events) > before), succeeded, tuple(results))
-
-
-# -- what is wrong in any state --------------------------------------------------------------------
-
-
-class _DuplicateKey(Exception):
-    """A transaction would change a key twice."""
-
-
-def problem(txn: Txn) -> str:
-    """Return what is wrong with ``txn`` in any state, or nothing."""
-    wrong = _problem(txn, 1)
-    if wrong:
-        return wrong
-    try:
-        _changed(txn.then)
-        _changed(txn.otherwise)
-    except _DuplicateKey:
-        return "a transaction can change each key only once"
-    return ""
-
-
-def _problem(txn: Txn, depth: int) -> str:
-    if depth > TXN_DEPTH_MAX:
-        return f"transactions can be nested at most {TXN_DEPTH_MAX} levels deep"
-    for part in (txn.compares, txn.then, txn.otherwise):
-        if len(part) > TXN_OPERATIONS_MAX:
-            return f"compare, then and else can have at most {TXN_OPERATIONS_MAX} elements each"
-    for compare in txn.compares:
-        if isinstance(compare.operand, bytes) != (compare.target == "value"):
-            return "a value must be compared with a string, and every other target with an integer"
-        wrong = keys.problem(compare.key, compare.end)
+    def _check_lease(self, lease: int) -> None:
+        wrong = leases.refusal(self.transaction, lease, 0)
         if wrong:
-            return wrong
-    for op in (*txn.then, *txn.otherwise):
-        if isinstance(op, Txn):
-            wrong = _problem(op, depth + 1)
-        elif isinstance(op, Range) and op.revision:
-            return "a transaction can read only the present revision"
-        else:
-            wrong = keys.put_problem(op) if isinstance(op, Put) else keys.problem(op.key, op.end)
-        if wrong:
-            return wrong
-    return ""
-
-
-def _changed(ops: tuple[Op, ...]) -> tuple[set[bytes], list[tuple[bytes, bytes]]]:
-    """Return the keys that ``ops`` store, and the ranges that they delete.
-
-    Both branches of a nested transaction may store the same key.  Raises _DuplicateKey.
-    """
-    stored: set[bytes] = set()
-    deleted = [(op.key, op.end or op.key + b"\0") for op in ops if type(op) is DeleteRange]
-
-    def store(key: bytes, other_branch: Set[bytes] = frozenset()) -> None:
-        is_double = key in stored and key not in other_branch
-        if is_double or any(first <= key < end for first, end in deleted):
-            raise _DuplicateKey
-        stored.add(key)
-
-    for op in ops:
-        if type(op) is Txn:
-            then, otherwise = _changed(op.then), _changed(op.otherwise)
-            for key in then[0]:
-                store(key)
-            for key in otherwise[0]:
-                store(key, then[0])
-            deleted += then[1] + otherwise[1]
-    for op in ops:
-        if type(op) is Put:
-            store(op.key)
-    return stored, deleted
+            raise Conflict(wrong)

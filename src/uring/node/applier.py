@@ -1,4 +1,8 @@
-"""Applying committed entries to the state machine, in the order of the log."""
+"""Applying committed entries to the state machine, in the order of the log.
+
+A few bytes of the log can delete thousands of keys, so entries are applied in slices that are
+limited by their work.  The reactor serves peers and clients between the slices.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +19,9 @@ from uring.node.member import decode_member
 from uring.raft.membership import decode_conf_change
 from uring.raft.ready import StorageApply
 from uring.raft.types import Entry, EntryKind
+
+SLICE_STEPS = 4096
+"""A slice ends with the entry by which its work reaches this number, after some 20 ms."""
 
 
 @define
@@ -48,19 +55,24 @@ class Applier:
                 self.context.raft.step(response)
 
     def apply_next(self) -> Outcomes:
-        """Apply the oldest queued entries in one transaction."""
+        """Apply a slice of the oldest queued entries in one transaction."""
         apply, context = self.waiting.popleft(), self.context
-        transaction = context.directory.state.begin()
+        transaction, machine = context.directory.state.begin(), context.state_machine
         outcomes = Outcomes(apply.entries, apply.responses, context.clock.seconds())
-        for entry in apply.entries:
+        end = machine.work.steps + SLICE_STEPS
+        for count, entry in enumerate(apply.entries, 1):
             if entry.kind is not EntryKind.NORMAL:
                 self._apply_conf_change(entry, transaction, outcomes)
             elif entry.data:
-                outcomes.applied.append(
-                    context.state_machine.apply(transaction, entry.index, entry.data)
-                )
-        if apply.entries:
-            last = apply.entries[-1]
+                outcomes.applied.append(machine.apply(transaction, entry.index, entry.data))
+            if count < len(apply.entries) and machine.work.steps >= end:
+                # The Raft core learns of all entries together, after the last one.
+                rest = StorageApply(entries=apply.entries[count:], responses=apply.responses)
+                self.waiting.appendleft(rest)
+                outcomes.entries, outcomes.responses = apply.entries[:count], ()
+                break
+        if outcomes.entries:
+            last = outcomes.entries[-1]
             transaction.commit(last.index, last.term)
         return outcomes
 

@@ -23,7 +23,7 @@ from uring.peers.hello import Hello, HelloRefused
 from uring.raft.errors import ProposalDropped
 from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle
 
-VERSION = 1
+VERSION = 2
 """The cluster version that this program supports.  Increase it with the first command or record
 that the previous release cannot read."""
 

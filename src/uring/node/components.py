@@ -7,10 +7,12 @@ from typing import Any
 
 from uring.errors import Unavailable
 from uring.keyspace import history, leases
+from uring.keyspace.state_machine import RULES
 from uring.node.admission import Admission
 from uring.node.append_batching import AppendBatching
 from uring.node.applier import Applier, Outcomes
 from uring.node.backup.running import Backups
+from uring.node.budget_check import BudgetCheck
 from uring.node.cluster_version import ClusterVersion
 from uring.node.commit_notices import CommitNotices
 from uring.node.compaction import Compaction
@@ -18,6 +20,7 @@ from uring.node.context import Context
 from uring.node.disk_space import DiskSpace
 from uring.node.health import HealthReports
 from uring.node.history_compaction import HistoryCompaction
+from uring.node.lease_endings import LeaseEndings
 from uring.node.lease_expiry import LeaseExpiry
 from uring.node.lease_times import LeaseTimes
 from uring.node.membership import MembershipChanges
@@ -28,6 +31,7 @@ from uring.node.reads import LinearizableReads
 from uring.node.serving import ServingStatus
 from uring.node.snapshot_transfer import SnapshotTransfers
 from uring.node.timeline import Timeline
+from uring.node.token_repair import TokenRepair
 from uring.watch import Hub
 from uring.watch.history import History
 
@@ -41,7 +45,9 @@ class Components:
         now = clock.seconds()
         self.context = context
         life = directory.identity.life
-        self.proposals = Proposals(settings, life, clock.seconds, context.measures)
+        self.proposals = Proposals(
+            settings, life, clock.seconds, context.measures, version=lambda: min(state.level, RULES)
+        )
         self.reads = LinearizableReads(settings, life)
         self._load_tokens()
         self.cluster_version = ClusterVersion(context)
@@ -62,8 +68,14 @@ class Components:
             guarded=context.runner.guard,
         )
         self.leases = LeaseExpiry(
-            partial(leases.list_all, state), self.proposals.add, step=2 * settings.tick
+            partial(leases.list_all, state),
+            self.proposals.add,
+            step=2 * settings.tick,
+            count_keys=partial(leases.count_keys, state),
         )
+        self.lease_endings = LeaseEndings(state, clock.seconds, settings.request_timeout)
+        self.budget_check = BudgetCheck(context)
+        self.token_repair = TokenRepair(context, self.proposals.add)
         self.lease_times = LeaseTimes(now)
         self.backups = Backups(context)
         self.transfers = SnapshotTransfers(context)
@@ -87,7 +99,8 @@ class Components:
     def _load_tokens(self) -> None:
         """Read the tokens from the state, and check the waiting requests against them."""
         access = self.context.access
-        access.load(self.context.directory.state)
+        state = self.context.directory.state
+        access.load(state, partial(history.record_before, state))
         self.proposals.tokens_changed(access.revision)
         self.reads.tokens_changed()
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Sequence
+from operator import attrgetter
 from typing import Any
 
-from attrs import define, field
+from attrs import Factory, define, field
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
@@ -32,7 +33,9 @@ class Context:
     background: Any
     """A thread for long reads, writes and computations."""
     reader: Any
-    """A thread for long queries, and for reading the history of changes."""
+    """A thread for lists of keys, and for reading the history of changes."""
+    scanner: Any = field(default=Factory(attrgetter("reader"), takes_self=True))
+    """A thread for queries of very many keys, which would delay those of ``reader``."""
     mesh: Any
     """The connections to the other members."""
     fail_stop: Callable[[str], None]

@@ -8,14 +8,16 @@ reports, because no node may accept what the leader's disk cannot store.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 
 from attrs import define, field
 
 from uring.errors import DiskFull
-from uring.keyspace.commands import Command, Grant, Once, Op, Put, Txn
+from uring.keyspace.commands import ASSIGNMENT, IMPORT, Command, Grant, Once, Op, Put, Txn
 from uring.keyspace.keys import after
-from uring.keyspace.records import CLIENT
+from uring.keyspace.records import CLIENT, SYSTEM
+from uring.keyspace.state import Readable
 from uring.node.context import Context
 from uring.store.records import DATA
 
@@ -24,18 +26,31 @@ CLEAR_FACTOR = 1.1
 """Writes resume when the free space and the size of the data are this factor within the limits."""
 
 
-def grows(command: Command | Op) -> bool:
+_OWNERSHIP = re.compile(rb"kpartitions/[^/]+/owners/\d+/\d+")
+OWNERSHIP_BYTES_MAX = 1024
+
+
+def grows(command: Command | Op, state: Readable) -> bool:
     """Tell whether ``command`` may make the state larger.
 
-    Tokens and rings are small, and removing one of their elements stores the others again.
+    Tokens and rings are small, and removing one of their elements stores the others again.  The
+    owners of partitions are small, too, and work would stop if they could not change.
     """
     if isinstance(command, Once):
         command = command.command
+    if isinstance(command, Txn) and command.label in (ASSIGNMENT, IMPORT):
+        return command.label == IMPORT
     if isinstance(command, Txn):
-        return any(map(grows, (*command.then, *command.otherwise)))
+        return any(grows(op, state) for op in (*command.then, *command.otherwise))
     if isinstance(command, Put):
-        return command.key[:1] == CLIENT
+        return command.key[:1] == CLIENT and not _updates_ownership(command, state)
     return isinstance(command, Grant)
+
+
+def _updates_ownership(put: Put, state: Readable) -> bool:
+    """Tell whether ``put`` may be one by which a worker releases a partition."""
+    is_small = len(put.value or b"") <= OWNERSHIP_BYTES_MAX
+    return bool(is_small and _OWNERSHIP.fullmatch(put.key) and state.get(put.key))
 
 
 @define(eq=False)
@@ -74,9 +89,10 @@ class DiskSpace:
         return "the disk has less than its reserve left: no new data is taken"
 
     def _check_quota(self, factor: float) -> str:
-        """If the keys of clients exceed the quota, release space and return the problem."""
+        """If the keys exceed the quota, release space and return the problem."""
         quota, database = self.context.settings.quota, self.context.directory.state.database
-        if not quota or database.size(DATA + CLIENT, DATA + after(CLIENT)) * factor <= quota:
+        sizes = (database.size(DATA + each, DATA + after(each)) for each in (CLIENT, SYSTEM))
+        if not quota or sum(sizes) * factor <= quota:
             return ""
         self._release(quota // 50)
         return f"the keys exceed --quota-mb ({quota >> 20}): no new data is taken"
@@ -87,7 +103,7 @@ class DiskSpace:
     def refusal(self, command: Command, leader: int) -> DiskFull | None:
         """Return why ``command`` is not accepted while ``leader`` leads, or None."""
         own = self.context.id
-        if self.low.isdisjoint((own, leader)) or not grows(command):
+        if self.low.isdisjoint((own, leader)) or not grows(command, self.context.directory.state):
             return None
         whose = "this node" if own in self.low else f"the leader, node {leader}"
         return DiskFull(

@@ -11,11 +11,12 @@ from twisted.internet.defer import Deferred, DeferredLock, fail
 
 from uring.auth.permissions import Permission
 from uring.auth.tokens import Access
-from uring.engine.callbacks import Check, Done, with_refusals
+from uring.engine.callbacks import Check, Done, one_by_one, with_refusals
 from uring.engine.interface import Position
 from uring.engine.metrics import Measures
 from uring.errors import Unavailable, UringError
-from uring.keyspace.commands import Command, Query
+from uring.keyspace.commands import Command, Once, Query, Revoke, RevokeWithin, Txn
+from uring.keyspace.validation import only_reads
 from uring.node.backup.running import Backup
 from uring.node.backup.schedule import PeriodicBackups
 from uring.node.components import Components
@@ -27,6 +28,12 @@ from uring.watch import Sink, Subscription, Watch
 
 T = TypeVar("T")
 STOPPING = "the node is stopping; ask another node"
+
+
+def _as_query(command: Command) -> Txn | None:
+    """Return the transaction in ``command`` if it only reads.  Repeating it does no harm."""
+    txn = command.command if type(command) is Once else command
+    return txn if type(txn) is Txn and only_reads(txn) else None
 
 
 @define(eq=False)
@@ -56,6 +63,12 @@ class NodeEngine:
         check: Check | None = None,
         client: object = None,
     ) -> None:
+        kinds = set(map(type, commands))
+        if (Txn in kinds or Once in kinds) and any(map(_as_query, commands)):
+            self._submit_apart(commands, done, check, client)
+            return
+        if Revoke in kinds or RevokeWithin in kinds:
+            done = self.node.lease_endings.after_last_key(done)
         leader = self.context.raft.leader_id
         problems: Sequence[UringError | None] = ()
         if self.is_stopping or not self.context.runner.is_running:
@@ -64,6 +77,8 @@ class NodeEngine:
             problems = [self.node.serving.unavailable()] * len(commands)
         elif self.node.space.low:
             problems = [self.node.space.refusal(each, leader) for each in commands]
+        if self.node.cluster_version.current == 1:
+            commands, problems = self._for_version_1(commands, problems)
         if problems and any(problems):
             done = with_refusals(problems, done)
             pairs = zip(commands, problems, strict=True)
@@ -71,8 +86,32 @@ class NodeEngine:
             if not commands:
                 done(())
                 return
-        self.node.proposals.add(commands, done, check)
+        self.node.proposals.add(commands, done, check, client)
         self.context.schedule_turn()
+
+    def _submit_apart(
+        self, commands: Sequence[Command], done: Done, check: Check | None, client: object
+    ) -> None:
+        """Answer the transactions that only read as queries, and propose the other commands."""
+
+        def ask(one: Sequence[Command], answer: Done) -> None:
+            query = _as_query(one[0])
+            if query is None:
+                self.submit(one, answer, check, client or done)
+            else:
+                self.query((query,), answer, check=check)
+
+        one_by_one(ask, commands, done)
+
+    def _for_version_1(
+        self, commands: Sequence[Command], problems: Sequence[UringError | None]
+    ) -> tuple[Sequence[Command], Sequence[UringError | None]]:
+        """Return commands that every member can apply, and why some must not be proposed."""
+        pairs = zip(commands, problems or [None] * len(commands), strict=True)
+        problems = [problem or self.node.budget_check.refusal(each) for each, problem in pairs]
+        # The guard has compared the keys of the lease with the prefixes a moment ago.
+        known = [Revoke(each.lease) if type(each) is RevokeWithin else each for each in commands]
+        return known, problems
 
     def query(
         self, queries: Sequence[Query], done: Done, stale: bool = False, check: Check | None = None
@@ -82,7 +121,7 @@ class NodeEngine:
         if not context.runner.is_running:
             done([Unavailable(STOPPING)] * len(queries))
         elif stale and self.node.serving.is_current():
-            self.node.queries.run(queries, done)
+            self.node.queries.run(queries, done, check)
         elif not context.raft.leader_id:
             done([self.node.serving.unavailable()] * len(queries))
         else:
@@ -213,6 +252,7 @@ class NodeEngine:
         database = self.context.directory.state.database
         return {
             "journal_bytes": self.context.directory.log.journal.used,
+            "log_bytes": self.context.directory.log.kept_bytes,
             "database_bytes": database.size() + sum(file.size for file in database.files),
             "waiting_commands": self.node.proposals.waiting,
             "waiting_bytes": self.node.proposals.waiting_bytes,

@@ -17,8 +17,11 @@ from uring.keyspace.commands import Expire, Lease
 
 READ_EACH_TICK = 2_000
 """Leases that a new leader reads per tick, which takes some milliseconds."""
-EXPIRE_EACH_TICK = 200
-"""Leases that may end per tick, each with all its keys."""
+EXPIRE_EACH_TICK = 1000
+"""Leases that may end per tick."""
+KEYS_EACH_TICK = 1000
+"""No further lease ends in a tick when the others have so many keys.  The budget of a log entry
+limits their size."""
 REPEAT_SECONDS = 1.0
 """Seconds after which an expiry without effect is proposed again."""
 
@@ -30,6 +33,7 @@ class LeaseExpiry:
     submit: Callable[[Sequence[Expire], Done], None]
     step: float
     """The most seconds that one tick may count for."""
+    count_keys: Callable[[int], int] = lambda lease: 0
     _is_leading: bool = field(default=False, init=False)
     _now: float = field(default=0.0, init=False)
     """The seconds that this node has led."""
@@ -39,6 +43,8 @@ class LeaseExpiry:
     """A heap of (deadline, lease).  Entries with another deadline than in ``_known`` are void."""
     _read_to: int | None = field(default=None, init=False)
     """The last lease that a new leader has read; None after the last one."""
+    _paused_until: float = field(default=0.0, init=False)
+    """While many keys are being deleted: when to stop waiting for that."""
 
     @property
     def measured(self) -> int:
@@ -73,11 +79,13 @@ class LeaseExpiry:
         self._read_to = found[-1].id if len(found) == READ_EACH_TICK else None
 
     def _measure(self, lease: Lease) -> None:
-        if not lease.alive:
+        if not (lease.alive or lease.is_ending):
             self._known.pop(lease.id, None)
             return
         # ``_now`` is the time of the last tick, and the next one counts what has passed since.
         deadline = self._now + self.step + lease.ttl_ms / 1000
+        if lease.is_ending:
+            deadline = self._now
         self._put(lease.id, deadline, lease.renewals)
         if len(self._due) > 2 * len(self._known) + 64:  # mostly void entries
             self._due = [(deadline, each) for each, (deadline, _) in self._known.items()]
@@ -88,8 +96,13 @@ class LeaseExpiry:
         heappush(self._due, (deadline, lease))
 
     def _expire(self) -> None:
+        if self._now < self._paused_until:
+            return
         expired: list[Expire] = []
-        while self._due and self._due[0][0] <= self._now and len(expired) < EXPIRE_EACH_TICK:
+        keys = 0
+        while self._due and self._due[0][0] <= self._now:
+            if len(expired) >= EXPIRE_EACH_TICK or keys >= KEYS_EACH_TICK:
+                break
             deadline, lease = heappop(self._due)
             known = self._known.get(lease)
             if known is None or known[0] != deadline:
@@ -97,5 +110,13 @@ class LeaseExpiry:
             # The lease is removed when the expiry is applied, and until then proposed again.
             self._put(lease, self._now + REPEAT_SECONDS, known[1])
             expired.append(Expire(lease, known[1]))
-        if expired:
-            self.submit(expired, lambda results: None)
+            keys += self.count_keys(lease)
+        if not expired:
+            return
+        # Expiries that wait in the log would delay the writes of all clients.
+        if keys:
+            self._paused_until = self._now + REPEAT_SECONDS
+        self.submit(expired, self._resume)
+
+    def _resume(self, results: object) -> None:
+        self._paused_until = 0.0

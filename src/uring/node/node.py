@@ -88,6 +88,8 @@ class Node(Components):
         self.notices.stop()
         self.batching.stop()
         self.proposals.fail_all("the node is stopping")
+        self.lease_endings.stop()
+        self.queries.stop()
         self.reads.fail(Unavailable("the node is stopping"))
         self.membership.fail_all()
         self.hub.stop()
@@ -147,6 +149,10 @@ class Node(Components):
         self.hub.sweep()
         self.history_compaction.tick(self.raft.is_leader and not context.installing)
         self.leases.tick(self.raft.is_leader and not context.installing, gap)
+        if not context.installing:
+            self.lease_endings.tick(now)
+            self.token_repair.tick(self.raft.is_leader)
+        self.budget_check.tick()
         self.health.tick(now)
         self.backups.tick(now)
         if self.backups.running and (problem := self.serving.refusal()) is not None:

@@ -5,6 +5,10 @@ after a lost message or a change of leader, and the state machine applies it onl
 
 A batch names the revision of the tokens that its commands were checked against, and has no effect
 if the tokens have changed when it is applied.  Its commands are then checked and queued again.
+
+If an entry uses up its budget, its remaining commands are postponed, and so are all batches that
+were made before this node knew of that.  They are queued again in their order, but the client that
+has used up the budget then waits behind the others.
 """
 
 from __future__ import annotations
@@ -18,19 +22,23 @@ from typing import Any
 
 from attrs import define, field
 from msgspec import Struct
+from msgspec.structs import replace
 
 from uring.engine.callbacks import Check, Done, call_back, one_by_one, with_refusals
 from uring.engine.metrics import Measures
 from uring.errors import BadRequest, OutcomeUnknown, Overloaded, Unavailable, UringError
-from uring.keyspace.commands import Command
+from uring.keyspace.commands import Command, Once, Txn
 from uring.keyspace.encoding import ProposalError, decode_commands, encode_commands, join
 from uring.keyspace.limits import COMMAND_BYTES_MAX
 from uring.keyspace.sessions import WINDOW
 from uring.keyspace.state_machine import Applied
+from uring.keyspace.validation import count_parts
 from uring.node.settings import NodeSettings
 
 BATCH_COMMANDS_MAX = 2048
 """Commands in one entry.  Applying that many takes about 10 ms."""
+BATCH_PARTS_MAX = 4096
+"""Comparisons and operations of the transactions in one entry, unless a single one has more."""
 BATCH_BYTES_MAX = 1024 * 1024
 """Bytes of encoded commands in one entry, unless a single command is larger."""
 
@@ -44,6 +52,13 @@ class QueuedCommands(Struct, eq=False):
     deadline: float
     check: Check | None
     """None for commands of the node itself, which need no token."""
+    number: int
+    """The place among all requests to this process."""
+    client: object
+    """Requests with the same client keep their order."""
+    parts: int
+    is_slow: bool = False
+    """Whether its client has used up the budget of an entry, and is likely to do so again."""
 
 
 class Batch(Struct):
@@ -71,28 +86,43 @@ class Proposals:
     measures: Measures = field(factory=Measures)
     tokens: int = 0
     """The revision of the tokens that this node has applied."""
+    version: Callable[[], int] = lambda: 1
+    """Returns the cluster version whose rules apply to new batches."""
     _queue: deque[QueuedCommands] = field(factory=deque, init=False)
     _batches: dict[int, Batch] = field(factory=dict, init=False)
     """By sequence number, ascending."""
     _sequence: int = field(default=0, init=False)
+    _requests: int = field(default=0, init=False)
+    _awaited: int = field(default=0, init=False)
+    """No batch is made until those up to this sequence number are settled."""
+    _slow_clients: set[object] = field(factory=set, init=False)
+    """The clients that go to the end of the queue then."""
     waiting: int = field(default=0, init=False)
     waiting_bytes: int = field(default=0, init=False)
 
-    def add(self, commands: Sequence[Command], done: Done, check: Check | None = None) -> None:
+    def add(
+        self,
+        commands: Sequence[Command],
+        done: Done,
+        check: Check | None = None,
+        client: object = None,
+    ) -> None:
         """Queue ``commands`` for one batch, in this order; each on its own if that is impossible.
 
         A command is answered at once if too many wait, or if it is invalid or too large.
         """
-        problem = self._enqueue(commands, done, check)
+        problem = self._enqueue(commands, done, check, client or done)
         if problem is None:
             return
         if len(commands) == 1:
             call_back(done, [problem])
         else:
-            one_by_one(lambda command, each: self.add(command, each, check), commands, done)
+            one_by_one(
+                lambda command, each: self.add(command, each, check, client or done), commands, done
+            )
 
     def _enqueue(
-        self, commands: Sequence[Command], done: Done, check: Check | None
+        self, commands: Sequence[Command], done: Done, check: Check | None, client: object
     ) -> UringError | None:
         count, settings = len(commands), self.settings
         assert count
@@ -102,13 +132,17 @@ class Proposals:
             return BadRequest(str(problem))
         if len(data) > (COMMAND_BYTES_MAX if count == 1 else BATCH_BYTES_MAX):
             return BadRequest(f"the command exceeds {COMMAND_BYTES_MAX} bytes")
+        parts = _count_parts(commands)
         waiting, size = self.waiting + count, self.waiting_bytes + len(data)
         is_full = waiting > settings.waiting_commands or size > settings.waiting_bytes
-        if is_full or count > BATCH_COMMANDS_MAX:
+        if is_full or count > BATCH_COMMANDS_MAX or (count > 1 and parts > BATCH_PARTS_MAX):
             return Overloaded("too many commands are waiting on this node; try again later")
         self.waiting, self.waiting_bytes = waiting, size
         deadline = self.seconds() + settings.request_timeout
-        self._queue.append(QueuedCommands(data, count, done, deadline, check))
+        self._requests = number = self._requests + 1
+        self._queue.append(
+            QueuedCommands(data, count, done, deadline, check, number, client, parts)
+        )
         return None
 
     def next_batch(self) -> tuple[int, bytes] | None:
@@ -116,19 +150,25 @@ class Proposals:
 
         Return None if nothing is queued, or while the queue must wait: the state machine can tell
         only :data:`~uring.keyspace.sessions.WINDOW` unanswered batches apart, and a batch that will
-        be refused because the tokens have changed must be repeated first.
+        be postponed, or refused because the tokens have changed, must be repeated first.
         """
         if not self._queue:
             return None
         floor = next(iter(self._batches), self._sequence + 1)
-        if self._sequence + 1 - floor >= WINDOW:
+        if self._sequence + 1 - floor >= WINDOW or floor <= self._awaited:
             return None
         if self._batches and self._batches[floor].tokens != self.tokens:
             return None
+        if self._slow_clients:
+            self._move_back_slow_clients()
         requests, count, size = self._dequeue()
         self._sequence = sequence = self._sequence + 1
+        if requests[0].is_slow:
+            self._awaited = sequence  # later batches would only be postponed
         commands, node_id = [each.data for each in requests], self.settings.node_id
-        data = join(node_id, self.incarnation, sequence, floor, count, commands, self.tokens)
+        data = join(
+            node_id, self.incarnation, sequence, floor, count, commands, self.tokens, self.version()
+        )
         self._batches[sequence] = Batch(
             sequence=sequence,
             data=data,
@@ -144,16 +184,27 @@ class Proposals:
     def _dequeue(self) -> tuple[list[QueuedCommands], int, int]:
         queue = self._queue
         taken = [queue.popleft()]
-        count, size = taken[0].count, len(taken[0].data)
+        count, size, parts = taken[0].count, len(taken[0].data), taken[0].parts
         # A batch times out with its newest command, so the oldest one must not be much older.
         latest = taken[0].deadline + self.settings.request_timeout / 10
-        while queue and queue[0].deadline <= latest:
+        while queue and queue[0].deadline <= latest and queue[0].is_slow == taken[0].is_slow:
             more, larger = count + queue[0].count, size + len(queue[0].data)
-            if more > BATCH_COMMANDS_MAX or larger > BATCH_BYTES_MAX:
+            parts += queue[0].parts
+            if more > BATCH_COMMANDS_MAX or larger > BATCH_BYTES_MAX or parts > BATCH_PARTS_MAX:
                 break
             taken.append(queue.popleft())
             count, size = more, larger
         return taken, count, size
+
+    def _move_back_slow_clients(self) -> None:
+        """Let other clients go first.  The time-out begins again, as the others make progress."""
+        clients, self._slow_clients = self._slow_clients, set()
+        slow = [each for each in self._queue if each.client in clients]
+        self._queue = deque(each for each in self._queue if each.client not in clients)
+        for each in slow:
+            self._requests = each.number = self._requests + 1
+            each.deadline, each.is_slow = self.seconds() + self.settings.request_timeout, True
+        self._queue.extend(slow)
 
     def tokens_changed(self, revision: int) -> None:
         self.tokens = revision
@@ -178,7 +229,7 @@ class Proposals:
         if not allowed:
             call_back(done, ())
             return None
-        return QueuedCommands(data, len(allowed), done, request.deadline, request.check)
+        return replace(request, data=data, count=len(allowed), done=done)
 
     def _repeat(self, request: QueuedCommands) -> None:
         """Queue commands again that had no effect, before those that came later."""
@@ -186,7 +237,7 @@ class Proposals:
         self.waiting_bytes += len(request.data)
         allowed = self._still_allowed(request)
         if allowed is not None:
-            insort(self._queue, allowed, key=attrgetter("deadline"))
+            insort(self._queue, allowed, key=attrgetter("number"))
 
     def resolve(self, applied: Applied) -> None:
         """Answer an applied batch, if it is one of this process."""
@@ -202,6 +253,8 @@ class Proposals:
             reason = "this node installed a snapshot meanwhile; read before you write again"
             self._answer(batch.requests, OutcomeUnknown(reason))
             return
+        if applied.is_postponed:
+            self._awaited = self._sequence
         place = 0
         for each in batch.requests:
             found: list[Any] = results[place : place + each.count]
@@ -209,6 +262,11 @@ class Proposals:
             if not found:
                 self._repeat(each)
                 continue
+            if applied.is_postponed and place >= len(results):
+                self._slow_clients.add(each.client)
+                if len(found) < each.count:
+                    self._repeat(_rest_of(each, found))
+                    continue
             if len(found) < each.count:
                 error = Unavailable("the tokens have changed meanwhile; nothing was done")
                 found += [error] * (each.count - len(found))
@@ -289,3 +347,29 @@ class Proposals:
     def _answer(self, requests: Sequence[QueuedCommands], error: UringError) -> None:
         for each in requests:
             call_back(each.done, [error] * each.count)
+
+
+def _count_parts(commands: Sequence[Command]) -> int:
+    """Return the number of comparisons and operations in the transactions among ``commands``."""
+    changes = [each.command if type(each) is Once else each for each in commands]
+    return sum([count_parts(each) for each in changes if type(each) is Txn])
+
+
+def _rest_of(request: QueuedCommands, results: list[Any]) -> QueuedCommands:
+    """Return the commands of ``request`` after the first ones, which have ``results``."""
+    rest = decode_commands(request.count, request.data)[len(results) :]
+    answer = request.done
+    if isinstance(answer, _Continued):  # one callback within the other could exceed the stack
+        answer, results = answer.done, answer.results + results
+    done = _Continued(results, answer)
+    return replace(request, data=encode_commands(rest), count=len(rest), done=done)
+
+
+class _Continued(Struct):
+    """The callback of a request whose first commands have their results already."""
+
+    results: list[Any]
+    done: Done
+
+    def __call__(self, others: Sequence[Any]) -> None:
+        self.done([*self.results, *others])

@@ -1,5 +1,9 @@
 """Queries of the present state, and computations for the APIs.  Slow ones run in a thread.
 
+The work of a query is not known in advance.  So it begins in the reactor or in the reader's thread,
+each with a small budget.  If that is not enough, it begins again at the next place, and finally in
+the scanner's thread, where it delays only other long queries.
+
 A thread that computes without a pause keeps the interpreter lock for 5 ms whenever the reactor
 wants it, which is after every system call.  The switch interval is therefore shorter meanwhile.
 """
@@ -8,19 +12,25 @@ from __future__ import annotations
 
 import sys
 import threading
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from itertools import groupby, islice
+from itertools import groupby
 from typing import Any, TypeVar
 
-from attrs import define
+from attrs import define, field
+from msgspec.structs import replace
 from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall
 from twisted.python.failure import Failure
 
-from uring.engine.callbacks import Done, call_back
-from uring.errors import Unavailable
-from uring.keyspace.commands import Query, Range
+from uring.engine.callbacks import Check, Done, call_back
+from uring.errors import Overloaded, Unavailable
+from uring.keyspace.answers import answer, answer_within
+from uring.keyspace.budget import Budget, OverBudget
+from uring.keyspace.commands import Op, Query, Range, RangeResult, Txn, TxnResult
+from uring.keyspace.validation import count_parts
 from uring.node.context import Context
 from uring.node.reads import WaitingRead
 from uring.store.failures import StoreFailed
@@ -29,19 +39,39 @@ T = TypeVar("T")
 SWITCH_SECONDS = 0.0001
 QUICK_KEYS = 100
 """Ranges with a higher limit are read in a thread."""
-READS_AT_ONCE = 16
-"""The number of requests whose values are in memory at the same time."""
+QUICK_PARTS = 400
+"""So are transactions with more comparisons and operations."""
+REACTOR_BUDGET = Budget(keys=1000, size=2 << 20)
+READER_BUDGET = Budget(keys=20_000, size=8 << 20)
+SCANS_MAX = 256
+"""Requests that wait for the scanner."""
+KEYS_AT_ONCE = 64
+"""Single keys are read together, until they are this many."""
+TURN_BYTES = 8 << 20
+"""After answers of this size, which the APIs encode at once, the reactor handles other events."""
+
+REPLACED = "it is being replaced; try again"
 
 USUAL_SECONDS = sys.getswitchinterval()
 
 _lock = threading.Lock()
 _users = 0
+_is_allowed = False
+
+
+def allow_short_switch_interval() -> None:
+    """Allow changes of the interpreter's switch interval.  For a node with a process of its own."""
+    global _is_allowed
+    _is_allowed = True
 
 
 @contextmanager
 def short_switch_interval() -> Iterator[None]:
     """Let the threads of this process take short turns meanwhile."""
     global _users
+    if not _is_allowed:
+        yield
+        return
     with _lock:
         _users += 1
         sys.setswitchinterval(SWITCH_SECONDS)
@@ -54,10 +84,15 @@ def short_switch_interval() -> Iterator[None]:
                 sys.setswitchinterval(USUAL_SECONDS)
 
 
-def _is_slow(query: Query) -> bool:
+def _is_slow(query: Query | Op) -> bool:
+    """Tell whether a query is unlikely to stay within the budget of the reactor."""
+    if type(query) is Txn:
+        ops = (*query.then, *query.otherwise)
+        return count_parts(query) > QUICK_PARTS or any(map(_is_slow, ops))
     if type(query) is not Range:
         return False
-    return query.revision > 0 or (bool(query.end) and not 0 < query.limit <= QUICK_KEYS)
+    is_short = 0 < query.limit <= QUICK_KEYS and not (query.count_all or query.count_only)
+    return query.revision > 0 or (bool(query.end) and not is_short)
 
 
 def _reads_single_keys(read: WaitingRead) -> bool:
@@ -69,52 +104,159 @@ def _unreadable(queries: Sequence[Query], why: str) -> list[Any]:
     return [Unavailable(f"the state could not be read: {why}")] * len(queries)
 
 
+def _finish(queries: Sequence[Query], done: Done, result: Any) -> None:
+    if isinstance(result, Failure):  # the state was replaced meanwhile, or its disk failed
+        result = _unreadable(queries, result.getErrorMessage())
+    call_back(done, result)
+
+
+def _size_of(answers: Sequence[Any]) -> int:
+    """Return the size of the values in answers that are within the budget of the reactor."""
+    size = 0
+    for each in answers:
+        if type(each) is RangeResult:
+            for item in each.items:
+                size += len(item.record)
+        elif type(each) is TxnResult:
+            size += _size_of(each.results)
+        elif type(each) is tuple:  # a lease and its keys
+            size += sum(map(len, each[1]))
+    return size
+
+
+def _groups(reads: Sequence[WaitingRead]) -> Iterator[list[WaitingRead]]:
+    """Yield requests for single keys, which are read together, and each other request alone."""
+    for is_plain, run in groupby(reads, _reads_single_keys):
+        group, count = list[WaitingRead](), 0
+        for read in run:
+            group.append(read)
+            count += len(read.queries)
+            if count >= KEYS_AT_ONCE or not is_plain:
+                yield group
+                group, count = [], 0
+        if group:
+            yield group
+
+
 @define(eq=False)
 class QueryRunner:
     context: Context
+    _answered: int = field(default=0, init=False)
+    """The size of the answers since the reactor was last given a pause."""
+    _later: deque[WaitingRead] = field(factory=deque, init=False)
+    """The requests that have come when that was too much."""
+    _call: IDelayedCall | None = field(default=None, init=False)
+    _scans: int = field(default=0, init=False)
+
+    def run(self, queries: Sequence[Query], done: Done, check: Check | None = None) -> None:
+        """Run the queries of one request."""
+        self.run_all([WaitingRead(queries, done, 0.0, check)])
 
     def run_all(self, reads: Sequence[WaitingRead]) -> None:
-        """Run the queries of several requests.  Single keys are read together."""
-        for is_plain, run in groupby(reads, _reads_single_keys):
-            if not is_plain:
-                for read in run:
-                    self.run(read.queries, read.done)
+        """Run the queries of several requests."""
+        for group in _groups(reads):
+            if self._answered < TURN_BYTES:
+                self._answered += self._run(group)
                 continue
-            while part := list(islice(run, READS_AT_ONCE)):
-                self._get_keys(part)
+            for read in group:
+                self._later.append(replace(read, done=self._checked_again(read)))
+            self._continue_later()
 
-    def _get_keys(self, reads: Sequence[WaitingRead]) -> None:
+    def stop(self) -> None:
+        if self._call is not None:
+            self._call.cancel()
+            self._call = None
+        while self._later:
+            read = self._later.popleft()
+            call_back(read.done, _unreadable(read.queries, "the node is stopping"))
+
+    def _continue_later(self) -> None:
+        if self._call is None:
+            self._call = self.context.clock.callLater(0, self._continue)
+
+    def _continue(self) -> None:
+        """Run some of the requests that wait.  New ones need not wait for the others."""
+        self._call, self._answered, size = None, 0, 0
+        while self._later and size < TURN_BYTES:
+            read = self._later.popleft()
+            if self.context.installing:
+                call_back(read.done, _unreadable(read.queries, REPLACED))
+            else:
+                size += self._run([read])
+        if self._later:
+            self._continue_later()
+
+    def _checked_again(self, read: WaitingRead) -> Done:
+        """Return the callback for answers from a later state, in which the token may be gone."""
+        access, revision = self.context.access, self.context.access.revision
+
+        def done(answers: Sequence[Any]) -> None:
+            if read.check is not None and access.revision != revision:
+                pairs = zip(read.check(read.queries), answers, strict=True)
+                answers = [problem or each for problem, each in pairs]
+            read.done(answers)
+
+        return done
+
+    # -- in the reactor --------------------------------------------------------------------------
+
+    def _run(self, reads: Sequence[WaitingRead]) -> int:
+        """Answer a group of requests, or pass it to a thread.  Return the size of the answers."""
         machine, state = self.context.state_machine, self.context.directory.state
         queries: list[Any] = [query for read in reads for query in read.queries]
         try:
-            answers = machine.get_keys(state.begin(), [query.key for query in queries])
+            if len(reads) > 1 or _reads_single_keys(reads[0]):
+                answers = machine.get_keys(state.begin(), [query.key for query in queries])
+            elif any(map(_is_slow, queries)):
+                raise OverBudget
+            else:
+                answers = answer_within(state, queries, REACTOR_BUDGET)
+        except OverBudget:
+            self._read_in_thread(queries, self._checked_again(reads[0]))
+            return 0
         except StoreFailed as problem:  # the node stops with its next write
             answers = _unreadable(queries, str(problem))
         end = 0
         for read in reads:
             start, end = end, end + len(read.queries)
             call_back(read.done, answers[start:end])
+        return _size_of(answers)
 
-    def run(self, queries: Sequence[Query], done: Done) -> None:
-        """Run the queries of one request."""
-        machine, state = self.context.state_machine, self.context.directory.state
-        if not any(map(_is_slow, queries)):
+    # -- in threads ------------------------------------------------------------------------------
+
+    def _read_in_thread(self, queries: Sequence[Query], done: Done) -> None:
+        def work(view: Any) -> list[Any] | None:
             try:
-                answers = [machine.query(state, query) for query in queries]
-            except StoreFailed as problem:  # the node stops with its next write
-                answers = _unreadable(queries, str(problem))
-            call_back(done, answers)
-            return
+                return answer_within(view, queries, READER_BUDGET)
+            except OverBudget:
+                return None
 
         def finished(result: Any) -> None:
-            if isinstance(result, Failure):  # the state was replaced meanwhile, or its disk failed
-                result = _unreadable(queries, result.getErrorMessage())
-            call_back(done, result)
+            if result is None:
+                self._scan(queries, done)
+            else:
+                _finish(queries, done, result)
 
-        if not self.read(lambda view: [machine.query(view, query) for query in queries], finished):
-            call_back(done, _unreadable(queries, "it is being replaced; try again"))
+        if not self.read(work, finished):
+            call_back(done, _unreadable(queries, REPLACED))
 
-    def read(self, work: Callable[[Any], Any], done: Callable[[Any], None]) -> bool:
+    def _scan(self, queries: Sequence[Query], done: Done) -> None:
+        def finished(result: Any) -> None:
+            self._scans -= 1
+            _finish(queries, done, result)
+
+        context, work = self.context, partial(answer, queries=queries)
+        if self._scans >= SCANS_MAX:
+            problem = Overloaded("too many long reads are waiting on this node; try again later")
+            call_back(done, [problem] * len(queries))
+        elif context.runner.is_running and self.read(work, finished, context.scanner):
+            self._scans += 1
+        else:
+            call_back(done, _unreadable(queries, REPLACED))
+
+    def read(
+        self, work: Callable[[Any], Any], done: Callable[[Any], None], thread: Any = None
+    ) -> bool:
         """Call ``work`` with a view of the state in a thread, then ``done`` with its result.
 
         The result may be a Failure.  Returns False, and does nothing, while the state is being
@@ -137,7 +279,7 @@ class QueryRunner:
             opening.done()
             done(result)
 
-        context.reader.submit(read, finished)
+        (thread or context.reader).submit(read, finished)
         return True
 
     def compute(self, work: Callable[[], T]) -> Deferred[T]:

@@ -73,7 +73,9 @@ class RaftLoop:
             if self.node.applier.waiting and runner.is_running:
                 more = self._apply() or more
             more = more and self._has_work()
-            if more and context.clock.seconds() - began > TURN_SECONDS:
+            if self.node.applier.waiting or (
+                more and context.clock.seconds() - began > TURN_SECONDS
+            ):
                 self.schedule()  # such as for a long log after a restart
                 break
         applied = context.directory.state.applied_index
@@ -122,15 +124,15 @@ class RaftLoop:
                 self.context.raft.read_index(read_context)
 
     def _apply(self) -> bool:
-        """Apply what is committed; return whether that was anything."""
-        applier, has_applied = self.node.applier, False
+        """Apply a slice of what is committed; return whether that was anything."""
+        applier = self.node.applier
         if applier.waiting and self.context.raft.installing_snapshot:
             applier.drop_outdated()
-        while applier.waiting:
-            outcomes = applier.apply_next()
-            self.node.on_applied(outcomes)
-            has_applied = has_applied or bool(outcomes.entries)
-        return has_applied
+        if not applier.waiting:
+            return False
+        outcomes = applier.apply_next()
+        self.node.on_applied(outcomes)
+        return bool(outcomes.entries)
 
     def _send(self, messages: Iterable[Message]) -> None:
         if not messages:
@@ -175,7 +177,7 @@ class RaftLoop:
         ):
             return False
         if self._appends and self._appends[0].snapshot is not None:
-            self._apply()  # queries are answered from the old state until it is replaced
+            self.node.applier.drop_outdated()
             self._install(self._appends.pop(0))
             return False
         if any(map(_ENTRIES, self._appends)) and self._is_throttled():

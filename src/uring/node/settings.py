@@ -28,6 +28,8 @@ class NodeSettings:
     log_entries_max: int = 100_000
     """The number of entries after which the database is flushed again.  A restarted node must apply
     the entries since the last flush again."""
+    log_bytes_max: int = 1 << 50
+    """The same for the used bytes of the journal.  A half full journal is always flushed."""
     trailing_entries: int = 10_000
     """Applied entries that stay in the log for followers, at the most."""
     history_entries: int = 100_000

@@ -14,7 +14,7 @@ from uring.server.start_command import shown
 from uring.store.directory import DataDirectory
 
 APPLY_BYTES = 256 * 1024
-"""Entries that are applied at once.  They take about 10 ms, during which the reactor is blocked."""
+"""Entries that are read from the log at once, to be applied."""
 APPEND_BYTES = 512 * 1024
 INFLIGHT_BYTES = 2 << 20
 """Entries in one message to a follower, and in all unanswered ones.  They block the reactors of
@@ -59,6 +59,7 @@ def node_settings(settings: Settings, address: str, data_dir: Path) -> NodeSetti
         election=settings.election_ms / 1000,
         request_timeout=settings.request_timeout_ms / 1000,
         log_entries_max=settings.snapshot_entries,
+        log_bytes_max=settings.snapshot_bytes or 1 << 50,
         trailing_entries=settings.trailing_entries,
         waiting_commands=settings.limits.node.waiting_commands,
         waiting_bytes=settings.limits.node.waiting_bytes,

@@ -28,19 +28,29 @@ FRAMES = 6
 class Watchdog(TimerService):
     """Checks whether the reactor has run since the last check.
 
-    It counts checks instead of time, because a process that was suspended does not hang.
+    It counts checks instead of time, because a process that was suspended does not hang.  Neither
+    does one that applies a long entry, as logs of earlier releases have them.
     """
 
     def __init__(
-        self, clock: Any, on_hang: Callable[[str], None], checks: int = HANG_SECONDS
+        self,
+        clock: Any,
+        on_hang: Callable[[str], None],
+        checks: int = HANG_SECONDS,
+        progress: Callable[[], int] = lambda: 0,
     ) -> None:
-        """``on_hang`` is called in the thread, with a message, and must end the process."""
+        """``on_hang`` is called in the thread, with a message, and must end the process.
+
+        ``progress`` is called there, too, and returns a number that grows with useful work.
+        """
         super().__init__(BEAT_SECONDS, self._beat)
         self.clock = clock
         self._on_hang = on_hang
         self.checks = checks
         self._has_run = True
         self._missed = 0
+        self._progress = progress
+        self._done = 0
         self._stopped = threading.Event()
 
     def startService(self) -> None:
@@ -62,8 +72,9 @@ class Watchdog(TimerService):
 
     def check(self) -> None:
         """Count the checks since the reactor has last run."""
-        self._missed = 0 if self._has_run else self._missed + 1
-        self._has_run = False
+        done = self._progress()
+        self._missed = 0 if self._has_run or done != self._done else self._missed + 1
+        self._has_run, self._done = False, done
         if self._missed == self.checks:
             where = _innermost_calls(sys._current_frames().get(self._reactor_thread))
             self._on_hang(f"the reactor has stood still for {self.checks} s, at {where}")

@@ -1,0 +1,50 @@
+"""The comparisons of transactions, which choose the operations."""
+
+from __future__ import annotations
+
+import operator
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from uring.keyspace import keys
+from uring.keyspace.commands import Compare, Txn
+from uring.keyspace.records import MISSING, KeyValue
+from uring.keyspace.state import Readable
+
+OPERATORS: dict[str, Callable[[Any, Any], bool]] = {
+    "=": operator.eq,
+    "!=": operator.ne,
+    "<": operator.lt,
+    ">": operator.gt,
+}
+_FIELDS = {"version": "version", "create": "create_revision", "mod": "mod_revision"}
+
+
+def outcomes(state: Readable, txn: Txn) -> list[bool]:
+    """Return whether the comparisons hold: of ``txn``, then of those in the chosen branch.
+
+    All of them are about the state before the transaction.
+    """
+    return list(_outcomes(state, txn))
+
+
+def _outcomes(state: Readable, txn: Txn) -> Iterator[bool]:
+    succeeded = all(_holds(state, compare) for compare in txn.compares)
+    yield succeeded
+    for op in txn.then if succeeded else txn.otherwise:
+        if type(op) is Txn:
+            yield from _outcomes(state, op)
+
+
+def _holds(state: Readable, compare: Compare) -> bool:
+    is_missing = True
+    for item in keys.iterate(state, compare.key, compare.end):
+        if not _compare(KeyValue(*item), compare):
+            return False  # without reading the rest, which may be large
+        is_missing = False
+    return not is_missing or (compare.target != "value" and _compare(MISSING, compare))
+
+
+def _compare(kv: KeyValue, compare: Compare) -> bool:
+    value = getattr(kv, _FIELDS.get(compare.target, compare.target))
+    return OPERATORS[compare.operator](value, compare.operand)

@@ -1,0 +1,46 @@
+"""The budget of transactions while a member still runs the release with cluster version 1.
+
+The state machine of that version has no budget.  So this node tries each transaction on its own
+state, and does not propose one that exceeds the budget there.
+"""
+
+from __future__ import annotations
+
+from attrs import define, field
+
+from uring.errors import Conflict, Overloaded, TooLarge, Unavailable, UringError
+from uring.keyspace.commands import Command, DeleteRange, Once, Txn
+from uring.node.context import Context
+from uring.store.failures import StoreFailed
+
+STEPS_EACH_TICK = 30_000
+"""The work after which further transactions are refused until the next tick."""
+
+
+@define(eq=False)
+class BudgetCheck:
+    context: Context
+    _steps: int = field(default=0, init=False)
+
+    def tick(self) -> None:
+        self._steps = 0
+
+    def refusal(self, command: Command) -> UringError | None:
+        """Return why ``command`` must not be proposed, or None."""
+        change = command.command if isinstance(command, Once) else command
+        if isinstance(change, DeleteRange) and change.end:
+            change = Txn((), (change,))
+        if not isinstance(change, Txn):
+            return None
+        context, machine = self.context, self.context.state_machine
+        if self._steps > STEPS_EACH_TICK or context.installing:
+            return Overloaded("this node has too many transactions to check; try again")
+        before = machine.work.steps
+        try:
+            refused = machine.excess(context.directory.state.begin(), change)
+        except StoreFailed as problem:  # the node stops with its next write
+            return Unavailable(f"the state could not be read: {problem}")
+        self._steps += machine.work.steps - before
+        if refused is None:
+            return None
+        return (Conflict if refused.code == Conflict.code else TooLarge)(refused.reason)

@@ -1,0 +1,71 @@
+"""Answers to revocations of large leases, whose keys the leader deletes in parts.
+
+A client that has revoked a lease expects its keys to be gone, so its answer waits for the last one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from attrs import define, field
+
+from uring.engine.callbacks import Done, call_back
+from uring.errors import OutcomeUnknown
+from uring.keyspace import leases
+from uring.keyspace.commands import Lease
+from uring.keyspace.state import Readable
+
+
+@define(eq=False)
+class _Waiting:
+    results: Sequence[Any]
+    done: Done
+    keys: int
+    """The keys that were left when the deadline was set."""
+    deadline: float
+
+
+@define(eq=False)
+class LeaseEndings:
+    state: Readable
+    seconds: Callable[[], float]
+    timeout: float
+    """The seconds that an answer waits while no key is deleted."""
+    _waiting: list[_Waiting] = field(factory=list, init=False)
+
+    def after_last_key(self, done: Done) -> Done:
+        """Return a callback that calls ``done`` when the leases in its results have no keys."""
+
+        def answer(results: Sequence[Any]) -> None:
+            if keys := sum(map(self._keys_left, results)):
+                self._waiting.append(_Waiting(results, done, keys, self.seconds() + self.timeout))
+            else:
+                done(results)
+
+        return answer
+
+    def _keys_left(self, result: Any) -> int:
+        if type(result) is Lease and result.is_ending and result.revision:
+            is_same = leases.load(self.state, result.id).is_ending
+            return leases.count_keys(self.state, result.id) if is_same else 0
+        return 0
+
+    def tick(self, now: float) -> None:
+        for each in list(self._waiting):
+            keys = sum(map(self._keys_left, each.results))
+            if keys and keys < each.keys:
+                each.keys, each.deadline = keys, now + self.timeout
+            elif not keys or each.deadline <= now:
+                self._waiting.remove(each)
+                self._answer(each, self._keys_left)
+
+    def stop(self) -> None:
+        """Answer all requests, without reading the state, which may have failed."""
+        waiting, self._waiting = self._waiting, []
+        for each in waiting:
+            self._answer(each, lambda result: type(result) is Lease and result.is_ending)
+
+    def _answer(self, waiting: _Waiting, has_keys: Callable[[Any], int]) -> None:
+        unknown = OutcomeUnknown("the lease has ended, but some of its keys are not deleted yet")
+        call_back(waiting.done, [unknown if has_keys(each) else each for each in waiting.results])
