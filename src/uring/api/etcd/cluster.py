@@ -55,7 +55,10 @@ async def members(engine: Engine, stale: bool = False) -> tuple[Member, ...]:
     own_id = engine.position().node_id
     while True:
         (found,) = await read(engine, Range(_URLS, after(_URLS)), stale=stale)
-        urls = {item.name.removeprefix(_URLS): item.value.decode() for item in found.items}
+        urls = {
+            item.name.removeprefix(_URLS): item.value.decode(errors="replace")
+            for item in found.items
+        }
         if b"%d" % own_id in urls or own_id not in engine.members():
             break
         await engine.access.next_update()

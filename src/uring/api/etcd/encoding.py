@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from functools import cache, lru_cache, partial
+from itertools import repeat
 from typing import Annotated, Any, ClassVar, Literal, TypeAlias, TypeVar, get_args, get_origin
 
 import msgspec
-from attrs import frozen
+from attrs import Factory, define, frozen
 from msgspec import Meta, Struct
 
 Unsigned: TypeAlias = Annotated[int, Meta(ge=0)]
@@ -20,11 +21,20 @@ _SKIPPED = {FIXED64: 8, FIXED32: 4}
 _INT64_END = 1 << 63
 _UINT64_MASK = (1 << 64) - 1
 
+REQUEST_FIELDS_MAX = 65_536
+"""Fields in a request, at all levels.  Decoding them takes some 50 ms, and 2 MiB could have a
+million."""
+_ENDLESS = repeat(None)
+
 M = TypeVar("M", bound="Message")
 
 
 class DecodingError(ValueError):
     """The data is not a valid message of the expected type."""
+
+
+class TooManyFields(DecodingError):
+    """A request has more than REQUEST_FIELDS_MAX fields."""
 
 
 class Message(Struct, frozen=True):
@@ -38,6 +48,19 @@ class Message(Struct, frozen=True):
     """The numbers of the fields that differ from their position in the class, counted from 1."""
 
 
+@define(eq=False)
+class LongList:
+    """The value of a repeated field, whose elements are converted only when they are encoded."""
+
+    _items: Sequence[Any]
+    _convert: Callable[[Any], Any]
+    pieces: list[bytes] = Factory(list)
+    """All elements in the encoding of the whole message, if they were encoded in advance."""
+
+    def __iter__(self) -> Iterator[Any]:
+        return map(self._convert, self._items)
+
+
 @frozen
 class _Kind:
     """The type of a single value, with its conversions."""
@@ -49,6 +72,8 @@ class _Kind:
     to_json: Callable[[Any], Any]
     from_json: Callable[[Any], Any] = lambda value: value
     """Returns the form that msgspec expects."""
+    shape: type[Message] | None = None
+    """The type of a nested message."""
 
 
 @frozen
@@ -110,9 +135,10 @@ def _kind(shape: Any) -> _Kind:
     return _Kind(
         BYTES,
         lambda tag, message: _encode_bytes(tag, encode(message)),
-        lambda data: decode(shape, data),
+        _same,
         _to_builtins,
         lambda value: _to_fields(shape, value),
+        shape,
     )
 
 
@@ -139,22 +165,38 @@ def encode(message: Message) -> bytes:
     for field in _fields(type(message)).values():
         value = getattr(message, field.name)
         if value != field.default:
-            if field.is_repeated:
-                parts.extend(map(field.encode, value))
-            else:
+            if not field.is_repeated:
                 parts.append(field.encode(value))
+            elif type(value) is LongList and value.pieces:
+                parts += value.pieces
+            else:
+                parts.extend(map(field.encode, value))
     return b"".join(parts)
 
 
-def decode(shape: type[M], data: bytes, position: int = 0) -> M:
+def encode_piece(shape: type[Message], name: str, items: Sequence[Any]) -> bytes:
+    """Return some elements of a repeated field, for :attr:`LongList.pieces`."""
+    return b"".join(map(_json_names(shape)[name].encode, items))
+
+
+def decode_request(shape: type[M], data: bytes, position: int) -> M:
+    """Do the same as :func:`decode`, with a limit for the number of fields."""
+    try:
+        return decode(shape, data, position, repeat(None, REQUEST_FIELDS_MAX))
+    except StopIteration:
+        raise TooManyFields from None
+
+
+def decode(shape: type[M], data: bytes, position: int = 0, steps: Iterator[None] = _ENDLESS) -> M:
     """Return the message of type ``shape`` in ``data`` from ``position`` on.  Raises DecodingError.
 
-    Unknown fields are ignored, as newer clients may send them.
+    Unknown fields are ignored, as newer clients may send them.  Each field takes one of ``steps``.
     """
     fields, values = _fields(shape), [*shape.__struct_defaults__]
     lists: dict[int, list[Any]] = {}
     try:
         while position < len(data):
+            next(steps)
             tag, position = data[position], position + 1
             if tag >= 128:
                 tag, position = _read_varint(data, position - 1)
@@ -171,8 +213,10 @@ def decode(shape: type[M], data: bytes, position: int = 0) -> M:
                 content = data[start:position]
             elif wire != VARINT:
                 raise DecodingError("a field has an unknown type")
+            if field is not None and field.kind.shape is not None:
+                content = decode(field.kind.shape, content, 0, steps)
             if field is None or field.is_repeated:
-                _add_repeated(lists, fields, tag, content)
+                _add_repeated(lists, fields, tag, content, steps)
             else:
                 values[field.place] = field.kind.decode(content)
         if position > len(data):
@@ -185,7 +229,11 @@ def decode(shape: type[M], data: bytes, position: int = 0) -> M:
 
 
 def _add_repeated(
-    lists: dict[int, list[Any]], fields: dict[int, _Field], tag: int, content: Any
+    lists: dict[int, list[Any]],
+    fields: dict[int, _Field],
+    tag: int,
+    content: Any,
+    steps: Iterator[None],
 ) -> None:
     """Add ``content`` to its list.  Numbers may come one by one, or together as bytes."""
     field, packed = fields.get(tag), fields.get(tag - BYTES)
@@ -194,6 +242,7 @@ def _add_repeated(
     elif packed is not None and packed.is_repeated:
         numbers, position = lists.setdefault(packed.place, []), 0
         while position < len(content):
+            next(steps)
             number, position = _read_varint(content, position)
             numbers.append(packed.kind.decode(number))
 
@@ -222,9 +271,18 @@ def _to_builtins(message: Message) -> dict[str, Any]:
     for field in _fields(type(message)).values():
         value = getattr(message, field.name)
         if value != field.default:
-            to_json = field.kind.to_json
-            found[field.name] = [*map(to_json, value)] if field.is_repeated else to_json(value)
+            if not field.is_repeated:
+                found[field.name] = field.kind.to_json(value)
+            elif type(value) is LongList and value.pieces:
+                found[field.name] = list(map(msgspec.Raw, value.pieces))
+            else:
+                found[field.name] = [*map(field.kind.to_json, value)]
     return found
+
+
+def piece_to_json(shape: type[Message], name: str, items: Sequence[Any]) -> bytes:
+    """Return some elements of a repeated field with commas, for :attr:`LongList.pieces`."""
+    return msgspec.json.encode([*map(_json_names(shape)[name].kind.to_json, items)])[1:-1]
 
 
 def to_json(message: Message) -> bytes:
@@ -254,6 +312,13 @@ def _to_fields(shape: type[Message], value: Any) -> Any:
         is_list = field.is_repeated and isinstance(content, list)
         found[field.name] = [*map(convert, content)] if is_list else convert(content)
     return found
+
+
+def request_from_json(shape: type[M], data: bytes) -> M:
+    """Do the same as :func:`from_json`, with a limit for the number of fields."""
+    if data.count(b",") + data.count(b"{") > REQUEST_FIELDS_MAX:  # base64 has neither
+        raise TooManyFields
+    return from_json(shape, data)
 
 
 def from_json(shape: type[M], data: bytes) -> M:

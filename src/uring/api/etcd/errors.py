@@ -8,7 +8,7 @@ from typing import ClassVar
 from twisted.logger import Logger
 
 from uring import errors
-from uring.api.etcd.encoding import DecodingError
+from uring.api.etcd.encoding import DecodingError, TooManyFields
 from uring.errors import UringError
 
 _log = Logger(namespace="uring.etcd")
@@ -136,6 +136,8 @@ def translate(error: Exception) -> EtcdError:
     """
     if isinstance(error, EtcdError):
         return error
+    if isinstance(error, TooManyFields):
+        return TOO_MANY_OPERATIONS()
     if isinstance(error, DecodingError):
         return EtcdError(Code.INVALID_ARGUMENT, str(error))
     for kind in type(error).__mro__:

@@ -14,10 +14,11 @@ from twisted.python.failure import Failure
 
 from uring.api.etcd.auth import Login
 from uring.api.etcd.calls import open_stream, receive, respond
-from uring.api.etcd.encoding import decode, encode
+from uring.api.etcd.encoding import decode_request, encode, encode_piece
 from uring.api.etcd.errors import TOO_LARGE, TOO_MANY_REQUESTS, Code, EtcdError, translate
 from uring.api.etcd.http2_stream import Connection, Stream
 from uring.api.etcd.kv import SingleCommand
+from uring.api.etcd.large_responses import encode_keys
 from uring.api.etcd.messages import RangeResponse, Response, TxnResponse
 from uring.api.etcd.methods import BY_NAME, unsupported
 from uring.api.etcd.streams import Receiver
@@ -150,7 +151,7 @@ class GrpcCall(Stream):
         assert self._method is not None
         if message[0]:
             raise EtcdError(Code.UNIMPLEMENTED, "compressed messages are not supported")
-        request = decode(self._method.request, message, _PREFIX_BYTES)
+        request = decode_request(self._method.request, message, _PREFIX_BYTES)
         if self._is_requested and not self._method.is_stream:
             raise EtcdError(Code.UNIMPLEMENTED, "this call accepts only one request")
         self._is_requested = True
@@ -160,7 +161,8 @@ class GrpcCall(Stream):
             return
         self._check_unsent()
         call = self._method.call
-        if isinstance(call, SingleCommand) and self._login.authenticator.gateway.is_current():
+        is_current = self._login.authenticator.gateway.is_current
+        if isinstance(call, SingleCommand) and call.is_plain(request) and is_current():
             self._submit(call, request)
         else:
             self._start(self._respond(request))
@@ -227,6 +229,7 @@ class GrpcCall(Stream):
             response = await respond(
                 self._login, self._token, self._method, request, self._is_waiting
             )
+            await encode_keys(response, encode_piece, self._login.authenticator.clock)
             if _is_read(response):  # others have taken effect
                 self._check_unsent()
         except EtcdError as error:

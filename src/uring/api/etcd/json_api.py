@@ -13,8 +13,9 @@ from zope.interface import implementer
 
 from uring.api.etcd.auth import Login
 from uring.api.etcd.calls import open_stream, receive, respond
-from uring.api.etcd.encoding import from_json, to_json
+from uring.api.etcd.encoding import piece_to_json, request_from_json, to_json
 from uring.api.etcd.errors import HTTP_STATUS, EtcdError, translate
+from uring.api.etcd.large_responses import encode_keys
 from uring.api.etcd.maintenance import VERSION
 from uring.api.etcd.messages import Response
 from uring.api.etcd.methods import BY_PATH, unsupported
@@ -72,7 +73,7 @@ class JsonRequest(UringRequest):
         method = BY_PATH.get(path)
         if method is None:
             raise unsupported(path)
-        request = from_json(method.request, self.content.read())
+        request = request_from_json(method.request, self.content.read())
         address = getattr(self.getClientAddress(), "host", "")
         login, token = Login(self.channel.site.authenticator, address), self._token()
         if method.open is not None:
@@ -82,7 +83,9 @@ class JsonRequest(UringRequest):
             receive(receiver, stream, request)
             return
         responding = respond(login, token, method, request, lambda waited: self.channel is not None)
-        response = to_json(await (self._run(responding) if method.waits else responding))
+        message = await (self._run(responding) if method.waits else responding)
+        await encode_keys(message, piece_to_json, login.authenticator.clock)
+        response = to_json(message)
         if method.is_stream:
             response = b'{"result":%b}\n' % response
         self.answer(replies.Response(200, response))

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from attrs import frozen
+from msgspec.structs import replace
 
 from uring.api.etcd import errors
+from uring.api.etcd.encoding import LongList
 from uring.api.etcd.errors import Code, EtcdError
 from uring.api.etcd.headers import header
 from uring.api.etcd.messages import (
@@ -27,16 +29,18 @@ from uring.api.etcd.messages import (
     TxnRequest,
     TxnResponse,
 )
+from uring.auth.permissions import ADMIN
 from uring.engine.interface import Engine
 from uring.engine.requests import read, write
-from uring.errors import BadRequest, Conflict
-from uring.keyspace import commands
-from uring.keyspace.commands import KEEP_LEASE, Command, GetLease, Op, OpResult
+from uring.errors import BadRequest, Conflict, TooLarge
+from uring.keyspace import commands, validation
+from uring.keyspace.commands import IMPORT, KEEP_LEASE, Command, GetLease, Op, OpResult
 from uring.keyspace.keys import after
 from uring.keyspace.limits import (
     KEY_BYTES_MAX,
     TXN_DEPTH_MAX,
     TXN_OPERATIONS_MAX,
+    TXN_PARTS_MAX,
     VALUE_BYTES_MAX,
 )
 from uring.keyspace.records import CLIENT, SYSTEM
@@ -44,7 +48,9 @@ from uring.keyspace.records import KeyValue as Record
 
 ALL_KEYS_END = after(CLIENT)
 SYSTEM_KEYS = b"\0uring/"
-"""The keys of uring itself begin with this: ``uring copy`` copies rings."""
+"""Stands for the keys of uring itself.  Clients can use only those of rings, and only with the role
+admin: ``uring copy`` copies them."""
+_RINGS = SYSTEM_KEYS + b"ring/"
 _OPERATORS: dict[str, commands.Operator] = {
     "EQUAL": "=",
     "NOT_EQUAL": "!=",
@@ -62,9 +68,12 @@ _OPERANDS = {
 
 async def read_range(engine: Engine, request: RangeRequest) -> RangeResponse:
     query = _to_range(request)
+    if query.key[:1] == SYSTEM:
+        engine.require(ADMIN)
     (result,) = await read(engine, query, stale=request.serializable)
+    check_size(result, query)
     revision = None if request.revision else result.revision
-    return _range_response(result, query, header(engine, revision))
+    return _range_response(result, header(engine, revision))
 
 
 @frozen
@@ -79,26 +88,53 @@ class SingleCommand:
         (result,) = await change(engine, self.command(request))
         return self.response(engine, request, result)
 
+    def is_plain(self, request: Any) -> bool:
+        """Tell whether the command can be submitted as it is."""
+        return not request.key.startswith(SYSTEM_KEYS)
+
     def response(self, engine: Engine, request: Any, result: Any) -> Response:
         return self._response(result, request, header(engine, result.revision))
 
 
 async def transact(engine: Engine, request: TxnRequest) -> TxnResponse:
     txn = _to_txn(request)
-    queries = [op for op in txn.then if isinstance(op, commands.Range)]
-    if not txn.compares and len(queries) == len(txn.then):
-        results = await read(engine, *queries)
-        # Clients watch from the next revision on, so the header must not be newer than the data.
-        pairs = zip(queries, results, strict=True)
-        revisions = [found.revision for query, found in pairs if not query.revision]
-        revision = min(revisions, default=engine.position().revision)
-        result = commands.TxnResult(revision, True, tuple(results))
+    if validation.count_parts(txn) > TXN_PARTS_MAX:
+        raise errors.TOO_MANY_OPERATIONS
+    if validation.only_reads(txn):
+        result = await _read_txn(engine, txn)
     elif any(each.revision for each in _ranges(request)):
-        why = "only transactions without comparisons and changes can read old revisions"
+        why = "only transactions without changes can read old revisions"
         raise EtcdError(Code.UNIMPLEMENTED, why)
     else:
         (result,) = await change(engine, txn)
     return _txn_response(result, request, txn, header(engine, result.revision))
+
+
+async def _read_txn(engine: Engine, txn: commands.Txn) -> commands.TxnResult:
+    if _has_system_keys(txn):
+        engine.require(ADMIN)
+    try:
+        (result,) = await read(engine, txn)
+    except TooLarge as error:
+        raise EtcdError(Code.RESOURCE_EXHAUSTED, str(error)) from None
+    _check_sizes(result, txn)
+    return result
+
+
+def _check_sizes(result: OpResult, op: Op) -> None:
+    if isinstance(result, commands.TxnResult) and isinstance(op, commands.Txn):
+        ops = op.then if result.succeeded else op.otherwise
+        for part in zip(result.results, ops, strict=True):
+            _check_sizes(*part)
+    elif isinstance(result, commands.RangeResult) and isinstance(op, commands.Range):
+        check_size(result, op)
+
+
+def _has_system_keys(op: Op) -> bool:
+    if not isinstance(op, commands.Txn):
+        return op.key[:1] == SYSTEM
+    is_compared = any(compare.key[:1] == SYSTEM for compare in op.compares)
+    return is_compared or any(map(_has_system_keys, (*op.then, *op.otherwise)))
 
 
 async def compact(engine: Engine, request: CompactionRequest) -> Response:
@@ -111,12 +147,31 @@ async def change(
 ) -> Any:
     """Return the result of a command.  Raises EtcdError and UringError."""
     try:
+        if _has_system_keys(command):
+            return await _import(engine, command)
         return await write(engine, command)
+    except TooLarge as error:
+        raise EtcdError(Code.RESOURCE_EXHAUSTED, str(error)) from None
     except Conflict as error:
         raise await _reason(engine, command, error) from None
     except BadRequest as error:
         # Only duplicate keys are not found by the checks before the command is proposed.
         raise (errors.DUPLICATE_KEY if isinstance(command, commands.Txn) else error) from None
+
+
+async def _import(
+    engine: Engine, command: commands.Put | commands.DeleteRange | commands.Txn
+) -> Sequence[Any]:
+    """Change the keys of rings.  Unlike the changes that nodes compute, these have any size."""
+    engine.require(ADMIN)
+    if isinstance(command, commands.DeleteRange):
+        return await write(engine, command)
+    if isinstance(command, commands.Txn):
+        label = IMPORT if any(_puts(command)) else ""
+        return await write(engine, replace(command, label=label))
+    (result,) = await write(engine, commands.Txn((), (command,), label=IMPORT))
+    results: Sequence[Any] = result.results
+    return results
 
 
 async def _reason(engine: Engine, command: Command, error: Conflict) -> Exception:
@@ -149,20 +204,28 @@ def bounds(key: bytes, range_end: bytes) -> tuple[bytes, bytes]:
     if max(len(key), len(range_end)) > KEY_BYTES_MAX:
         raise EtcdError(Code.INVALID_ARGUMENT, f"a key can have at most {KEY_BYTES_MAX} bytes")
     if key.startswith(SYSTEM_KEYS):
-        end = SYSTEM + range_end.removeprefix(SYSTEM_KEYS)
-        is_within = not range_end or range_end.startswith(SYSTEM_KEYS)
-        name = SYSTEM + key.removeprefix(SYSTEM_KEYS)
-        return name, (end if range_end else b"") if is_within else after(SYSTEM)
+        raise errors.PERMISSION_DENIED
     if not range_end:
         return CLIENT + key, b""
     return CLIENT + key, ALL_KEYS_END if range_end == b"\0" else CLIENT + range_end
+
+
+def _bounds_with_rings(key: bytes, range_end: bytes) -> tuple[bytes, bytes]:
+    """Do the same as :func:`bounds`; a range that begins among the keys of rings ends there."""
+    if not key.startswith(_RINGS):
+        return bounds(key, range_end)
+    if range_end:
+        last = after(_RINGS)
+        range_end = last if range_end == b"\0" else max(key, min(range_end, last))
+    name, end = bounds(key.removeprefix(SYSTEM_KEYS), range_end.removeprefix(SYSTEM_KEYS))
+    return SYSTEM + name[1:], end and SYSTEM + end[1:]
 
 
 def _to_range(request: RangeRequest) -> commands.Range:
     is_descending = request.sort_order == "DESCEND"
     is_sorted = is_descending or request.sort_target != "KEY"  # keys are in ascending order anyway
     return commands.Range(
-        *bounds(request.key, request.range_end),
+        *_bounds_with_rings(request.key, request.range_end),
         limit=max(0, request.limit),
         sort=request.sort_target.lower() if is_sorted else "",  # type: ignore[arg-type]
         descending=is_descending,
@@ -176,7 +239,7 @@ def _to_range(request: RangeRequest) -> commands.Range:
 
 
 def to_put(request: PutRequest) -> commands.Put:
-    name, _ = bounds(request.key, b"")
+    name, _ = _bounds_with_rings(request.key, b"")
     if request.ignore_value and request.value:
         raise errors.VALUE_PROVIDED
     if request.ignore_lease and request.lease:
@@ -190,7 +253,7 @@ def to_put(request: PutRequest) -> commands.Put:
 
 
 def _to_delete(request: DeleteRangeRequest) -> commands.DeleteRange:
-    return commands.DeleteRange(*bounds(request.key, request.range_end))
+    return commands.DeleteRange(*_bounds_with_rings(request.key, request.range_end))
 
 
 def _to_txn(request: TxnRequest, depth: int = 1) -> commands.Txn:
@@ -205,7 +268,7 @@ def _to_txn(request: TxnRequest, depth: int = 1) -> commands.Txn:
 
 
 def _to_compare(compare: Compare) -> commands.Compare:
-    name, end = bounds(compare.key, compare.range_end)
+    name, end = _bounds_with_rings(compare.key, compare.range_end)
     operand = getattr(compare, _OPERANDS[compare.target])
     target: commands.Target = compare.target.lower()  # type: ignore[assignment]
     return commands.Compare(name, target, _OPERATORS[compare.result], operand, end)
@@ -241,6 +304,11 @@ def to_kv(item: Record) -> KeyValue:
     )
 
 
+def _to_kvs(items: tuple[Record, ...]) -> Any:
+    """Return the value of a field with keys; see :mod:`uring.api.etcd.large_responses`."""
+    return LongList(items, to_kv) if len(items) > 1 else tuple(map(to_kv, items))
+
+
 def check_size(result: commands.RangeResult, query: commands.Range) -> None:
     """Raise EtcdError if the size of the range, not the limit of the client, left out keys."""
     if result.more and not result.items:
@@ -251,11 +319,8 @@ def check_size(result: commands.RangeResult, query: commands.Range) -> None:
         raise EtcdError(Code.RESOURCE_EXHAUSTED, why)
 
 
-def _range_response(
-    result: commands.RangeResult, query: commands.Range, header: ResponseHeader
-) -> RangeResponse:
-    check_size(result, query)
-    return RangeResponse(header, tuple(map(to_kv, result.items)), result.more, result.count)
+def _range_response(result: commands.RangeResult, header: ResponseHeader) -> RangeResponse:
+    return RangeResponse(header, _to_kvs(result.items), result.more, result.count)
 
 
 def _put_response(
@@ -268,7 +333,7 @@ def _put_response(
 def _delete_response(
     result: commands.DeleteResult, request: DeleteRangeRequest, header: ResponseHeader
 ) -> DeleteRangeResponse:
-    previous = tuple(map(to_kv, result.previous)) if request.prev_kv else ()
+    previous = _to_kvs(result.previous) if request.prev_kv else ()
     return DeleteRangeResponse(header, len(result.previous), previous)
 
 
@@ -296,8 +361,7 @@ def _op_response(result: OpResult, request: RequestOp, op: Op) -> ResponseOp:
         assert delete is not None
         return ResponseOp(response_delete_range=_delete_response(result, delete, header))
     if isinstance(result, commands.RangeResult):
-        assert isinstance(op, commands.Range)
-        return ResponseOp(response_range=_range_response(result, op, header))
+        return ResponseOp(response_range=_range_response(result, header))
     assert request.request_txn is not None and isinstance(op, commands.Txn)
     nested = _txn_response(result, request.request_txn, op, ResponseHeader())
     return ResponseOp(response_txn=nested)

@@ -75,8 +75,10 @@ async def _alarms(engine: Engine) -> tuple[AlarmMember, ...]:
         if "space" in member.get("fault_codes", ())
     ]
     for item in stored.items:
-        member, _, kind = item.name.removeprefix(_ALARMS).decode().partition("/")
-        found.append(AlarmMember(int(member), kind))  # type: ignore[arg-type]
+        member, _, kind = item.name.removeprefix(_ALARMS).partition(b"/")
+        # Release 0.1.0 let clients store any key here.
+        if member.isdigit() and len(member) <= 20 and kind in (b"NONE", b"NOSPACE", b"CORRUPT"):
+            found.append(AlarmMember(int(member), kind.decode()))  # type: ignore[arg-type]
     return tuple(dict.fromkeys(found))
 
 
