@@ -28,6 +28,10 @@ SNAPSHOT_SECONDS = 600.0
 """Time for a snapshot.  The database keeps old values meanwhile."""
 SNAPSHOTS_MAX = 4
 """Snapshots that are sent at the same time; others wait."""
+LIVE_EVENTS = 10_000
+"""Events that are sent at once, to all subscriptions together."""
+SMALL_BATCH = 100
+"""Further subscriptions get a larger batch from the history, one after the other."""
 
 
 @define(eq=False)
@@ -97,8 +101,10 @@ class Hub:
             return
         now = self.clock.seconds()
         if watched := self._live.candidates(events):
+            sent = 0
             for subscription, batch in self._live.match(notifications(watched)):
-                self._send_live(subscription, batch, now)
+                self._send_live(subscription, batch, now, is_late=sent >= LIVE_EVENTS)
+                sent += len(batch)
         for subscription in list(self._waiting):
             if subscription.next <= self.history.next:
                 del self._waiting[subscription]
@@ -179,12 +185,16 @@ class Hub:
         else:
             self._local[subscription] = None
 
-    def _send_live(self, subscription: Subscription, batch: list[Notification], now: float) -> None:
+    def _send_live(
+        self, subscription: Subscription, batch: list[Notification], now: float, is_late: bool
+    ) -> None:
         if subscription.mode is not Mode.LIVE:
             return  # the sink of another subscription has closed it
-        if subscription.sink.full:
+        if subscription.sink.full or (is_late and len(batch) > SMALL_BATCH):
             # The revision of a failed transaction is that of the change before it.
             self._fall_behind(subscription, batch[0].revision + (not batch[0].is_kept))
+            if not subscription.sink.full:
+                self._enqueue(subscription)
         else:
             self._send(subscription, batch, now)
 
