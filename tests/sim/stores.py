@@ -17,6 +17,7 @@ from concurrent.futures import Executor, Future
 from contextlib import ExitStack, contextmanager
 from copy import copy
 from random import Random
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
@@ -34,7 +35,7 @@ from uring.store import overlay as overlay_module
 from uring.store import snapshots as snapshots_module
 from uring.store import value_log as value_log_module
 from uring.store.binding import plyvel
-from uring.store.directory import DataDirectory, _explained, _open
+from uring.store.directory import DataDirectory, _open, explained
 from uring.store.log import WINDOW_BYTES
 from uring.store.snapshots import DATABASE
 
@@ -221,6 +222,7 @@ def _create_journal(path: Place, instance_id: bytes, size: int) -> None:
 @define(eq=False)
 class _Os:
     random: Random
+    path = SimpleNamespace(exists=Place.exists)
 
     def urandom(self, count: int) -> bytes:
         return self.random.randbytes(count)
@@ -245,6 +247,7 @@ def simulated_files(random: Random) -> Iterator[None]:
         # Iterators find gaps by the time of their steps: here, at every step or at none.
         patch.object(gaps_module, "SLOW_SECONDS", slow_seconds),
         patch.object(gaps_module, "GAP_KEYS", 2),
+        patch.object(value_log_module, "INLINE_BYTES", 1000),
         patch.object(overlay_module, "HIDDEN_KEYS", 2),
         patch.object(gaps_module, "perf_counter", itertools.count().__next__),
         patch.object(gaps_module, "thread_time", itertools.count().__next__),
@@ -266,7 +269,7 @@ def open_files(files: Files, node_id: int) -> DataDirectory:
     """Open the directory of ``node_id``.  Raises DirectoryError, Crashed."""
     place: Any = Place(files)
     lock: Any = io.BytesIO()
-    with _explained(place):
+    with explained(place):
         return _open(place, node_id, files.journal_bytes, WINDOW_BYTES, lock, ExitStack())
 
 
