@@ -16,6 +16,23 @@ from uring.raft.messages import Vote, VoteResponse
 VALUE = "v" * (JOURNAL_BYTES // 64)
 
 
+class WriteTests(SynchronousTestCase):
+    def test_during_a_flush(self):
+        """Pending changes are written while the background thread is busy."""
+        bench = make_bench(self.mktemp())
+        self.addCleanup(bench.close)
+        bench.settle()
+        state = bench.directory.state
+        state.gather_bytes = 1000
+        bench.node.compaction.flush()
+        bench.submit(put("k", VALUE))
+        bench.clock.advance(0)
+        bench.disk.run_all()
+        self.assertTrue(state.is_behind)
+        bench.reader.run_all()
+        self.assertFalse(state.is_behind)
+
+
 class ThrottleTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.bench = make_bench(self.mktemp())

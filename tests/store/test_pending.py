@@ -138,6 +138,17 @@ class PendingTests(DirectoryTestCase):
         keys = [b"a", b"b", b"c", b"d", b"e", b"f", b"g"]
         self.assertEqual(sorted(stored(self.state)), keys)
 
+    def test_behind(self) -> None:
+        """A large commit is left to a thread.  Only a caller that does not wait must write it."""
+        self.state.gather_bytes = 1000
+        gather(self.state, 1, {b"a": bytes(1000)})
+        self.state.write()
+        self.assertFalse(self.state.is_behind)
+        gather(self.state, 2, {b"b": bytes(5000)})
+        self.assertEqual((self.state.is_behind, stored(self.state)), (True, {}))
+        gather(self.state, 3, {b"c": b""})
+        self.assertEqual((self.state.is_behind, len(stored(self.state))), (False, 3))
+
     def test_replaced_again_and_again(self) -> None:
         """Few records that change often are written, too: the log must not grow for ever."""
         self.state.gather_bytes = 10_000

@@ -116,6 +116,21 @@ class ValueLogTests(DirectoryTestCase):
         state = self.open(crashed).state
         self.assertEqual((state.applied_index, self.indexes(state)), (2, [1, 2]))
 
+    def test_large_values_before_a_flush_has_begun(self) -> None:
+        """They are not stored in LevelDB, but synced before LevelDB gets their pointers."""
+        self.patch(value_log, "INLINE_BYTES", 1500)
+
+        def flush_late(db: Any) -> None:
+            append(self.state, 1, 2)
+            self.state.write_all()
+            file = self.state.database.files[-1]
+            self.assertEqual((file.size, file.synced), (2000, 2000))
+            flush(db)
+
+        self.patch(state_module, "flush", flush_late)
+        self.state.sync().write()
+        self.assertEqual(self.indexes(self.state), [1, 2])
+
     def test_written_after_an_early_flush(self) -> None:
         """LevelDB may begin a flush by itself while the log is stored; the next one follows.
 

@@ -30,6 +30,7 @@ flush can wait for seconds while LevelDB merges tables, and a full journal would
 class Compaction:
     context: Context
     transfers: SnapshotTransfers
+    _is_writing: bool = field(default=False, init=False)
     _is_busy: bool = field(default=False, init=False)
     _waiting: list[Callable[[], None]] = field(factory=list, init=False)
     """Callbacks for the end of the next flush."""
@@ -43,11 +44,7 @@ class Compaction:
         """Write the state if much is in memory, and flush the database if the journal is long."""
         context = self.context
         log, state = context.directory.log, context.directory.state
-        if state.wants_write and not context.installing:
-            job = state.write()
-            context.runner.run_in_thread(
-                context.background, job, "the state could not be written", job.done
-            )
+        self._write_if_needed()
         entries = state.applied_index - state.synced_index
         if (
             entries >= context.settings.log_entries_max
@@ -56,19 +53,42 @@ class Compaction:
         ):
             self.flush()
 
-    def is_throttled(self) -> bool:
-        """Tell whether the next write of the log must wait.  Ask again at every turn."""
-        journal, now = self.context.directory.log.journal, self.context.clock.seconds()
-        used, quarter = journal.used, journal.file.size // 4
-        if used <= 3 * quarter:
+    def _write_if_needed(self) -> None:
+        """Write the pending changes, not in the background thread, where a flush takes seconds."""
+        context, state = self.context, self.context.directory.state
+        if self._is_writing or context.installing or not (state.wants_write or state.is_behind):
+            return
+        self._is_writing = True
+        job = state.write()
+
+        def done() -> None:
+            job.done()
+            self._is_writing = False
+            self._write_if_needed()
+            context.schedule_turn()  # committed entries wait while the state is behind
+
+        context.runner.run_in_thread(context.reader, job, "the state could not be written", done)
+
+    def flush_if_nearly_full(self) -> None:
+        """Before a write of the log: begin or end the throttling, and flush while it lasts."""
+        journal = self.context.directory.log.journal
+        if journal.used <= 3 * (journal.file.size // 4):
             self._throttled = None
-            return False
+            return
         if self._throttled is None:
-            self._throttled = used, now
+            self._throttled = journal.used, self.context.clock.seconds()
             self.context.measures.journal_waits += 1
         self.flush()
+
+    def is_throttled(self) -> bool:
+        """Tell whether the next write of the log must wait.  Ask again at every turn."""
+        self.flush_if_nearly_full()
+        if self._throttled is None:
+            return False
+        journal, now = self.context.directory.log.journal, self.context.clock.seconds()
         before, since = self._throttled
-        return bool((used - before) / quarter > (now - since) / THROTTLE_SECONDS)
+        used_share = (journal.used - before) / (journal.file.size // 4)
+        return bool(used_share > (now - since) / THROTTLE_SECONDS)
 
     def flush(self, then: Callable[[], None] | None = None) -> None:
         """Flush the database and compact the log, then call ``then``."""

@@ -41,12 +41,14 @@ class Generation:
     on_written: list[Callable[[], None]] = field(factory=list)
     """Called after the write, before any later one."""
 
-    def add(self, writes: Mapping[bytes, bytes | None], appended: Mapping[bytes, bytes]) -> None:
-        """Add the changes of one commit."""
+    def add(self, writes: Mapping[bytes, bytes | None], appended: Mapping[bytes, bytes]) -> int:
+        """Add the changes of one commit, and return their size."""
         self.is_empty = False
         self.appended.update(appended)
         self.writes.update(writes)
-        self.size += size_of(writes, writes.values()) + size_of(appended, appended.values())
+        size = size_of(writes, writes.values()) + size_of(appended, appended.values())
+        self.size += size
+        return size
 
 
 @define(eq=False)
@@ -56,15 +58,12 @@ class Pending:
     current: Generation = field(factory=Generation)
     writing: deque[Generation] = field(factory=deque)
     """The generations that are being written, the oldest first."""
+    size: int = field(default=0, init=False)
+    """The size of all generations."""
     _overlay: Overlay | None = field(default=None, init=False)
     """All changes that LevelDB may lack, and perhaps older ones; None until an iteration."""
     _outdated: int = field(default=0, init=False)
     """The size of the changes in the overlay that were written."""
-
-    @property
-    def size(self) -> int:
-        """The size of all generations."""
-        return self.current.size + sum(each.size for each in self.writing)
 
     @property
     def has_job(self) -> bool:
@@ -73,7 +72,7 @@ class Pending:
 
     def add(self, writes: Mapping[bytes, bytes | None], appended: Mapping[bytes, bytes]) -> None:
         """Add the changes of one commit."""
-        self.current.add(writes, appended)
+        self.size += self.current.add(writes, appended)
         if self._overlay is not None:
             self._overlay.unsorted.update(writes)
             self._overlay.unsorted.update(appended)
@@ -96,7 +95,9 @@ class Pending:
     def forget_written(self) -> None:
         """Remove the generations that were written."""
         while self.writing and self.writing[0].written:
-            self._outdated += self.writing.popleft().size
+            written = self.writing.popleft().size
+            self.size -= written
+            self._outdated += written
         # A new overlay then costs less than the changes that have made it necessary.
         if self._overlay is not None and self._outdated > self.size:
             self._overlay = None
@@ -106,5 +107,4 @@ class Pending:
         for generation in self.writing:
             generation.written = True
         self.writing.clear()
-        self.current = Generation()
-        self._overlay = None
+        self.current, self.size, self._overlay = Generation(), 0, None

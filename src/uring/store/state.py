@@ -41,6 +41,8 @@ from uring.store.view import StateView
 
 DELETED_AT_ONCE = 1000
 """Keys that are deleted in one batch; other writes wait for it."""
+BEHIND = 4
+"""The size of the pending changes from which commits should wait, in full generations."""
 
 
 @define(eq=False)
@@ -163,6 +165,7 @@ class StateStore:
             raise RuntimeError("a snapshot was installed since the transaction began")
         if index < self.applied_index:
             raise ValueError(f"applied index falls from {self.applied_index} to {index}")
+        was_behind = self.is_behind
         self._pending.add(transaction.writes, transaction.appended)
         self.cache.update(transaction.writes)
         self.applied_index, self.applied_term = index, term
@@ -172,9 +175,16 @@ class StateStore:
             self.member_addresses = transaction.addresses
         if transaction.level is not None:
             self.level = transaction.level
-        # The thread that writes is too slow, so commits must wait for it.
-        if self._pending.has_job and self._pending.current.size >= self.gather_bytes:
+        # The thread that writes is too slow, so this one helps.  It would take too long with large
+        # changes, which are written here only if the caller has not waited for them.
+        is_full = self._pending.has_job and self._pending.current.size >= self.gather_bytes
+        if is_full and (was_behind or not self.is_behind):
             self.write_all()
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether so much is pending that the next commit should wait for :meth:`write`."""
+        return self._pending.size >= BEHIND * self.gather_bytes
 
     @property
     def wants_write(self) -> bool:

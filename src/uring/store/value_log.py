@@ -4,7 +4,8 @@ LevelDB writes a value again each time that it merges tables.  So appended value
 to files below ``db/``, and LevelDB has only pointers to them.  The name of a file is its first key.
 
 After a power cut, LevelDB must not have a pointer to a missing value.  So the files are synced
-before each flush of LevelDB.  While a flush begins, new values are stored in LevelDB itself.
+before each flush of LevelDB.  While a flush begins, new values are stored in LevelDB itself,
+or synced at once if they are large.
 """
 
 from __future__ import annotations
@@ -28,6 +29,9 @@ FILE_BYTES = 16 << 20
 """After a flush, a new file is begun if the last one has at least this size."""
 UNFLUSHED_BYTES = WRITE_BUFFER // 2
 """The size of the changes since the last flush above which LevelDB should be flushed."""
+INLINE_BYTES = 4 << 20
+"""The limit for the values of one batch that are stored in LevelDB.  It would keep several copies
+of them in memory, and read a whole value again with each small key in the same block."""
 SUFFIX = ".values"
 MARK = b"\xff"
 """The first byte of a pointer.  No appended value begins with it."""
@@ -99,11 +103,14 @@ class ValueLog:
         if self._logs is not None and not self._logs.issuperset(self._path.glob("*.log")):
             self._logs = None  # the flush does not contain what LevelDB writes to a new log
         last_resort = UNFLUSHED_BYTES * 3 // 2  # LevelDB flushes by itself later
+        may_be_flushed = self._logs is not None or self._unflushed > last_resort
         stored: Iterable[tuple[bytes, bytes]] = values.items()
-        if self._logs is not None or self._unflushed > last_resort:
-            size += sum(map(len, values.values()))
+        if may_be_flushed and (inline := sum(map(len, values.values()))) <= INLINE_BYTES:
+            size += inline
         elif values:
             stored = self._append(values)
+            if may_be_flushed:
+                self.sync()
         self._unflushed += size + len(values) * RECORD_OVERHEAD
         if self._unflushed > last_resort:
             self.sync()
@@ -118,7 +125,11 @@ class ValueLog:
         for key, value in values.items():
             pointers.append((key, _POINTER.pack(MARK, offset, len(value), crc32(value))))
             offset += len(value)
-        last.append(b"".join(values.values()))
+        if offset - last.size <= INLINE_BYTES:
+            last.append(b"".join(values.values()))
+        else:  # joining them would double their memory, and hold the interpreter lock
+            for value in values.values():
+                last.append(value)
         return pointers
 
     def sync(self) -> None:
