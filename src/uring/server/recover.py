@@ -23,7 +23,7 @@ from uring.raft.membership import decode_conf_change
 from uring.raft.types import ConfChangeKind, Entry, EntryKind
 from uring.server import new_cluster
 from uring.server.run_as_owner import as_owner
-from uring.store.directory import JOURNAL, DataDirectory, open_directory
+from uring.store.directory import JOURNAL, DataDirectory, has_format_1, open_directory
 from uring.store.failures import StoreFailed
 from uring.store.transaction import StateTransaction
 
@@ -164,6 +164,8 @@ def recover_node(path: Path, node_id: int, advertise: str | None) -> Path:
     """
     if advertise is not None:
         parse(advertise)
+    if has_format_1(path):
+        return _convert(path, node_id, advertise)
     # Open the directory first to detect a running node, and close it to get a consistent copy.
     with opened(path, node_id):
         pass
@@ -179,8 +181,25 @@ def recover_node(path: Path, node_id: int, advertise: str | None) -> Path:
     return copy
 
 
+def _convert(path: Path, node_id: int, advertise: str | None) -> Path:
+    """Recover a member with format 1, which is how a whole cluster is upgraded."""
+    from uring.format1 import directories
+
+    def found(directory: DataDirectory, address: str) -> None:
+        new_cluster.finish(directory, address, keep_owners=True)
+
+    with as_owner(path) as place:
+        directories.recover(place, node_id, advertise, found)
+    return path / directories.ORIGINAL
+
+
 def warning(path: Path, node_id: int) -> str:
     """Return where the log of a node ends, and the consequences of a recovery."""
+    if has_format_1(path):
+        from uring.format1 import directories
+
+        with as_owner(path) as place:
+            return directories.recovery_warning(place, node_id)
     with opened(path, node_id) as directory:
         members, last = members_of(directory), directory.log.last_index()
         term = directory.log.term(last)

@@ -42,12 +42,17 @@ def restore_file(
         raise ValueError(f"{data_dir} exists; a backup is restored into a new directory")
     with path.open("rb") as file:
         backup = BackupReader(file)
-        if backup.manifest.level > VERSION:
+        if backup.has_format_1:
+            from uring.format1.backups import unpack
+
+            unpack(backup, data_dir, node_id, new_cluster.UNFINISHED, progress)
+        elif backup.manifest.level > VERSION:
             raise ValueError(f"restore this backup with uring {backup.manifest.version} or newer")
         directory = open_directory(data_dir, node_id)
         try:
             new_cluster.begin(directory)
-            _install(directory, backup, progress)
+            if not backup.has_format_1:
+                _install(directory, backup, progress)
             new_cluster.finish(directory, advertise)
         except BaseException as problem:
             directory.close()

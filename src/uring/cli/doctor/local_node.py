@@ -26,7 +26,8 @@ from uring.node.disk_probe import measure
 from uring.peers.address import advertised, format_address, listening, parse
 from uring.server.options import Options, Settings
 from uring.server.security import secure
-from uring.store.directory import JOURNAL, LOCK
+from uring.server.startup_checks import conversion_problem
+from uring.store.directory import LOCK, has_data
 
 INODES_MIN = 100
 
@@ -101,6 +102,7 @@ class LocalNode:
             *self._configuration(),
             *self._ports(view),
             *self._empty_directory(view),
+            *self._old_format(),
             *self._disk(),
         ]
         unreachable = (Kind.UNREACHABLE, self.address)
@@ -115,7 +117,7 @@ class LocalNode:
         return found
 
     def _not_running(self, can_start: bool) -> Finding:
-        if not (self.path / JOURNAL).exists():
+        if not has_data(self.path):
             return Finding(
                 Kind.NOT_RUNNING,
                 self.name,
@@ -180,7 +182,7 @@ class LocalNode:
 
     def _empty_directory(self, view: ClusterView) -> Iterator[Finding]:
         """Report an empty directory if the cluster knows the node with data."""
-        if (self.path / JOURNAL).exists():
+        if has_data(self.path):
             return
         for cluster in view.named:
             member = cluster.members.get(self.settings.node_id)
@@ -192,6 +194,12 @@ class LocalNode:
             ):
                 yield self._lost_data(cluster, member)
                 return
+
+    def _old_format(self) -> Iterator[Finding]:
+        """Report a directory of format 1 that a start would not convert."""
+        if self.process is None and (why := conversion_problem(self.path, self.settings.node_id)):
+            text, _, advice = why.partition("; ")
+            yield Finding(Kind.DIRECTORY, self.name, text, next=[advice])
 
     def _lost_data(self, cluster: Cluster, member: Member) -> Finding:
         host, data_dir = member.location
