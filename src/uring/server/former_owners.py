@@ -15,11 +15,13 @@ import msgspec
 from attrs import define, field
 
 from uring.keyspace import keys, leases
+from uring.keyspace.budget import Work
 from uring.keyspace.commands import Grant, Lease, Put
 from uring.keyspace.keys import Batch, after
 from uring.keyspace.limits import LEASES_MAX
 from uring.keyspace.records import CLIENT, KeyValue
 from uring.keyspace.state import Readable, Transaction
+from uring.keyspace.state_machine import RULES
 from uring.ring.partitions import PREFIX, Ownership, Partitions, Stopped, load, name_of
 from uring.ring.running_keys import is_lock_key, is_running, is_worker_key
 
@@ -29,7 +31,7 @@ def replace_owners(state: Readable, transaction: Transaction, revision: int) -> 
 
     The changes are not added to the history, so the caller must skip these revisions.
     """
-    replacement = _Replacement(transaction, Batch(revision))
+    replacement = _Replacement(transaction, Batch(revision, RULES, Work()))
     partitions, items = list(_all_partitions(state)), list[KeyValue]()
     for lease in leases.list_all(state, 0, LEASES_MAX):
         names = leases.keys_of(state, lease.id)
@@ -64,8 +66,7 @@ class _Replacement:
     _new_leases: dict[int, int] = field(factory=dict, init=False)
 
     def replace_lease(self, lease: Lease, attached: list[KeyValue]) -> None:
-        for item in attached:
-            self._delete(item.name)
+        keys.delete_all(self._transaction, attached, self.batch)
         leases.end(self._transaction, lease, self.batch.revision)
         granted = leases.grant(self._transaction, Grant(lease.ttl_ms))
         assert isinstance(granted, Lease), granted  # there was such a lease a moment ago
@@ -107,4 +108,4 @@ class _Replacement:
     def _delete(self, name: bytes) -> None:
         record = self._transaction.get(name)
         if record is not None:
-            keys.delete(self._transaction, name, record, self.batch)
+            keys.delete_all(self._transaction, [KeyValue(name, record)], self.batch)
