@@ -30,7 +30,7 @@ resource.setrlimit(resource.RLIMIT_NOFILE, (900, resource.getrlimit(resource.RLI
 def state():
     return (
         abs(reactor.seconds() - time.time()) < 60,
-        gc.get_threshold(), gc.get_freeze_count(),
+        sys.getswitchinterval(), gc.get_threshold(), gc.get_freeze_count(),
         resource.getrlimit(resource.RLIMIT_NOFILE),
         signal.getsignal(signal.SIGHUP),
         log.callWithLogger, globalLogBeginner.beginLoggingTo,

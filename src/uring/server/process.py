@@ -15,6 +15,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.error import ReactorNotRunning
 from twisted.logger import globalLogPublisher
 
+from uring.node.queries import allow_short_switch_interval
 from uring.server import logs, memory
 from uring.server.api_service import ApiService
 from uring.server.file_descriptors import raise_limit
@@ -47,6 +48,7 @@ def makeService(options: Options) -> IService:
     logs.install(json=options.settings.json_logs)
     use_monotonic_time(reactor)
     logs.disable_contexts()
+    allow_short_switch_interval()
     gc.set_threshold(*GC_THRESHOLDS)
     if options.settings.engine is not None:
         from uring.server.etcd_service import EtcdProcess
@@ -87,7 +89,7 @@ class Process(ApiService):
         timer = TimerService(memory.CHECK_SECONDS, releaser.check)
         timer.clock = self.reactor
         self.addService(timer)
-        self.addService(Watchdog(self.reactor, self._on_hang))
+        self.addService(Watchdog(self.reactor, self._on_hang, progress=self._progress))
         status = f"node {self.settings.node_id} serves at {self._address}"
         self.addService(SystemdNotifier(self.reactor, status))
 
@@ -121,6 +123,10 @@ class Process(ApiService):
         self._stop_reactor()
         exit_after(STOP_SECONDS, 1)
 
+    def _progress(self) -> int:
+        """Return a number that grows while the reactor is blocked by useful work."""
+        return 0
+
     def _on_hang(self, reason: str) -> None:
         """End the process.  Called in the watchdog's thread, because the reactor hangs."""
         exit_after(1.0, 1)  # writing to the log may hang, too
@@ -130,3 +136,6 @@ class Process(ApiService):
 
 class NodeProcess(Process, NodeService):
     """The process of a node."""
+
+    def _progress(self) -> int:
+        return self.node.context.state_machine.work.steps

@@ -69,7 +69,7 @@ class NodeService(ApiService):
         settings, directory, reactor = self.settings, self._directory, self.reactor
         threads = {
             name: DiskThread(reactor, f"uring-{name}", reactor.seconds)
-            for name in ("log", "background", "reader", "probe", "archive")
+            for name in ("log", "background", "reader", "scanner", "probe", "archive")
         }
         mesh = self._create_mesh()
         node = self._create_node(mesh, threads)
@@ -147,6 +147,7 @@ class NodeService(ApiService):
             disk=threads["log"],
             background=threads["background"],
             reader=threads["reader"],
+            scanner=threads["scanner"],
             mesh=mesh,
             fail_stop=self.fail_stop,
             chance=self._random.random,
