@@ -20,9 +20,9 @@ from uring.api.websocket.session import Session
 from uring.engine.requests import write
 from uring.errors import BadRequest
 from uring.keyspace.commands import GetLeases, LeaseHolder
-from uring.keyspace.leases import lock_suffix
 from uring.keyspace.records import CLIENT
 from uring.ring.model import worker_name
+from uring.ring.running_keys import is_lock_key
 
 LOCK_VALUE_BYTES = 256
 """Bytes of the value that the holder of a lock has stored, in a list of leases."""
@@ -90,12 +90,11 @@ class KeyspaceRoutes(Routes):
 
     def _holder_to_json(self, holder: LeaseHolder) -> dict[str, Any]:
         """Return a lease with the lock and the node of the ring that it is for."""
-        suffix = lock_suffix(holder.lease.id)
         keys = [item for item in holder.items if item.name[:1] == CLIENT]
-        locks = [item for item in keys if item.key.endswith(suffix) and item.key != suffix]
+        locks = [item for item in keys if is_lock_key(item.key, holder.lease.id)]
         lock, name = None, None
         if locks:
-            name = locks[0].key.removesuffix(suffix)
+            name = locks[0].key.rpartition(b"/")[0]
             value = locks[0].value[:LOCK_VALUE_BYTES].decode(errors="replace")
             lock = {"name": text_or_bytes(name), "token": locks[0].create_revision, "value": value}
         seconds, is_exact = self.gateway.held_since(holder.lease.id, name)

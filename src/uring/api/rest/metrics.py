@@ -41,6 +41,7 @@ _GAUGES = {
     "first_index": "The first entry that the log still has",
     "commit_index": "The last entry known to be committed",
     "applied_index": "The last entry applied",
+    "log_bytes": "Bytes of the entries that the log keeps",
     "journal_bytes": "Bytes of the journal since the last flush of the database",
     "database_bytes": "Bytes of the tables and of the value log of the database",
     "waiting_commands": "Commands without an answer yet",
