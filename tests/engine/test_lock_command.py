@@ -1,0 +1,57 @@
+"""The commands Lock and Unlock of the WebSocket, with a real node and with etcd."""
+
+from tests.api.test_multiplexing import Peer
+from tests.engine.contract import until
+from tests.engine.test_engines import EtcdTestCase, NodeTestCase
+from tests.selection import slow
+from uring.api.guard import Guard
+
+FIRST, SECOND = 2**52 + 9, 2**52 + 1
+
+
+class LockContract:
+    def connect(self, engine):
+        self.peer = Peer(Guard(engine))
+        self.addCleanup(self.peer.session.close)
+
+    async def receive(self):
+        await until(lambda: self.peer.sent)
+        return self.peer.sent.pop(0)
+
+    async def ask(self, command, **fields):
+        self.peer.send(command, name="jobs", **fields)
+        return (await self.receive())["data"]
+
+    async def test_hand_over(self):
+        first = await self.ask("Lock", rid=1, lease=FIRST, ttl=60)
+        second = await self.ask("Lock", rid=2, lease=SECOND, ttl=60)
+        self.assertEqual((first["ahead"], second["ahead"]), (0, 1))
+        self.peer.send("Cancel", rid=1)
+        again = await self.ask("Lock", rid=3, lease=FIRST, ttl=60)
+        self.assertEqual((again["token"], again["ahead"]), (first["token"], 0))
+        self.peer.send("Cancel", rid=3)
+        self.peer.send("Unlock", rid=4, name="jobs", lease=FIRST, token=first["token"])
+        messages = await self.receive(), await self.receive()
+        self.assertIn({"rid": 4, "code": 200, "data": {"held": True}}, messages)
+        self.assertEqual([each["Acquired"]["rid"] for each in messages if "rid" not in each], [2])
+        self.assertIsNone(await self.ask("Lock", rid=5, lease=FIRST))
+
+    async def test_revoke_does_not_overtake(self):
+        """A client that gives up before the reply leaves nothing behind."""
+        self.peer.send("Lock", rid=1, name="jobs", lease=FIRST, ttl=60)
+        self.peer.send("Cancel", rid=1)
+        self.peer.send("Revoke", rid=2, lease=FIRST)
+        self.assertEqual((await self.receive())["code"], 200)
+        self.assertEqual((await self.ask("Lock", rid=3, lease=SECOND, ttl=60))["ahead"], 0)
+
+
+class NodeTests(LockContract, NodeTestCase):
+    async def setUp(self):
+        self.connect((await self.start_node()).engine)
+
+
+@slow
+class EtcdTests(LockContract, EtcdTestCase):
+    async def setUp(self):
+        super().setUp()
+        self.connect(await self.start_engine())
