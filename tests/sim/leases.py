@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import repeat
 from typing import TYPE_CHECKING, Any
 
 from attrs import define, field
@@ -10,8 +11,20 @@ from attrs import define, field
 from tests.sim.process import TICK
 from tests.support.commands import put
 from uring.engine.callbacks import single
+from uring.errors import UringError
 from uring.keyspace import leases
-from uring.keyspace.commands import Command, Expire, Grant, KeepAlive, Lease
+from uring.keyspace.commands import (
+    Command,
+    Expire,
+    Grant,
+    KeepAlive,
+    Lease,
+    PutResult,
+    Refused,
+    Revoke,
+)
+from uring.keyspace.records import KeyValue
+from uring.node import proposals
 
 if TYPE_CHECKING:
     from tests.sim.process import Life
@@ -104,6 +117,8 @@ class Holder:
             self._renewals = self.random.randrange(8)
             self._ask(Grant(int(1000 * self._seconds)), self._granted)
         elif not self._renewals:
+            if self.random.random() < 0.4:
+                self._revoke(self._lease)
             self._lease = 0
             self._call += 1  # a late answer is ignored
             self._later(self.random.uniform(0.0, 2.0))
@@ -142,8 +157,43 @@ class Holder:
         self.world.faults.counts["leases granted"] += 1
         life = self.world.hosts[self.random.choice(self.world.nodes())].life
         if life is not None and life.node is not None:
-            hang = put(f"held {lease.id}", "x", lease.id)
-            life.later(0.001, "", lambda: life.node.engine.submit([hang], lambda result: None))
+            life.later(0.001, "", lambda: self._attach(life, lease.id))
+
+    def _attach(self, life: Life, lease: int) -> None:
+        """Store keys twice in one request, which a small budget divides among several entries."""
+        keys = [f"held {lease} {number}" for number in range(self.random.choice((1, 1, 4)))] * 2
+        values = [f"{key} {place}".ljust(700, ".") for place, key in enumerate(keys)]
+
+        def done(results: Sequence[Any]) -> None:
+            revisions = [each.revision for each in results if type(each) is PutResult]
+            for value, result in zip(values, results, strict=True):
+                if type(result) is Refused or (isinstance(result, UringError) and result.definite):
+                    self.world.replicas.refused(value)
+                elif type(result) is PutResult and result.previous:
+                    self._check_once(result.previous)
+            # A request that is too long for one batch is divided, and batches can be reordered.
+            if revisions != sorted(set(revisions)) and len(keys) <= proposals.BATCH_COMMANDS_MAX:
+                self.world.properties.violated(f"one request was applied at {revisions}")
+
+        life.node.engine.submit(list(map(put, keys, values, repeat(lease))), done)
+
+    def _check_once(self, previous: KeyValue) -> None:
+        if previous.version > 1:
+            self.world.properties.violated(f"a put of {previous.key!r} was applied twice")
+
+    def _revoke(self, lease: int) -> None:
+        life = self.world.hosts[self.random.choice(self.world.nodes())].life
+        if life is None or life.node is None:
+            return
+
+        def done(result: Any) -> None:
+            if type(result) is not Lease or not result.ttl_ms:
+                return
+            self.world.faults.counts["leases revoked" + " in parts" * result.is_ending] += 1
+            if left := leases.keys_of(life.directory.state, lease):
+                self.world.properties.violated(f"lease {lease} is revoked, and still has {left}")
+
+        life.later(0.001, "", lambda: life.node.engine.submit([Revoke(lease)], single(done)))
 
     def _renewed(self, lease: Lease, asked: float) -> None:
         if lease.alive:

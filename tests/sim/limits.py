@@ -11,8 +11,8 @@ from unittest.mock import patch
 from tests.sim import stores
 from uring.api.schema import events
 from uring.keyspace import history as records
-from uring.keyspace import sessions
-from uring.node import compaction, lease_expiry, proposals, snapshot_transfer
+from uring.keyspace import idempotency, sessions, state_machine
+from uring.node import applier, compaction, lease_expiry, proposals, queries, snapshot_transfer
 from uring.ring import handoffs
 from uring.store import database, state, value_log
 from uring.watch import history, hub
@@ -38,6 +38,16 @@ LIMITS: tuple[tuple[str, tuple[ModuleType, ...], tuple[int, ...]], ...] = (
     ("PAGE_BYTES", (events,), (1, 500)),
     ("PAGE_MAX", (events,), (1, 2)),
     ("MOVED_MAX", (handoffs,), (0, 3)),
+    ("ENTRY_BYTES", (state_machine,), (1, 200)),
+    ("ENTRY_KEYS", (state_machine,), (1, 3)),
+    ("DELETED_BYTES_MAX", (state_machine,), (2000,)),
+    ("LEASE_PART_BYTES", (state_machine,), (1,)),
+    ("ONCE_SMALL_BYTES", (idempotency,), (20,)),
+    ("SLICE_STEPS", (applier,), (1, 5)),
+    ("KEYS_EACH_TICK", (lease_expiry,), (1,)),
+    ("TURN_BYTES", (queries,), (1, 100)),
+    ("LIVE_EVENTS", (hub,), (0,)),
+    ("SMALL_BATCH", (hub,), (1,)),
     ("SEEK_KEYS", (database,), (1,)),
 )
 """A limit, the modules that have it, and its small values."""

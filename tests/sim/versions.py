@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from tests.sim.process import Host
     from tests.sim.world import World
 
-NEWER = VERSION + 1
+OLDER, NEWER = VERSION - 1, VERSION
 SHARE = 0.3
 """Of the worlds, those in which not all nodes have the newest program from the beginning."""
 
@@ -32,7 +32,7 @@ class Upgrade:
     def first_versions(self, hosts: dict[int, Host], members: int) -> int:
         """Give each host its program, and return the version that the cluster begins with."""
         for host in hosts.values():
-            host.level = self.random.choice((VERSION, VERSION, NEWER)) if self.is_mixed else NEWER
+            host.level = self.random.choice((OLDER, OLDER, NEWER)) if self.is_mixed else NEWER
         return min(host.level for host in hosts.values() if host.id <= members)
 
     def begin(self) -> None:
@@ -52,7 +52,7 @@ class Upgrade:
         if not back and host.level < NEWER:
             self._change(host, NEWER, "upgraded")
         elif back and self._may_go_back(host):
-            self._change(host, VERSION, "downgraded")
+            self._change(host, OLDER, "downgraded")
 
     def _may_go_back(self, host: Host) -> bool:
         """As far as an operator can see: the cluster may be about to be at the next version."""
