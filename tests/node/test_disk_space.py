@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 from msgspec import msgpack, structs
@@ -13,7 +13,17 @@ from tests.support.commands import cas, delete, get, put, value, values
 from tests.support.memory_state import MemoryState
 from tests.support.node import TICK, Bench
 from uring.errors import DiskFull
-from uring.keyspace.commands import Command, Grant, KeepAlive, Once, Put, Revoke, Txn
+from uring.keyspace.commands import (
+    ASSIGNMENT,
+    IMPORT,
+    Command,
+    Grant,
+    KeepAlive,
+    Once,
+    Put,
+    Revoke,
+    Txn,
+)
 from uring.keyspace.keys import AUTH
 from uring.node.disk_space import CHECK_SECONDS, grows
 from uring.peers.messages import Report
@@ -22,6 +32,7 @@ from uring.store import leveldb
 from uring.store.disk import Job
 from uring.store.records import DATA, DATA_END
 from uring.store.state import StateStore
+from uring.store.value_log import ValueLog
 
 RESERVE = 100 << 20
 
@@ -51,6 +62,18 @@ class GrowthTests(SynchronousTestCase):
         ]
         self.assertEqual([grows(each, MemoryState()) for each in growing], [True] * len(growing))
         self.assertEqual([grows(each, MemoryState()) for each in others], [False] * len(others))
+
+    def test_partitions(self) -> None:
+        """Partitions can be assigned and released, but clients cannot store more by such keys."""
+        state, owner = MemoryState(), put("partitions/jobs/owners/7/0", "{}")
+        self.assertFalse(grows(Txn((), (Txn((), (owner,)),), label=ASSIGNMENT), state))
+        self.assertTrue(grows(owner, state))
+        state.put(owner.key, b"a record")
+        self.assertFalse(grows(Txn((), (owner,)), state))
+        self.assertTrue(grows(Put(owner.key, bytes(2000)), state))
+
+    def test_imported_rings(self) -> None:
+        self.assertTrue(grows(Txn((), (Put(b"sring/a", b""),), label=IMPORT), MemoryState()))
 
 
 class ReserveTests(NodeTestCase):
@@ -164,15 +187,15 @@ class ReserveTests(NodeTestCase):
 
     def test_writes_while_space_is_released(self) -> None:
         """If the journal becomes full meanwhile, writes do not wait until all space is released."""
-        flush, flushes = StateStore._flush, []
-
-        def count(state: StateStore, write: Callable[[Any], None]) -> None:
-            flushes.append(state.applied_index)
-            flush(state, write)
-
-        self.patch(StateStore, "_flush", count)
         self.patch(leveldb, "MERGED_BYTES", 100_000)
         bench = self.watched()
+        end_flush, flushes = ValueLog.end_flush, []
+
+        def count(values: ValueLog, deleted: bytes) -> Any:
+            flushes.append(bench.directory.state.applied_index)
+            return end_flush(values, deleted)
+
+        self.patch(ValueLog, "end_flush", count)
         for number in range(20):
             self.answer(bench, put(f"k{number}", "x" * 100_000))
         self.free = 0

@@ -44,6 +44,11 @@ class Applier:
     cluster_version: ClusterVersion
     waiting: deque[StorageApply] = field(factory=deque, init=False)
 
+    @property
+    def can_apply(self) -> bool:
+        """Whether entries wait, and the store has written enough of the earlier ones."""
+        return bool(self.waiting) and not self.context.directory.state.is_behind
+
     def drop_outdated(self) -> None:
         """Drop the queue while the core installs a snapshot, which contains these entries.
 

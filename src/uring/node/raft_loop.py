@@ -73,7 +73,7 @@ class RaftLoop:
             if self.node.applier.waiting and runner.is_running:
                 more = self._apply() or more
             more = more and self._has_work()
-            if self.node.applier.waiting or (
+            if self.node.applier.can_apply or (
                 more and context.clock.seconds() - began > TURN_SECONDS
             ):
                 self.schedule()  # such as for a long log after a restart
@@ -128,7 +128,7 @@ class RaftLoop:
         applier = self.node.applier
         if applier.waiting and self.context.raft.installing_snapshot:
             applier.drop_outdated()
-        if not applier.waiting:
+        if not applier.can_apply:
             return False
         outcomes = applier.apply_next()
         self.node.on_applied(outcomes)
@@ -228,6 +228,7 @@ class RaftLoop:
     def _is_throttled(self) -> bool:
         """Tell whether the queued entries must wait.  Elections and membership changes do not."""
         appends = self._appends
+        self.node.compaction.flush_if_nearly_full()
         if not self.node.compaction.is_throttled():
             return False
         hard_states = [self._unwritten_commit, *[append.hard_state for append in appends]]
