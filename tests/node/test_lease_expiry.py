@@ -128,6 +128,19 @@ class LeaseExpiryTests(SynchronousTestCase):
         self.pass_(0.5)
         self.assertEqual(len(self.said), 4)
 
+    def test_many_keys_end_at_once(self) -> None:
+        """Leases are paced by their keys, and the next ones wait until these are deleted."""
+        callbacks = []
+        self.leases.count_keys = lambda lease: lease_expiry.KEYS_EACH_TICK // 2
+        self.leases.submit = lambda some, done: (self.said.extend(some), callbacks.append(done))
+        self.lead()
+        self.leases.on_applied([Lease(each, 1000, True) for each in range(1, 6)])
+        self.pass_(1 + 2 * STEP)
+        self.assertEqual(len(self.said), 2)
+        callbacks.pop()([])
+        self.pass_(STEP)
+        self.assertEqual(len(self.said), 4)
+
     def test_heap_is_bounded(self) -> None:
         """A lease that is renewed a thousand times keeps no thousand deadlines."""
         self.lead()

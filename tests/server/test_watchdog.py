@@ -33,6 +33,16 @@ class WatchdogTests(SynchronousTestCase):
         self.assertIn("has stood still for 3 s", reason)
         self.assertIn("test_reactor_that_stands_still", reason)
 
+    def test_reactor_that_makes_progress(self) -> None:
+        """A long entry of the log is no hang, as long as its work advances."""
+        steps = iter([*range(10), *[9] * 10])
+        watchdog = Watchdog(self.clock, self.hangs.append, checks=3, progress=lambda: next(steps))
+        watchdog.startService()
+        for hangs in (0, 1):
+            for _ in range(10):
+                watchdog.check()
+            self.assertEqual(len(self.hangs), hangs)
+
     def test_process_that_was_stopped(self) -> None:
         """Hours without a look are no hours of standing still."""
         self.watchdog.check()

@@ -11,7 +11,7 @@ from tests.support.watching import Recorder, Replica
 from uring.errors import Overloaded, Unavailable
 from uring.keyspace.commands import Compact, Put, Txn
 from uring.keyspace.records import CLIENT, SYSTEM
-from uring.watch import Notification
+from uring.watch import Notification, hub
 from uring.watch.hub import SNAPSHOTS_MAX, STALL_SECONDS, WAIT_SECONDS
 
 
@@ -41,6 +41,20 @@ class LiveTests(HubTestCase):
         self.replica.do(put("a", "1"), other, delete("a"), cas("a", "x", "y"), put("b", "1"))
         self.assertEqual(self.sink.changes, [(3, "a"), (5, "a"), (6, "b")])
         self.assertEqual(self.sink.refused, [(5, "a")])
+
+    def test_large_transaction(self) -> None:
+        """Many subscribers get a large transaction in turns, and then the later changes."""
+        self.patch(hub, "LIVE_EVENTS", 5)
+        self.patch(hub, "SMALL_BATCH", 2)
+        sinks = [Recorder() for _ in range(4)]
+        for sink in sinks:
+            self.replica.subscribe(sink)
+        self.replica.do(Txn((), tuple(put(key, "1") for key in "abc")))
+        self.assertEqual([len(sink.changes) for sink in sinks], [3, 3, 0, 0])
+        self.replica.do(put("d", "1"))
+        self.replica.settle()
+        for sink in sinks:
+            self.assertEqual(sink.changes, [(2, "a"), (2, "b"), (2, "c"), (3, "d")])
 
     def test_key_spaces(self) -> None:
         """Each key space has its own events, and so has this node."""
