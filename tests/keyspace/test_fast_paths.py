@@ -9,8 +9,17 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.keyspace.base import KeyspaceTestCase
-from uring.keyspace import state_machine
-from uring.keyspace.commands import KEEP_LEASE, Command, DeleteRange, Grant, Put, Range, Revoke
+from uring.keyspace import idempotency, state_machine
+from uring.keyspace.commands import (
+    KEEP_LEASE,
+    Command,
+    DeleteRange,
+    Grant,
+    Once,
+    Put,
+    Range,
+    Revoke,
+)
 from uring.keyspace.keys import AUTH
 from uring.keyspace.limits import KEY_BYTES_MAX
 
@@ -20,6 +29,11 @@ COMMANDS = st.one_of(
     st.builds(Put, KEYS, st.binary(max_size=2), st.just(0)),
     st.builds(Put, KEYS, st.sampled_from([b"v", None]), st.sampled_from([1, 0, KEEP_LEASE])),
     st.sampled_from([DeleteRange(b"ka"), Revoke(1)]),
+)
+ONCE = st.builds(
+    Once,
+    st.sampled_from(["", "x" * 256]) | st.text("abc", min_size=1, max_size=3),
+    st.builds(Put, KEYS, st.sampled_from([b"v", bytes(600)]), st.just(0)),
 )
 
 
@@ -38,3 +52,12 @@ class FastPathTests(KeyspaceTestCase):
         self.assertEqual(self.outcome(commands), expected)
         answers = [self.query(Range(name)) for name in NAMES]
         self.assertEqual(self.machine.get_keys(self.state, NAMES), answers)
+
+    @settings(deadline=None)
+    @given(st.lists(ONCE | st.just(DeleteRange(b"kb")), max_size=12))
+    def test_idempotency_keys(self, commands: list[Command]) -> None:
+        """The same requests are kept and forgotten, also with repetitions and large results."""
+        with patch.object(idempotency, "ONCE_KEPT_MAX", 3):
+            with patch.object(idempotency, "new_names", lambda *arguments: []):
+                expected = self.outcome(commands)
+            self.assertEqual(self.outcome(commands), expected)

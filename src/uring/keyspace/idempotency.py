@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import hashlib
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import msgspec
 
@@ -35,7 +35,7 @@ from uring.keyspace.limits import (
     ONCE_RESULT_BYTES_MAX,
     ONCE_SMALL_BYTES,
 )
-from uring.keyspace.state import Transaction
+from uring.keyspace.state import Transaction, read_all
 
 _COUNTERS, _LARGE, _LARGE_COUNTERS = b"o", b"q", b"u"
 _TRIPLE = struct.Struct(">QQQ")
@@ -59,12 +59,12 @@ def apply(
 
     Results of refused commands are not kept: nothing has happened.
     """
-    name = b"i" + command.key.encode("utf-8", "surrogatepass")
+    name = _name(command)
     if not 1 < len(name) <= ONCE_KEY_BYTES_MAX + 1:
         return Refused(
             "bad_request", f"an idempotency key must have 1 to {ONCE_KEY_BYTES_MAX} bytes"
         )
-    wanted = hashlib.blake2b(_ENCODER.encode(command.command), digest_size=_HASH_BYTES).digest()
+    wanted = _hash(command)
     kept = transaction.get(name)
     if kept is None:
         result = run()
@@ -82,6 +82,49 @@ def apply(
     batch.work.size += len(data)
     earlier: Result = _DECODER.decode(data)
     return earlier
+
+
+def _name(command: Once) -> bytes:
+    return b"i" + command.key.encode("utf-8", "surrogatepass")
+
+
+def _hash(command: Once) -> bytes:
+    return hashlib.blake2b(_ENCODER.encode(command.command), digest_size=_HASH_BYTES).digest()
+
+
+def new_names(transaction: Transaction, commands: Sequence[Once]) -> list[bytes]:
+    """Return the names of the commands' records if all keys are valid, different and unused."""
+    names = list(map(_name, commands))
+    is_valid = min(map(len, names)) > 1 and max(map(len, names)) <= ONCE_KEY_BYTES_MAX + 1
+    if not is_valid or len(set(names)) < len(names):
+        return []
+    return [] if any(kept for _, kept in read_all(transaction, names)) else names
+
+
+def keep_all(
+    transaction: Transaction,
+    names: Sequence[bytes],
+    commands: Sequence[Once],
+    results: Sequence[PutResult],
+    batch: Batch,
+) -> None:
+    """Store the requests that have results, as :func:`_keep` does from cluster version 2 on."""
+    following, oldest, _ = _TRIPLE.unpack(transaction.get(_COUNTERS) or bytes(_TRIPLE.size))
+    records: dict[bytes, bytes | None] = {}
+    for name, command, result in zip(names, commands, results, strict=False):
+        data = _ENCODER.encode(result)
+        if len(data) > ONCE_SMALL_BYTES:
+            data = _stored(transaction, result, batch)
+        place = _PLACE.pack(following)
+        records[name] = place + _hash(command) + data
+        records[b"j" + place] = name
+        following += 1
+    kept = max(oldest, following - ONCE_KEPT_MAX)
+    records[_COUNTERS] = _TRIPLE.pack(following, kept, 0)
+    transaction.put_all(records)
+    if kept > oldest:
+        places = dict(read_all(transaction, [b"j" + _PLACE.pack(n) for n in range(oldest, kept)]))
+        transaction.put_all(dict.fromkeys([*places, *filter(None, places.values())]))
 
 
 def _keep(

@@ -194,19 +194,40 @@ def _apply_all(transaction: Transaction, commands: list[Command], batch: Batch) 
     keys_end, size_end = work.keys + ENTRY_KEYS, work.size + ENTRY_BYTES
     if batch.version == 1:
         keys_end = size_end = maxsize
-    for is_plain, run in groupby(commands, _is_plain_put):
-        for each in [list(run)] if is_plain else run:
+    for apply_together, run in groupby(commands, _fast_path):
+        group = list(run)
+        if work.keys >= keys_end or work.size >= size_end:
+            return results
+        found = apply_together(transaction, group, batch, size_end) if apply_together else []
+        results += found
+        for each in group[len(found) :]:
             if work.keys >= keys_end or work.size >= size_end:
                 return results
-            if isinstance(each, list):
-                results += _put_all(transaction, each, batch, size_end)
-                continue
             seen = len(batch.events)
             work.parts += 1
             results.append(_apply(transaction, each, batch))
             keys.note_tokens(transaction, batch, seen)
             if batch.auth_changed:
                 return results
+    return results
+
+
+def _fast_path(command: Command) -> Callable[..., list[Any]] | None:
+    """Return the function that applies several commands of this kind together, if there is one."""
+    if type(command) is Once:
+        return _put_all_once if _is_plain_put(command.command) else None
+    return _put_all if _is_plain_put(command) else None
+
+
+def _put_all_once(
+    transaction: Transaction, commands: list[Any], batch: Batch, size_end: int
+) -> list[Any]:
+    """Apply plain puts with idempotency keys, as the clients send them, unless one is repeated."""
+    names = idempotency.new_names(transaction, commands) if batch.version > 1 else []
+    if not names:
+        return []
+    results: list[Any] = _put_all(transaction, [each.command for each in commands], batch, size_end)
+    idempotency.keep_all(transaction, names, commands, results, batch)
     return results
 
 
