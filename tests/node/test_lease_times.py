@@ -52,6 +52,12 @@ class LeaseTimesTests(SynchronousTestCase):
         self.grant(110.0, 1)
         self.assertEqual(self.times.since(1), Since(110.0, False))
 
+    def test_ids_that_clients_have_chosen(self) -> None:
+        self.grant(110.0, 9, 5, 2)
+        self.end(120.0, 9)
+        self.end(130.0, 2)  # gave up
+        self.assertEqual(self.times.since(5, b"jobs"), Since(120.0, True))
+
     def test_lock_that_was_waited_for(self) -> None:
         """A lock is held since the holder before it left, not since it was asked for."""
         self.grant(110.0, 1, 2, 3, 4)

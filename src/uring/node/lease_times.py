@@ -5,7 +5,8 @@ The replicated state has no times.  These are only shown to people.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from itertools import count
 
 from attrs import define, field, frozen
 
@@ -18,6 +19,9 @@ LOCKS_MAX = 10_000
 """The number of locks with known releases.  The oldest release is dropped first."""
 RELEASES_MAX = 8
 """Known releases per lock: that of its last holder, and those of some that stopped waiting."""
+
+Rank = tuple[int, int]
+"""The order of leases: the number of the grant, 0 if this node has not seen it, and the ID."""
 
 
 @frozen
@@ -37,13 +41,17 @@ class LeaseTimes:
     _granted: dict[int, Since] = field(factory=dict, init=False)
     _renewed: dict[int, float] = field(factory=dict, init=False)
     """The times of the last renewals."""
-    _released: dict[bytes, list[tuple[int, Since]]] = field(factory=dict, init=False)
-    """By lock: the ended leases that held it or waited for it, in the order of their ids."""
+    _numbers: dict[int, int] = field(factory=dict, init=False)
+    """The numbers of the grants.  IDs have no order, because clients can choose them."""
+    _counter: Iterator[int] = field(factory=lambda: count(1), init=False)
+    _released: dict[bytes, list[tuple[Rank, Since]]] = field(factory=dict, init=False)
+    """By lock: the ended leases that held it or waited for it, in the order of their ranks."""
 
     def reset(self, now: float) -> None:
         self._known_from = now
         self._granted.clear()
         self._renewed.clear()
+        self._numbers.clear()
         self._released.clear()
 
     def applied(
@@ -51,14 +59,15 @@ class LeaseTimes:
     ) -> None:
         """Record the leases of one entry, which may be old unless ``is_current``."""
         since = Since(now, is_current)
-        ended: dict[bytes, int] = {}
+        ended: dict[bytes, Rank] = {}
         for lease in leases:
             if not lease.alive:
                 self._granted.pop(lease.id, None)
                 self._renewed.pop(lease.id, None)
-                ended[lock_suffix(lease.id)] = lease.id
+                ended[lock_suffix(lease.id)] = self._numbers.pop(lease.id, 0), lease.id
             elif lease.renewals % GRANTS == 0:
                 self._granted[lease.id] = since
+                self._numbers[lease.id] = next(self._counter)
             else:
                 self._renewed[lease.id] = now
         for event in events if ended else ():
@@ -66,17 +75,18 @@ class LeaseTimes:
             if isinstance(event, Change) and event.kv is None and suffix in ended:
                 self._release(event.name[1:-SUFFIX_BYTES], ended[suffix], since)
 
-    def _release(self, lock: bytes, lease: int, since: Since) -> None:
+    def _release(self, lock: bytes, rank: Rank, since: Since) -> None:
         # A lease that waits for a later one waits for this one, too.
-        known = [each for each in self._released.pop(lock, ()) if each[0] < lease]
-        self._released[lock] = [*known, (lease, since)][-RELEASES_MAX:]
+        known = [each for each in self._released.pop(lock, ()) if each[0] < rank]
+        self._released[lock] = [*known, (rank, since)][-RELEASES_MAX:]
         if len(self._released) > LOCKS_MAX:
             del self._released[next(iter(self._released))]
 
     def since(self, lease: int, lock: bytes | None = None) -> Since:
         """Return when ``lease`` was granted or, with ``lock``, when it acquired that lock."""
         granted = self._granted.get(lease, Since(self._known_from, False))
-        before = [since for other, since in self._released.get(lock or b"", ()) if other < lease]
+        rank = self._numbers.get(lease, 0), lease
+        before = [since for other, since in self._released.get(lock or b"", ()) if other < rank]
         return max([granted, *before], key=lambda since: since.at)
 
     def renewed(self, lease: int) -> float:
