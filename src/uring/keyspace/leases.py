@@ -105,9 +105,10 @@ def keys_of(state: Readable, lease: int, limit: int = LEASE_KEYS_MAX) -> list[by
 
 def attached(transaction: Transaction, lease: int, work: Work) -> Iterator[KeyValue]:
     """Yield the keys that are attached to ``lease``, in ascending order."""
-    for name, record in read_all(transaction, keys_of(transaction, lease)):
+    names = keys_of(transaction, lease)
+    work.keys += len(names)
+    for name, record in read_all(transaction, names):
         if record is not None:
-            work.keys += 1
             work.size += len(name) + len(record)
             yield KeyValue(name, record)
 

@@ -19,6 +19,7 @@ from uring.node.leadership import Leadership
 from uring.node.peer_events import PeerEvents
 from uring.node.raft_loop import RaftLoop
 from uring.raft.rawnode import RawNode
+from uring.raft.types import Role
 
 ANSWER_SECONDS = 0.01
 """How often a node that stops checks whether all commands are answered."""
@@ -39,6 +40,7 @@ class Node(Components):
         """See Engine for ``warnings`` and ``probe``."""
         super().__init__(context)
         self._last_tick = 0.0
+        self._is_replaying = False
         self._tick_call: IDelayedCall | None = None
         self.leadership = Leadership(self, context)
         self.loop = RaftLoop(self, context)
@@ -68,9 +70,15 @@ class Node(Components):
 
     def _campaign_alone(self) -> None:
         self.loop.run()
-        if self.raft.conf_state.voters == (self.context.id,) and not self.raft.is_leader:
-            self.raft.campaign()
+        self._campaign_if_alone()
         self.loop.schedule()
+
+    def _campaign_if_alone(self) -> None:
+        raft = self.raft
+        if raft.conf_state.voters == (self.context.id,) and not raft.is_leader:
+            raft.campaign()
+        # The core does not campaign before it has applied all changes of the members.
+        self._is_replaying = raft.role is Role.FOLLOWER and raft.applied < raft.commit
 
     def founded(self, raft: RawNode) -> None:
         """Lead the cluster that this node has founded; ``raft`` has read its first entry."""
@@ -140,6 +148,8 @@ class Node(Components):
         self._tick_call = context.clock.callLater(settings.tick, context.runner.guard, self._tick)
         if not self.leadership.is_disk_stalled(now):
             self.raft.tick()
+        if self._is_replaying:
+            self._campaign_if_alone()
         self.proposals.tick()
         self.reads.tick(now)
         self.membership.tick()
