@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+from unittest.mock import patch
 
+from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 
 from tests.client.test_partition_registration import RegistrationTestCase
@@ -15,7 +17,7 @@ from uring.client.partitions.membership import Membership
 from uring.keyspace import keys
 from uring.keyspace.records import KeyValue
 from uring.ring.partition_views import BEGIN_SECONDS, view_all
-from uring.ring.partitions import PREFIX
+from uring.ring.partitions import PREFIX, partitions_range
 
 
 class RepairTests(RegistrationTestCase):
@@ -35,8 +37,10 @@ class RepairTests(RegistrationTestCase):
         self.begin("b", count=2)
         (moved,) = before.keys() - self.stored("owners/").keys()
         self.patch(self, "assertNotIn", lambda *_: None)  # the revived owner begins at once
+        self.keeper.stop()  # this cluster would publish its answer before the change itself
         self.put(moved, before[moved].value)
         revived = self.stored("owners/")[moved].created
+        self.keeper.start()
         self.pass_time(1.0)
         self.assertEqual(self.loads(), {"a": 1, "b": 1})
         self.assertGreater(self.tokens()[int(moved[-1])], revived)
@@ -60,6 +64,17 @@ class RepairTests(RegistrationTestCase):
         before = self.stored()
         self.pass_time(3.0)
         self.assertEqual((self.stored(), self.loads()), (before, {"a": 8}))
+
+    def test_too_large(self):
+        """If not all keys can be read, no worker is taken for dead."""
+        self.begin("a")
+        self.begin("b")
+        before = self.stored("owners/")
+        with patch("uring.ring.keeper.partitions_range") as limited:
+            limited.return_value = replace(partitions_range("jobs"), limit=len(self.stored()) - 1)
+            self.put("partitions/jobs/count", "8")
+            self.pass_time(1.0)
+        self.assertEqual(self.stored("owners/"), before)
 
     def test_deleted_names_are_forgotten(self):
         self.begin("a")

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import zlib
+from itertools import product
 from typing import Any
 
+import msgspec
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.gateway import FakeGateway
 from uring.engine.requests import write
-from uring.keyspace.commands import Revoke
+from uring.keyspace.commands import Put, Revoke
+from uring.ring.model import CHUNK_VNODES, Ring, decode_definition, decode_owners
 from uring.ring.plans import NewNode
 from uring.ring.rings import Rings
 from uring.ring.take_over import TakeOver
@@ -95,3 +99,14 @@ class TakeOverTests(SynchronousTestCase):
         self.begin(hold=False)
         self.is_leader = False
         self.assertEqual(self.check(), {"a": 8})
+
+    def test_damaged_ring(self) -> None:
+        """No value that an administrator has copied in ends the checks, or uses up the memory."""
+        huge = msgspec.msgpack.encode((1, 1 << 40, "minimal", 1))
+        for kind, value in product(("definition", "target/00", "other"), (b"\xc1", huge)):
+            self.setUp()
+            self.begin(hold=False)
+            self.do(write(self.engine, Put(Ring("mring", 0).key(kind), value)))
+            self.assertIsNone(self.successResultOf(self.keeper.check()))
+        self.assertRaises(ValueError, decode_definition, huge)
+        self.assertEqual(len(decode_owners(zlib.compress(bytes(1 << 20)))), CHUNK_VNODES)

@@ -18,13 +18,11 @@ import msgspec
 from attrs import define, evolve, field, frozen
 from msgspec.structs import replace
 
-from uring.keyspace.commands import Compare, DeleteRange, Op, Put, Txn
+from uring.keyspace.commands import ASSIGNMENT, Compare, DeleteRange, Op, Put, Txn
 from uring.ring.partitions import WEIGHT_MAX, Owned, Ownership, Partitions
 from uring.ring.placement.minimal_moves import rearrange
 from uring.ring.placement.shares import NodeShare
 
-LABEL = "assignment"
-"""The label of the keeper's transactions."""
 CHANGES_MAX = 2000
 """The most keys that a transaction changes, so that nodes apply it in some ten milliseconds."""
 GROUP_MAX = 100
@@ -62,7 +60,9 @@ def assign(found: Partitions, too_new: Collection[int] = (), now: float = 0.0) -
     is_last = len(ops) <= CHANGES_MAX and not changes.is_unfinished and not repairs
     last = Put(found.key("count"), None)
     unchanged = Compare(found.key("count"), "mod", "=", found.revision)
-    return Assignment(Txn((unchanged,), (*_grouped(ops[:CHANGES_MAX]), last), label=LABEL), is_last)
+    return Assignment(
+        Txn((unchanged,), (*_grouped(ops[:CHANGES_MAX]), last), label=ASSIGNMENT), is_last
+    )
 
 
 def _resolve(found: Partitions, conflicts: Set[Owned], now: int) -> Iterator[Op]:

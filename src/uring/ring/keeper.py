@@ -20,9 +20,9 @@ from uring.engine.interface import Engine
 from uring.engine.requests import read, write
 from uring.errors import Unavailable, UringError
 from uring.keyspace.changes import Change
-from uring.keyspace.commands import Range
+from uring.keyspace.commands import ASSIGNMENT, Range
 from uring.keyspace.keys import after
-from uring.ring.assignment import LABEL, assign, failed_on
+from uring.ring.assignment import assign, failed_on
 from uring.ring.partitions import PREFIX, Partitions, is_report, load, name_of, partitions_range
 from uring.watch import Notification, Subscription, Watch
 
@@ -132,6 +132,13 @@ class Keeper:
         """Commit the next change of the owners, if there is one."""
         self._later.pop(name, None)  # this check replaces it
         (keys,) = await read(self._engine, partitions_range(name), stale=True)
+        if keys.more:  # the missing workers would be taken for dead
+            self._log.warn(
+                "the partitions {name} are not assigned, because the keys below partitions/{name}/"
+                " are too large; move other data away from there",
+                name=name,
+            )
+            return
         is_large = len(keys.items) > LARGE_KEYS
         found = await self._compute(is_large, lambda: load(name, keys.items))
         if not found.count:  # they were deleted, or never existed
@@ -181,7 +188,8 @@ class Keeper:
     def on_events(self, batch: Sequence[Notification]) -> None:
         for notification in batch:
             for event in notification.events:
-                if isinstance(event, Change) and event.label != LABEL and not is_report(event.name):
+                is_news = isinstance(event, Change) and event.label != ASSIGNMENT
+                if is_news and not is_report(event.name):
                     self._changed[name_of(event.name)] = None
         self._work()
 

@@ -197,16 +197,20 @@ def load(name: str, read_at: int, items: Iterable[KeyValue]) -> Ring:
             ring.moved[int(rest)] = decode_moved(item.value)[0]
         else:
             chunks[kind].extend(decode_owners(item.value))
+            if len(chunks[kind]) > SIZE_MAX:
+                raise ValueError(f"the ring is damaged: it has more than {SIZE_MAX} vnodes")
     ring.targets = chunks["target"] or unowned(ring.definition.size)
     ring.folded = chunks["owner"]
     return ring
 
 
 def decode_definition(value: bytes) -> Definition:
-    """Return the definition in ``value``.  Raises :exc:`ValueError` for a newer format."""
+    """Return the definition in ``value``.  Raises :exc:`ValueError` if it cannot be used."""
     found = _DEFINITION.decode(value)
     if found.format > FORMAT:
         raise ValueError("the ring was changed by a newer version of uring; update this node")
+    if not 0 <= found.size <= SIZE_MAX:
+        raise ValueError(f"the ring is damaged: its size is {found.size}")
     return found
 
 
@@ -225,8 +229,9 @@ def encode_owners(owners: Owners) -> bytes:
 
 
 def decode_owners(value: bytes) -> Owners:
-    """Return the owners in one chunk."""
-    owners = array("H", zlib.decompress(value))
+    """Return the owners in one chunk.  A value that was copied in may be of any size."""
+    owners = array("H")
+    owners.frombytes(zlib.decompressobj().decompress(value, CHUNK_VNODES * owners.itemsize))
     if _IS_LITTLE:
         owners.byteswap()
     return owners

@@ -10,7 +10,6 @@ from twisted.logger import Logger
 
 from uring.engine.interface import Engine
 from uring.engine.requests import read
-from uring.errors import UringError
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
 from uring.ring.model import Ring, load
@@ -46,7 +45,7 @@ class TakeOver:
                     ended = frozenset() if ring.definition.hold else ring.ended
                     if found := ended & self._ended:
                         await rings.take_over(found, self._name)
-            except (UringError, ValueError) as error:  # ValueError: a newer ring format
+            except Exception as error:  # also if a newer release, or a copy, has stored the keys
                 self._log.info("vnodes are taken over later: {error}", error=error)
         self._ended, self._engine.measures.unserved_vnodes = ended, unserved
 
