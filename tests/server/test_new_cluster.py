@@ -83,6 +83,14 @@ class OwnerTests(KeyspaceTestCase):
         self.apply(put("partitions/jobs/workers/2", "{}"))
         self.assertIsNone(assign(self.partitions()))
 
+    def test_ending_lease(self):
+        """A lease whose keys are being deleted has no holder any more."""
+        lease = self.one(Grant(5000))
+        self.one(put(f"job/{lease.id:016x}", "", lease.id))
+        leases.begin_end(self.state, lease, 2)
+        renew_state(self.state, self.state, NOW)
+        self.assertEqual([each.id for each in leases.list_all(self.state, 0, 9)], [lease.id])
+
     def test_kept(self):
         self.apply(Grant(5000), put(f"job/{1:016x}", "", 1))
         before = self.item(f"job/{1:016x}")

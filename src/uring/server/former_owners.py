@@ -35,7 +35,7 @@ def replace_owners(state: Readable, transaction: Transaction, revision: int) -> 
     partitions, items = list(_all_partitions(state)), list[KeyValue]()
     for lease in leases.list_all(state, 0, LEASES_MAX):
         names = leases.keys_of(state, lease.id)
-        if any(_stands_for_holder(name, lease.id) for name in names):
+        if lease.alive and any(_stands_for_holder(name, lease.id) for name in names):
             attached = [KeyValue(name, state.get(name) or b"") for name in names]
             replacement.replace_lease(lease, attached)
             items += attached
