@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import sys
 from collections.abc import Iterator
@@ -113,6 +114,24 @@ class CopyTests(TestCase):
         names += [b64(f"b{number:03}") for number in range(150)]
         self.assertEqual([item["key"] for item in found], [*names, b64("d")])
         self.assertEqual([item.get("value") for item in found[:8]], [large] * 7 + [None])
+
+    async def test_tokens(self) -> None:
+        """The revision of the target is raised, and owners of partitions are left out."""
+        source, target = await self.node(), await self.node()
+        for _ in range(20):
+            await self.ask(source, "kv/put", key=b64("partitions/jobs/count"), value=b64("1"))
+        last = await self.ask(source, "kv/put", key=b64("partitions/jobs/owners/1/0"))
+        text, _ = await self.copy(source.etcd, target.etcd, "partitions/")
+        expected = {"copied": 1, "leased": 0, "owners": 1, "fencing_tokens_begin_anew": False}
+        self.assertEqual(json.loads(text), expected)
+        stored = await self.ask(target, "kv/put", key=b64("a"))
+        self.assertGreater(int(stored["header"]["revision"]), int(last["header"]["revision"]))
+        self.assertGreater(int((await self.ask(target, "lease/grant", TTL=60))["ID"]), 2**32)
+
+    async def test_beyond_the_clock(self) -> None:
+        """A revision that a later restore would not reach is refused."""
+        answer = await self.ask(await self.node(), "maintenance/raise-revision", revision=2**51)
+        self.assertIn("check that it is right", answer["message"])
 
     async def test_no_data_of_uring(self) -> None:
         """etcd:// is not silently taken for an empty cluster if other programs have keys there."""
