@@ -16,10 +16,11 @@ from attrs import Factory, define
 
 from tests.sim.bugs import BUGS, find
 from tests.sim.faults import RATES
+from tests.sim.migrations import KIND as MIGRATION
 from tests.sim.scripts import SCRIPTS
 from tests.sim.world import Options, Outcome, simulate
 
-KINDS = (*SCRIPTS, *RATES)
+KINDS = (*SCRIPTS, *RATES, MIGRATION)
 """What can be switched off."""
 
 

@@ -109,7 +109,7 @@ class Remote:
         self.cut_off(float("inf"))
 
     def _life(self, address: str) -> Life | None:
-        life = self.world.hosts[int(address.rpartition(":")[2])].life
+        life = (self.world.entrance or self.world.hosts[int(address.rpartition(":")[2])]).life
         return life if life is not None and life.node is not None else None
 
     def request(self, method: str, url: bytes, **options: Any) -> Deferred[Any]:

@@ -88,6 +88,7 @@ class Watcher:
     _connection: Connection | None = field(default=None, init=False)
     _heard_at: float = field(default=0.0, init=False)
     _finishing: bool = field(default=False, init=False)
+    _has_left: bool = field(default=False, init=False)
 
     def __attrs_post_init__(self) -> None:
         self.random = self.world.random(f"watcher {self.id}")
@@ -105,6 +106,11 @@ class Watcher:
         if connection is not None and connection.life.id not in self.world.replicas.members():
             self._hang_up("left a node that is no member")
 
+    def leave(self) -> None:
+        """Hang up for good."""
+        self._has_left = True
+        self._hang_up("left")
+
     def unrest(self) -> str | None:
         """Say what it has not heard of yet, or None."""
         missing = self._first_after(self._position or 0)
@@ -116,6 +122,8 @@ class Watcher:
 
     def _act(self) -> None:
         """Do something now and then: connect, hang up, stall, read again."""
+        if self._has_left:
+            return
         self.world.schedule(self.random.expovariate(1 / 0.3), "", self._act)
         connection = self._connection
         if connection is not None and self.random.random() < 0.3:

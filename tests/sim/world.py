@@ -20,6 +20,8 @@ from tests.sim.leases import Deadlines, Holder
 from tests.sim.limits import small_limits
 from tests.sim.linearizable import Operation
 from tests.sim.locks import Contender
+from tests.sim.migrations import KIND as MIGRATION
+from tests.sim.migrations import Migrations
 from tests.sim.network import Network
 from tests.sim.operators import Operators
 from tests.sim.partitions import PartitionWork, PartitionWorker
@@ -36,7 +38,14 @@ from tests.sim.watchers import Watcher
 from uring.node.member import Member, encode_member
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change
-from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle, EntryKind, HardState
+from uring.raft.types import (
+    ConfChange,
+    ConfChangeKind,
+    ConfChangeSingle,
+    Entry,
+    EntryKind,
+    HardState,
+)
 from uring.store.cache import CACHE_BYTES
 from uring.store.pending import PENDING_BYTES
 
@@ -126,6 +135,12 @@ class World:
         count = sharing.choice((2, 3, 4)) if sharing.random() < 0.2 else 0
         self.partition_workers = [PartitionWorker(self, i) for i in range(count)]
         self.partition_work = PartitionWork(self)
+        is_wanted = bool(count) and MIGRATION not in options.without
+        self.migrations = Migrations(self) if is_wanted else None
+        self.remotes: list[Any] = []
+        """The processes of the migrations."""
+        self.entrance: Host | None = None
+        """The host to which all addresses lead, once a migration has replaced the cluster."""
         self.balancers = [Balancer(self)] if holders.random() < 0.25 else []
         self.registrars = [Registrar(self)] if self.random("registrars").random() < 0.5 else []
         self.clients = [Client(self, i) for i in range(choices.choice((2, 3, 5)))]
@@ -263,6 +278,8 @@ class World:
             contender.lost(life)
         for worker in self.partition_workers:
             worker.lost(life)
+        for remote in self.remotes:
+            remote.lost(life)
         self.faults.ended(host)
 
     # -- the run ---------------------------------------------------------------------------------
@@ -274,6 +291,8 @@ class World:
                 self._form()
                 self._live()
                 Calm(self).run()
+                if self.migrations is not None:
+                    self.migrations.run()
             except Violation as violation:
                 self.problem = str(violation)
                 self.note(None, f"VIOLATION: {violation}")
@@ -294,23 +313,28 @@ class World:
             trace=list(self.trace),
         )
 
-    def _form(self) -> None:
-        """Begin with a cluster: its members are added by the first entries of every log."""
-        directories = {i: open_files(self.hosts[i].files, i) for i in range(1, self.size + 1)}
+    def bootstrap(self, disks: dict[int, Files], version: int) -> list[Entry]:
+        """Write the first entries of a cluster, which add its members, and return them."""
+        directories = {node: open_files(files, node) for node, files in disks.items()}
         entries = []
-        version = self.upgrade.first_versions(self.hosts, self.size)
-        for node in range(1, self.size + 1):
-            member = Member(address(node), directories[node].identity.instance_id)
+        for node, directory in directories.items():
+            member = Member(address(node), directory.identity.instance_id)
             change = ConfChange(
                 changes=(ConfChangeSingle(ConfChangeKind.ADD_NODE, node),),
                 context=encode_member(node, member, version),
             )
             entries.append(seal(1, node, EntryKind.CONF_CHANGE_V2, encode_conf_change(change)))
-        for node in range(1, self.size + 1):
-            batch = directories[node].log.prepare(HardState(term=1, commit=self.size), entries)
+        for directory in directories.values():
+            batch = directory.log.prepare(HardState(term=1, commit=len(entries)), entries)
             batch.write()
             batch.done()
-            directories[node].set_cluster_id(self.cluster)
+            directory.set_cluster_id(self.cluster)
+        return entries
+
+    def _form(self) -> None:
+        """Begin with a cluster."""
+        disks = {node: self.hosts[node].files for node in range(1, self.size + 1)}
+        entries = self.bootstrap(disks, self.upgrade.first_versions(self.hosts, self.size))
         self.properties.formed(entries)
         self.replicas.formed(len(entries))
         for host in self.hosts.values():
