@@ -76,6 +76,17 @@ class DocumentTests(SynchronousTestCase):
         ]
         self.assertEqual(missing, [])
 
+    def test_no_installation_by_name(self) -> None:
+        """A package index could give users somebody else's package of this name."""
+        by_name = re.compile(r"\b(install|add|uvx)\s+(-\S+\s+)*['\"]?uring(?![\w/-]|\.\w)")
+        paths = [*documents(), *(ROOT / "src/uring/deployment").rglob("*.*"), *ROOT.glob("bin/*")]
+        found = [
+            path.name
+            for path in paths
+            if path.is_file() and by_name.search(path.read_text("utf-8"))
+        ]
+        self.assertEqual(found, [])
+
     def test_commands(self) -> None:
         """Every command of the client that a document shows is one that there is."""
         known = main.list_commands(click.Context(main))
