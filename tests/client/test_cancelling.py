@@ -10,19 +10,12 @@ from twisted.trial.unittest import TestCase
 
 from uring.client import Client
 from uring.client.reactor import cancellable
-from uring.client.tls import TlsTrust
-from uring.client.websocket import connect
 
 
 class CancelTests(TestCase):
-    def setUp(self) -> None:
-        from twisted.internet import reactor
-
-        self.reactor: Any = reactor
-
     def test_websocket_while_its_name_is_looked_up(self) -> None:
         """A cancelled name resolution raises CancelledError, not an error of the network."""
-        opening = Deferred.fromCoroutine(connect(self.reactor, "127.0.0.1:1", 5.0, TlsTrust()))
+        opening = Deferred.fromCoroutine(Client("127.0.0.1:1").connect_websocket())
         self.assertNoResult(opening)
         opening.cancel()
         self.failureResultOf(opening, CancelledError)
@@ -33,9 +26,8 @@ class CancelTests(TestCase):
         watch = client.watch("kv")
         watch.start()
         running: Any = watch._running
-        running.addErrback(lambda failure: failure.trap(CancelledError))
         await watch.close()
-        self.successResultOf(running)
+        self.assertTrue(running.is_done)
         await client.close()
 
     async def test_request_while_its_name_is_looked_up(self) -> None:

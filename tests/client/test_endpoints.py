@@ -27,7 +27,7 @@ class SpellingTests(SynchronousTestCase):
 
     def test_nonsense(self) -> None:
         """Other texts are rejected at once, with an example of a valid endpoint."""
-        nonsense: list[Any] = ["", "node", "node:", "a:99999", "ws://a:1", "a:1/kv", "a:1,b:1"]
+        nonsense: list[Any] = ["", "node", "node:", "a:99999", "ws://a:1", "a:1/kv", "a:1,b"]
         for text in (*nonsense, ["a:1"], 8080, None):
             problem = self.assertRaises(ValueError, Client, text)
             self.assertIn("host:port", str(problem))

@@ -225,7 +225,7 @@ class LockTests(NearbyTestCase):
         """Invalid names are rejected, and a Lock can be acquired only once."""
         for name in ("", "jobs/", "a\nb"):
             self.assertRaises(ValueError, self.client.lock, name)
-        self.failureResultOf(self.start(self.lock("jobs", 0.5).acquire()), BadRequest)
+        self.assertRaises(BadRequest, self.lock, "jobs", 0.5)
         lock = self.held()
         self.failureResultOf(self.start(lock.acquire()), RuntimeError)
         self.assertTrue(lock.is_held)

@@ -13,6 +13,7 @@ from twisted.logger import LogLevel, capturedLogs, formatEvent
 from tests.client.test_partitions import TTL, PartitionsTestCase
 from uring.client import Partition, TxnResult
 from uring.client.keyspace import delete_op
+from uring.client.partitions.shared import HURRY_SECONDS
 from uring.client.rest import RestClient
 from uring.errors import OutcomeUnknown
 
@@ -94,6 +95,7 @@ class LossTests(PartitionsTestCase):
         self.assertEqual(self.loads(), {"a": 8})
         running.cancel()
         self.assertEqual(self.loads(), {})
+        self.pass_time(HURRY_SECONDS + 0.1)
         self.failureResultOf(running, CancelledError)
 
     def test_cannot_join(self) -> None:

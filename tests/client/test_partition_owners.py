@@ -5,11 +5,14 @@ from __future__ import annotations
 from typing import Any, Self
 
 from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.client.test_partitions import TTL, PartitionsTestCase
+from uring.client import Client
 from uring.client.partitions.counting import key_of, partition_number
 from uring.client.partitions.owners import OwnerMap
+from uring.client.runtime.base import Condition
 from uring.client.watch import News, Snapshot
 from uring.client.websocket import Subscription
 from uring.errors import NotFound
@@ -54,10 +57,7 @@ class OwnerTests(PartitionsTestCase):
 
 
 class FakeWatch(Subscription[News]):
-    """A client whose only watch gets what the test adds."""
-
-    def watch(self, channel: str, **options: Any) -> Self:
-        return self
+    """A watch that gets what the test adds."""
 
     async def __aenter__(self) -> Self:
         return self
@@ -69,9 +69,11 @@ class FakeWatch(Subscription[News]):
 class SnapshotTests(SynchronousTestCase):
     def test_read_again(self) -> None:
         """An owner is known while all keys are read again, in several pieces."""
-        watch = FakeWatch()
-        owners = OwnerMap(watch, "jobs")
-        self.addCleanup(owners.close)
+        client = Client("a:1", reactor=Clock())
+        watch = FakeWatch(Condition(client._runtime), "kv")
+        client.watch = lambda channel, **options: watch
+        owners = OwnerMap(client, "jobs")
+        self.addCleanup(lambda: Deferred.fromCoroutine(client.close()))
 
         def add(begins: bool, ends: bool, *parts: str, value: str) -> None:
             item = {"key": key_of("jobs", *parts), "value": value, "created": 1, "revision": 1}

@@ -128,20 +128,6 @@ class SharingTests(PartitionsTestCase):
             self.begin(str(number), settle=0.4)
         self.assertEqual(len(self.working), 8)
 
-    def test_put_back(self) -> None:
-        """A partition that was yielded, but not received, is yielded again."""
-        jobs = self.jobs(count=2)
-        self.done(jobs.__aenter__())
-        self.pass_time(SETTLE_SECONDS + 0.2)
-        first = self.done(jobs.__anext__())
-        jobs._put_back(first)
-        self.assertIs(self.done(jobs.__anext__()), first)
-        self.done(jobs.__anext__())
-        waiting = self.start(jobs.__anext__())
-        jobs._put_back(first)
-        self.assertIs(self.successResultOf(waiting), first)
-        self.done(jobs.__aexit__(None))
-
     def test_join(self) -> None:
         """A new worker gets its share; work on the other partitions is not interrupted."""
         self.begin("a")

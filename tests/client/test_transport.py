@@ -15,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from twisted.web.client import ResponseDone
 from twisted.web.http_headers import Headers
 
+from uring.client import Client
 from uring.client.errors import TlsNotSpoken, Unreachable
 from uring.client.http import TwistedTransport
 from uring.client.transport import Answer, Limits, Request, Transport
@@ -236,7 +237,8 @@ class FetchTests(TransportTestCase):
         response = Stalled(200, b"")
         response.length = 100
         self.behaviours = {"a:1": lambda: succeed(response)}
-        fetching = Deferred.fromCoroutine(self.transport("a:1").fetch("/backup", take))
+        client = Client("a:1", reactor=self.clock, http=self, attempt_timeout=5.0)
+        fetching = Deferred.fromCoroutine(client._transport.fetch("/backup", take))
         return fetching, response.protocol
 
     def test_silence(self) -> None:

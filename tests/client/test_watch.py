@@ -9,7 +9,9 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from uring.client import Client
 from uring.client import watch as watching
+from uring.client.runtime.twisted import DeferredFuture
 from uring.client.watch import Change, News, Snapshot, Watch
 from uring.errors import BadRequest, Forbidden, Unauthorized, Unavailable
 
@@ -20,18 +22,10 @@ class FakeSocket:
     def __init__(self) -> None:
         self.sent: list[dict[str, Any]] = []
         self.observer: Callable[[dict[str, Any]], None] | None = None
-        self.closed: Deferred[None] = Deferred()
-        self.transport = self
-        self.paused = False
+        self.closed = DeferredFuture()
 
     def send(self, message: dict[str, Any]) -> None:
         self.sent.append(message)
-
-    def pauseProducing(self) -> None:
-        self.paused = True
-
-    def resumeProducing(self) -> None:
-        self.paused = False
 
     def drop(self) -> None:
         if not self.closed.called:
@@ -57,7 +51,8 @@ class WatchTests(SynchronousTestCase):
         self.sockets: list[FakeSocket] = []
         self.away = False
         self.problem: Exception | None = None
-        self.moves = 0
+        self.client = Client("a:1", "b:1", reactor=self.clock, http=self)
+        self.client.connect_websocket = self.connect_websocket
         self.news: list[News] = []
 
     async def connect_websocket(self) -> Any:
@@ -68,12 +63,12 @@ class WatchTests(SynchronousTestCase):
         self.sockets.append(FakeSocket())
         return self.sockets[-1]
 
-    def move_on(self) -> None:
-        self.moves += 1
+    @property
+    def moves(self) -> int:
+        return self.client._transport.moves
 
     def watch(self, **options: Any) -> Watch:
-        client: Any = self
-        watch = Watch(client, options.pop("channel", "kv"), **options)
+        watch = self.client.watch(**options)
         watch.start()
         self.addCleanup(lambda: self.successResultOf(Deferred.fromCoroutine(watch.close())))
         return watch
@@ -81,7 +76,7 @@ class WatchTests(SynchronousTestCase):
     def read(self, watch: Watch) -> list[News]:
         """Return what can be read without waiting."""
         found = []
-        while watch._queue.pending:
+        while watch._queue:
             found.append(self.successResultOf(Deferred.fromCoroutine(watch.__anext__())))
         return found
 
@@ -129,7 +124,7 @@ class WatchTests(SynchronousTestCase):
 
     def test_resume_after_the_news_that_were_read(self) -> None:
         """A later watch begins with the first news that were not read."""
-        watch = self.watch(next=3)
+        watch = self.watch(start=3)
         (socket,) = self.sockets
         socket.say(Progress={"rid": 1, "revision": 8})
         self.assertEqual(watch.next, 9)
@@ -138,18 +133,15 @@ class WatchTests(SynchronousTestCase):
         socket.say(Progress={"rid": 1, "revision": 20})
         found = [watch.next]
         for _ in range(2):
-            news = self.successResultOf(Deferred.fromCoroutine(watch.__anext__()))
+            self.successResultOf(Deferred.fromCoroutine(watch.__anext__()))
             found.append(watch.next)
         self.assertEqual(found, [9, 11, 12])
-        watch._put_back(news)
-        self.assertEqual(watch.next, 11)
-        self.assertEqual((self.revisions(watch), watch.next), ([11], 12))
         socket.say(Progress={"rid": 1, "revision": 21})
         self.assertEqual(watch.next, 22)
 
     def test_resume_within_a_snapshot(self) -> None:
         """A snapshot counts when all of it was read."""
-        watch = self.watch(next=3)
+        watch = self.watch(start=3)
         socket = self.sockets[0]
         socket.say(Compacted={"rid": 1, "revision": 500, "oldest": 400})
         for last in (False, True):
@@ -169,7 +161,7 @@ class WatchTests(SynchronousTestCase):
 
     def test_progress(self) -> None:
         """Progress messages move the revision to resume from."""
-        watch = self.watch(prefix="a/", next=3)
+        watch = self.watch(prefix="a/", start=3)
         self.assertEqual(self.sockets[0].wanted["from"], 3)
         self.assertEqual(self.sockets[0].wanted["prefix"], "a/")
         self.sockets[0].say(Progress={"rid": 1, "revision": 90})
@@ -197,7 +189,7 @@ class WatchTests(SynchronousTestCase):
 
     def test_compacted(self) -> None:
         """If the changes are compacted, a snapshot follows, also after a lost connection."""
-        watch = self.watch(next=2)
+        watch = self.watch(start=2)
         first = self.sockets[0]
         first.say(Compacted={"rid": 1, "revision": 500, "oldest": 400})
         first.drop()
@@ -209,7 +201,7 @@ class WatchTests(SynchronousTestCase):
 
     def test_conflicts_do_not_count(self) -> None:
         """A failed compare-and-swap does not hide the change of its revision."""
-        watch = self.watch(next=5)
+        watch = self.watch(start=5)
         conflict = {"CasConflict": {"key": "a"}}
         self.sockets[0].say(Msg={"channel": "kv", "revision": 5, "msg": conflict})
         self.sockets[0].put(5)
@@ -219,7 +211,7 @@ class WatchTests(SynchronousTestCase):
 
     def test_ended(self) -> None:
         """If a node ends the subscription, the watch continues at another node."""
-        self.watch(next=5)
+        self.watch(start=5)
         self.sockets[0].put(5)
         self.sockets[0].say(
             Ended={"rid": 1, "code": 503, "error": {"code": "overloaded"}, "from": 6}
@@ -228,7 +220,7 @@ class WatchTests(SynchronousTestCase):
 
     def test_silence(self) -> None:
         """If a node is silent for too long, the watch continues at another node."""
-        self.watch(next=5)
+        self.watch(start=5)
         for _ in range(10):
             self.clock.advance(watching.PROGRESS_SECONDS)
             self.sockets[0].say(Progress={"rid": 1, "revision": 4})
@@ -237,16 +229,18 @@ class WatchTests(SynchronousTestCase):
         self.assertEqual(len(self.sockets), 2)
 
     def test_slow_reader(self) -> None:
-        """A slow reader pauses the connection, which does not count as silence."""
-        watch = self.watch(next=1)
+        """The subscription of a slow reader ends, and resumes when the reader has caught up."""
+        watch = self.watch(start=1)
         socket = self.sockets[0]
         for revision in range(1, watching.WAITING_MAX + 1):
             socket.put(revision)
-        self.assertTrue(socket.paused)
+        self.assertTrue(socket.closed.called)
         self.clock.pump([watching.PROGRESS_SECONDS] * 10)
         self.assertEqual(len(self.sockets), 1)
         self.assertEqual(self.revisions(watch), list(range(1, watching.WAITING_MAX + 1)))
-        self.assertFalse(socket.paused)
+        self.assertEqual(
+            (self.sockets[1].wanted["from"], self.moves), (watching.WAITING_MAX + 1, 0)
+        )
 
     def test_nobody_there(self) -> None:
         """While no node can be reached, the watch tries again with increasing pauses."""

@@ -14,7 +14,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from uring.client import Client, WebSocketSession
-from uring.client import websocket as websocket_module
+from uring.client import subscription as subscription_module
 from uring.errors import Conflict, OutcomeUnknown, Overloaded, Unauthorized, Unavailable, WrongHost
 
 
@@ -180,7 +180,7 @@ class SubscriptionTests(SessionTestCase):
 
     def test_overrun(self) -> None:
         """A slow reader gets the events that were kept, then Overloaded."""
-        self.patch(websocket_module, "EVENTS_WAITING_MAX", 2)
+        self.patch(subscription_module, "EVENTS_WAITING_MAX", 2)
         subscription = self.session.subscribe("kv")
         for number in range(4):
             self.event(number)

@@ -20,6 +20,7 @@ from twisted.web.server import Site
 from contrib.certificates import Authority
 from uring.client import Client
 from uring.client.lease import HeldLease
+from uring.client.runtime.twisted import TwistedRuntime
 from uring.client.witness_program import BY_WORKER, MEMORY_BYTES, LeaseWatcher, seconds
 from uring.errors import Unavailable
 
@@ -189,7 +190,7 @@ class WorkerTests(TestCase):
 
         lost: Deferred[str] = Deferred()
         calls: Any = Calls()
-        lease = HeldLease(calls, reactor, TTL, lost.callback, client.witness)
+        lease = HeldLease(calls, TwistedRuntime(reactor), TTL, lost.callback, client.witness)
         await lease.begin()
         self.addCleanup(lease.stop)
         return lease, lost

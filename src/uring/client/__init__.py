@@ -1,10 +1,10 @@
-"""Clients of a running cluster: REST by treq, WebSocket by autobahn, both in Twisted's reactor::
+"""Clients of a running cluster: this one is for Twisted.
 
-    client = Client("127.0.0.1:8081")
-    await client.put("beep", "boop")
-    socket = await client.connect_websocket()
-    async for event in socket.subscribe("kv"):
-        ...
+:mod:`uring.client.sync` has the client for blocking code, and :mod:`uring.client.asyncio` that for
+asyncio.  Of the names here, only ``Client`` needs Twisted::
+
+    async with Client("127.0.0.1:8081") as client:
+        await client.put("beep", "boop")
 
 What goes wrong is raised as one of :mod:`uring.errors`; its ``definite`` says whether the request
 may still take effect.
@@ -13,21 +13,31 @@ may still take effect.
 from __future__ import annotations
 
 from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from uring.client.client import Client
     from uring.client.elections import Election, Leader, Leadership
     from uring.client.fencing import LockLost
-    from uring.client.keyspace import Item, Page, TxnResult, compare, delete_op, get_op, put_op
+    from uring.client.keyspace import (
+        Item,
+        Page,
+        Swap,
+        TxnResult,
+        compare,
+        delete_op,
+        get_op,
+        put_op,
+    )
     from uring.client.locks import Lock, LockTimeout
     from uring.client.partitions.owners import Owner
     from uring.client.partitions.partition import Partition
     from uring.client.partitions.shared import Partitions
-    from uring.client.rest import RingNode, Swap
+    from uring.client.rest import RingNode
+    from uring.client.subscription import Subscription
     from uring.client.transport import Reply
     from uring.client.watch import Change, Snapshot, Watch
-    from uring.client.websocket import Subscription, WebSocketSession
+    from uring.client.websocket import WebSocketSession
 
 __all__ = [
     "Change",
@@ -57,19 +67,28 @@ __all__ = [
     "put_op",
 ]
 
-_MODULES = (
-    *("keyspace", "rest", "client", "watch", "fencing", "locks", "elections"),
-    *("partitions.partition", "partitions.owners", "partitions.shared"),
-)
-"""Where these names are, the modules that are imported fastest first."""
+_MODULES = {
+    "client": ("Client",),
+    "elections": ("Election", "Leader", "Leadership"),
+    "fencing": ("LockLost",),
+    "keyspace": ("Item", "Page", "Swap", "TxnResult", "compare", "delete_op", "get_op", "put_op"),
+    "locks": ("Lock", "LockTimeout"),
+    "partitions.owners": ("Owner",),
+    "partitions.partition": ("Partition",),
+    "partitions.shared": ("Partitions",),
+    "rest": ("RingNode",),
+    "subscription": ("Subscription",),
+    "transport": ("Reply",),
+    "watch": ("Change", "Snapshot", "Watch"),
+    "websocket": ("WebSocketSession",),
+}
 
+if not TYPE_CHECKING:  # which would take every name for a valid one
 
-def __getattr__(name: str) -> Any:
-    """Import a name when it is first used: most programs need few of them."""
-    if name in __all__:
-        for module in _MODULES:
-            found = getattr(import_module(f"{__name__}.{module}"), name, None)
-            if found is not None:
-                globals()[name] = found
-                return found
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    def __getattr__(name: str) -> object:
+        """Import a name when it is first used: most programs need few of them."""
+        for module, names in _MODULES.items():
+            if name in names:
+                globals()[name] = getattr(import_module(f"{__name__}.{module}"), name)
+                return globals()[name]
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

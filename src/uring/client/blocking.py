@@ -8,9 +8,12 @@ import time
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, TypeVar
 
+from uring.client.authorities import authorities
 from uring.client.endpoints import SECURE
 from uring.client.errors import tls_failed, unreachable
 from uring.client.transport import CONNECT_SECONDS, Answer, Limits, Request, Transport
+
+__all__ = ["BlockingTransport", "authorities", "run"]
 
 T = TypeVar("T")
 
@@ -22,27 +25,6 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
     except StopIteration as done:
         return done.value  # type: ignore[no-any-return]
     raise RuntimeError("the coroutine waits for something else than a blocking client")
-
-
-def authorities(file: str | None, certificate: tuple[str, str] | None = None) -> ssl.SSLContext:
-    """Return a context that trusts the authorities in ``file``, or those of the system.
-
-    ``certificate`` has the files of the client's own certificate and its key.  Raises ValueError if
-    a file cannot be used.
-    """
-    try:
-        context = ssl.create_default_context(cafile=file)
-    except OSError as error:  # includes SSLError
-        raise ValueError(f"{file}: {error.strerror}") from None
-    # Set by default since Python 3.13.  It refuses certificates without key identifiers, which
-    # many private authorities issue, and which the client for Twisted accepts.
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    if certificate is not None:
-        try:
-            context.load_cert_chain(*certificate)
-        except OSError as error:
-            raise ValueError(f"{' and '.join(certificate)}: {error.strerror}") from None
-    return context
 
 
 class BlockingTransport(Transport):
@@ -83,7 +65,7 @@ class BlockingTransport(Transport):
         try:
             connection.request(request.method, request.path, request.body, headers)
             response = connection.getresponse()
-            return Answer.of(response.status, response.read())
+            return Answer.of(response.status, response.read(), response.getheader("ETag", ""))
         except TimeoutError as error:
             self._disconnect()
             raise request.unanswered(f"no answer from {endpoint} in {limit:.3g} s") from error

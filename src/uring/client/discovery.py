@@ -16,9 +16,7 @@ from pathlib import Path
 
 import orjson
 
-DEFAULT_ENDPOINT = "127.0.0.1:8080"
-"""Where a node listens by default."""
-
+from uring.client.endpoints import DEFAULT_ENDPOINT
 
 DIRECTORY = Path(f"/tmp/uring-{os.getuid()}")
 

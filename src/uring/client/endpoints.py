@@ -5,6 +5,10 @@ from __future__ import annotations
 import re
 
 SECURE = "https://"
+ETCD = ("etcd://", "etcds://")
+"""The beginnings of the address of an etcd cluster."""
+DEFAULT_ENDPOINT = "127.0.0.1:8080"
+"""Where a node listens by default."""
 _ENDPOINT = re.compile(
     r"(?:http://|(https://))?(\[[0-9A-Fa-f:.%\w]+\]|[A-Za-z0-9._-]+):([0-9]{1,5})/?"
 )
@@ -19,3 +23,9 @@ def endpoint(text: str) -> str:
             "10.0.0.1:8080"
         )
     return f"{found[1] or ''}{found[2]}:{int(found[3])}"
+
+
+def host_and_port(address: str) -> tuple[str, int]:
+    """Split a result of :func:`endpoint`; an IPv6 address loses its brackets."""
+    host, _, port = address.removeprefix(SECURE).rpartition(":")
+    return host.strip("[]"), int(port)

@@ -34,6 +34,14 @@ class WrongCertificate(TlsFailed):
     code = "wrong_certificate"
 
 
+class InvalidValue(BadRequest, ValueError):
+    """An argument has a value that is not allowed; nothing was sent."""
+
+
+class InvalidType(BadRequest, TypeError):
+    """An argument has the wrong type; nothing was sent."""
+
+
 class ProtocolError(UringError):
     """The answer does not come from a node of uring; the request may have taken effect."""
 
@@ -109,3 +117,9 @@ def parsing(answer: object, expected: str) -> Iterator[None]:
         yield
     except (AttributeError, KeyError, TypeError, ValueError) as error:
         raise ProtocolError(f"the answer is not {expected}: {answer!r:.200}") from error
+
+
+def field(found: Any, name: str) -> Any:
+    """Return a field of a JSON object; raises ProtocolError if it is missing."""
+    with parsing(found, f"an object with {name!r}"):
+        return found[name]

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Coroutine, Mapping, Sequence
-from typing import Any, TypeVar, cast
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
+from typing import Any, ParamSpec, TypeVar
 
 from attrs import define, field
-from twisted.internet.defer import CancelledError, Deferred
 
+from uring.client.arguments import check_timeout
+from uring.client.key_calls import KeyCalls, as_list
 from uring.client.keyspace import TxnResult, Value, compare, get_op, put_op
-from uring.client.rest import RestClient
+from uring.client.runtime.base import Condition, Future, Runtime, resolve
 from uring.errors import Conflict
 
+P = ParamSpec("P")
 T = TypeVar("T")
 
 
@@ -24,10 +27,18 @@ class FencedKey:
     """The base of locks and partitions."""
 
     token: int = field(default=0, init=False)
-    """The fencing token, greater than those of all previous holders; 0 if the key is not held."""
-    _calls: RestClient = field(init=False)
+    """The fencing token, greater than those of all previous holders; 0 if it is not held."""
+    _calls: KeyCalls = field(init=False)
+    _runtime: Runtime = field(init=False)
+    _changed: Condition = field(init=False)
+    """Notified when the key is acquired, lost or released."""
     _loss: LockLost | None = field(default=None, init=False)
-    _loss_waiters: dict[Deferred[LockLost], None] = field(factory=dict, init=False)
+    _loss_waiters: dict[Future[LockLost], None] = field(factory=dict, init=False)
+
+    @property
+    def is_held(self) -> bool:
+        """Whether the key is certainly held now."""
+        raise NotImplementedError
 
     @property
     def key(self) -> str:
@@ -45,13 +56,25 @@ class FencedKey:
         return compare(self.key, "created", self.token)
 
     def when_lost(self) -> Awaitable[LockLost]:
-        """Return a Deferred that fires when the key may be lost, but never after its release."""
-        waiter: Deferred[LockLost] = Deferred(lambda it: self._loss_waiters.pop(it, None))
+        """Return a Deferred or future that fires when the key may be lost, never after release."""
+        return self._when_lost()
+
+    def _when_lost(self) -> Future[LockLost]:
+        waiter: Future[LockLost] = self._runtime.future()
         if self._loss is not None:
-            waiter.callback(self._loss)
+            waiter.set_result(self._loss)
         else:
             self._loss_waiters[waiter] = None
+            waiter.add_done_callback(lambda _: self._loss_waiters.pop(waiter, None))
         return waiter
+
+    async def wait_lost(self, timeout: float | None = None) -> bool:
+        """Wait until the key is lost or released, but for at most ``timeout`` seconds.
+
+        Return True if it is not held any more, so that the work must stop.
+        """
+        timeout = check_timeout("timeout", timeout)
+        return await self._changed.until(lambda: not self.is_held, timeout)
 
     async def txn(
         self,
@@ -65,7 +88,9 @@ class FencedKey:
         """
         if not self.token:
             raise LockLost(f"{self.title} is not held")
-        done = await self._calls.txn([self.fence, *compare], then, [get_op(self.key)])
+        done = await self._calls.txn(
+            [self.fence, *as_list("compare", compare)], then, [get_op(self.key)]
+        )
         if done.succeeded:
             return done
         own = done.results[0]
@@ -78,19 +103,44 @@ class FencedKey:
         """Store ``value``, and return its revision.  Raises LockLost if nothing was stored."""
         return (await self.txn(then=[put_op(key, value)])).revision
 
-    async def run(self, work: Coroutine[Any, Any, T]) -> T:
+    async def run(self, work: Awaitable[T]) -> T:
         """Await ``work``, and cancel it when the key is lost; then raise LockLost."""
-        running = Deferred.fromCoroutine(work)
-        lost = cast("Deferred[Any]", self.when_lost())
-        lost.addCallbacks(lambda _: running.cancel(), lambda failure: failure.trap(CancelledError))
-        try:
-            return await running
-        except CancelledError:
+        if not hasattr(work, "__await__"):
+            raise TypeError(f"run() needs a coroutine, as in run(work()), and not {work!r}")
+        running, lost = self._runtime.start(work), self._when_lost()
+
+        def stop(lost: object) -> None:
             if self._loss is not None:
-                raise self._loss from None
-            raise
+                running.cancel()
+
+        lost.add_done_callback(stop)
+        try:
+            result = await running.join()
+        except self._runtime.Cancelled:
+            if self._loss is None or self._runtime.is_cancelling():
+                raise
+            raise self._loss from None
         finally:
-            lost.cancel()
+            resolve(lost, None)  # type: ignore[arg-type]
+        self._check()
+        if self._loss is not None:
+            raise self._loss
+        return result
+
+    async def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+        """Call blocking code in a thread of its own, and return its result.
+
+        A thread cannot be cancelled, so this returns or raises only after the thread has ended; the
+        code should look at :attr:`is_held` from time to time.  Raises LockLost as :meth:`run` does.
+        """
+        self._runtime.check_blocking(function)
+        if not self.is_held:
+            self._check()
+            raise self._loss or LockLost(f"{self.title} is not held")
+        return await self.run(self._runtime.to_thread(partial(function, *args, **kwargs)))
+
+    def _check(self) -> None:
+        """Notice a loss that only the clock shows, because the event loop was blocked."""
 
     def _lose(self, reason: str) -> None:
         if self._loss is not None:
@@ -98,4 +148,5 @@ class FencedKey:
         self._loss = LockLost(f"{self.title} is lost: {reason}")
         waiters, self._loss_waiters = self._loss_waiters, {}
         for waiter in waiters:
-            waiter.callback(self._loss)
+            resolve(waiter, self._loss)
+        self._changed.notify()

@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable
-from typing import Any
+from collections.abc import AsyncGenerator, Iterable
+from typing import TYPE_CHECKING
 
 from uring.client.keyspace import Item, from_json, parse_item
 from uring.client.watch import Change
 
+if TYPE_CHECKING:
+    from uring.client.base import BaseClient
+
 
 async def follow(
-    client: Any, prefix: str, start: int | None = None
-) -> AsyncIterator[tuple[dict[str, Item], Iterable[str]]]:
+    client: BaseClient, prefix: str, start: int | None = None
+) -> AsyncGenerator[tuple[dict[str, Item], Iterable[str]], None]:
     """Yield all keys that begin with ``prefix``, and the names of those that have changed.
 
     The first result has the present keys, and another one follows each change.  The results share
     one dictionary, until all keys are read again.  With ``start``, only changes from this revision
-    on are read, and no older keys.
+    on are read, and no older keys.  Events do not name leases, so changed keys have none.
     """
     keys: dict[str, Item] = {}
     snapshot: dict[str, Item] = {}

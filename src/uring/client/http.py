@@ -1,8 +1,8 @@
-"""Requests by Twisted."""
+"""Requests by treq."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import treq
@@ -20,56 +20,36 @@ from uring.client.transport import CONNECT_SECONDS, Answer, Limits, Request, Tra
 from uring.errors import Unavailable
 
 
-class TwistedTransport(Transport):
-    """Sends requests in Twisted's reactor, over persistent connections."""
+class TreqClient:
+    """Sends requests over persistent connections; see :class:`uring.client.network.Network`."""
 
     def __init__(
-        self,
-        endpoints: Sequence[str],
-        reactor: Any,
-        limits: Limits,
-        http: Any = None,
-        trust: TlsTrust | None = None,
-        token: str | None = None,
+        self, reactor: Any, addresses: AddressRotation, trust: TlsTrust, http: Any = None
     ) -> None:
-        super().__init__(endpoints, limits, token)
-        self.addresses = AddressRotation(reactor)
         self._reactor = reactor
-        self._seconds = monotonic_clock(reactor)
-        self._pool = HTTPConnectionPool(reactor, persistent=True)
+        self.pool = HTTPConnectionPool(reactor, persistent=True)
         # The pool must not repeat a write whose connection was closed in the meantime.
-        self._pool.retryAutomatically = False
-        wait = min(CONNECT_SECONDS, self.attempt_seconds)
-        agent = Agent(self.addresses, trust or TlsTrust(), connectTimeout=wait, pool=self._pool)
-        self._http: Any = http or treq.client.HTTPClient(agent)
+        self.pool.retryAutomatically = False
+        agent = Agent(addresses, trust, connectTimeout=CONNECT_SECONDS, pool=self.pool)
+        self.http: Any = http or treq.client.HTTPClient(agent)
 
-    def move_on(self) -> None:
-        super().move_on()
-        if not self._current:
-            # All names were tried: another node may answer at another address of a name.
-            self.addresses.first += 1
-            self._pool.closeCachedConnections()
-
-    async def close(self) -> None:
-        await self._pool.closeCachedConnections()
-
-    async def _pause(self, seconds: float) -> None:
-        await deferLater(self._reactor, seconds)
-
-    async def _send(self, request: Request, endpoint: str, limit: float) -> Answer:
-        sending = Deferred.fromCoroutine(self._exchange(request, endpoint, treq.content))
+    async def send(
+        self, request: Request, headers: Mapping[str, str], endpoint: str, limit: float
+    ) -> Answer:
+        sending = Deferred.fromCoroutine(self._exchange(request, headers, endpoint, treq.content))
         try:
             return await sending.addTimeout(limit, self._reactor)
         except defer.TimeoutError as error:
             raise request.unanswered(f"no answer from {endpoint} in {limit:.3g} s") from error
 
-    async def fetch(self, path: str, write: Callable[[bytes], object]) -> None:
-        """Pass the body at ``path`` to ``write`` in pieces, however large it is.
-
-        Raises Unavailable if the body is incomplete, or if no piece comes for the time of one
-        attempt, and what ``write`` raises.
-        """
-        endpoint, limit = self.endpoint, self.attempt_seconds
+    async def fetch(
+        self,
+        path: str,
+        headers: Mapping[str, str],
+        endpoint: str,
+        limit: float,
+        write: Callable[[bytes], object],
+    ) -> None:
         failure: Exception | None = None
 
         def fail(error: Exception) -> None:
@@ -92,7 +72,9 @@ class TwistedTransport(Transport):
 
         late = Unavailable(f"no answer from {endpoint} in {limit:.3g} s")
         timer = self._reactor.callLater(limit, fail, late)
-        running = Deferred.fromCoroutine(self._exchange(Request("GET", path), endpoint, read))
+        running = Deferred.fromCoroutine(
+            self._exchange(Request("GET", path), headers, endpoint, read)
+        )
         try:
             (await running).expect(200)
         except CancelledError:
@@ -102,16 +84,21 @@ class TwistedTransport(Transport):
                 timer.cancel()
 
     async def _exchange(
-        self, request: Request, endpoint: str, read: Callable[[Any], Any]
+        self,
+        request: Request,
+        headers: Mapping[str, str],
+        endpoint: str,
+        read: Callable[[Any], Any],
     ) -> Answer:
         """Send a request, and ``read`` the body of the response."""
         scheme = "" if endpoint.startswith(SECURE) else "http://"
         url = f"{scheme}{endpoint}{request.path}".encode("ascii")
-        headers = {**self._authorization, **request.headers}
+        headers = {**headers, **request.headers}
         options = {"headers": headers, "data": request.body, "unbuffered": True}
         try:
-            response = await cancellable(self._http.request(request.method, url, **options))
-            return Answer.of(response.code, await cancellable(read(response)) or b"")
+            response = await cancellable(self.http.request(request.method, url, **options))
+            etag = response.headers.getRawHeaders("ETag", [""])[0]
+            return Answer.of(response.code, await cancellable(read(response)) or b"", etag)
         except CancelledError:
             raise
         except (network.ConnectError, network.DNSLookupError) as error:
@@ -119,3 +106,39 @@ class TwistedTransport(Transport):
         except Exception as error:
             why = f"the connection to {endpoint} was lost ({type(error).__name__}: {error})"
             raise tls_failure(endpoint, error) or request.unanswered(why) from error
+
+
+class TwistedTransport(Transport):
+    """Sends all requests by HTTP, in Twisted's reactor."""
+
+    def __init__(
+        self,
+        endpoints: Sequence[str],
+        reactor: Any,
+        limits: Limits,
+        http: Any = None,
+        trust: TlsTrust | None = None,
+        token: str | None = None,
+    ) -> None:
+        super().__init__(endpoints, limits, token)
+        self.addresses = AddressRotation(reactor)
+        self._reactor = reactor
+        self._seconds = monotonic_clock(reactor)
+        self._treq = TreqClient(reactor, self.addresses, trust or TlsTrust(), http)
+        self._pool, self._http = self._treq.pool, self._treq.http
+
+    def move_on(self) -> None:
+        super().move_on()
+        if not self._current:
+            # All names were tried: another node may answer at another address of a name.
+            self.addresses.first += 1
+            self._pool.closeCachedConnections()
+
+    async def close(self) -> None:
+        await self._pool.closeCachedConnections()
+
+    async def _pause(self, seconds: float) -> None:
+        await deferLater(self._reactor, seconds)
+
+    async def _send(self, request: Request, endpoint: str, limit: float) -> Answer:
+        return await self._treq.send(request, self._authorization, endpoint, limit)

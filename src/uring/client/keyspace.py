@@ -7,7 +7,7 @@ from typing import Any
 
 from attrs import frozen
 
-from uring.client.errors import parsing
+from uring.client.errors import InvalidType, parsing
 
 Value = str | bytes
 """A text, or bytes that are not UTF-8."""
@@ -34,6 +34,14 @@ class Page:
 
 
 @frozen
+class Swap:
+    """Whether a compare-and-swap stored; ``current`` is the value found when it did not."""
+
+    stored: bool
+    current: Value | None = None
+
+
+@frozen
 class TxnResult:
     """Whether the comparisons held, and the result of each operation of the branch taken."""
 
@@ -54,9 +62,21 @@ def parse_item(found: Any) -> Item:
         )
 
 
+def check_value(value: Any) -> Any:
+    """Return ``value``.  Raises InvalidType unless it is a text or bytes."""
+    if not isinstance(value, str | bytes | bytearray | memoryview):
+        raise InvalidType(
+            f"a value must be str or bytes, not {type(value).__name__}; convert it, for example "
+            "by str() or json.dumps()"
+        )
+    return value
+
+
 def to_json(value: Value) -> Any:
     """Return a value as it is in JSON: a text, or {"base64": ...} for bytes."""
-    return {"base64": b64encode(value).decode()} if isinstance(value, bytes) else value
+    if isinstance(value, str):
+        return value
+    return {"base64": b64encode(check_value(value)).decode()}
 
 
 def from_json(found: Any) -> Value:

@@ -5,23 +5,20 @@ from __future__ import annotations
 from bisect import insort
 from collections.abc import Callable, Iterator, MutableSequence
 from contextlib import contextmanager, suppress
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Literal
 
 from attrs import define, field
-from twisted.internet import defer
-from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.task import deferLater
-from twisted.logger import Logger
 
-from uring.client.reactor import monotonic_clock
-from uring.client.rest import RestClient
-from uring.client.witness import WatchedLease, Witness
+from uring.client.key_calls import KeyCalls
+from uring.client.runtime.base import Cancellable, Runtime
 from uring.client.witness_program import BY_WITNESS, BY_WORKER, KILL_AT, MARGIN
 from uring.errors import NotFound, UringError
 
+if TYPE_CHECKING:
+    from uring.client.witness import WatchedLease, Witness
+
 RENEWALS = 3
 """The number of renewals within the TTL of a lease, of which two may fail."""
-_log = Logger(namespace="uring.client")
 
 
 @define(eq=False)
@@ -37,8 +34,8 @@ class HeldLease:
     this process is killed if it still uses the lease shortly before the lease can end.
     """
 
-    calls: RestClient
-    reactor: Any
+    calls: KeyCalls
+    runtime: Runtime
     ttl: float
     on_lost: Callable[[str], None]
     witness: Witness | None = None
@@ -46,15 +43,12 @@ class HeldLease:
     on_stuck: Literal["kill"] | None = None
     id: int = field(default=0, init=False)
     is_lost: bool = field(default=False, init=False)
-    _seconds: Callable[[], float] = field(init=False)
     _times: MutableSequence[float] = field(factory=lambda: [0.0] * 3, init=False)
     """See :data:`uring.client.witness_program.BY_WORKER`."""
     _kill_times: list[float] = field(factory=list, init=False)
     _watched: WatchedLease | None = field(default=None, init=False)
-    _renewing: Deferred[None] | None = field(default=None, init=False)
-
-    def __attrs_post_init__(self) -> None:
-        self._seconds = monotonic_clock(self.reactor)
+    _renewing: Cancellable | None = field(default=None, init=False)
+    """The timer of the next renewal, or its task."""
 
     @property
     def seconds_left(self) -> float:
@@ -64,19 +58,22 @@ class HeldLease:
         """
         times = self._times
         valid_until = times[BY_WORKER] and max(times[BY_WORKER], times[BY_WITNESS])
-        return max(0.0, valid_until - self._seconds())
+        return max(0.0, valid_until - self.runtime.seconds())
 
     async def begin(self) -> None:
         """Create the lease.  Raises UringError."""
-        sent_at = self._seconds()
+        sent_at = self.runtime.seconds()
         self.id = await self.calls.grant(self.ttl)
+        self.keep(sent_at)
+
+    def keep(self, sent_at: float) -> None:
+        """Begin to renew the lease :attr:`id`, which was asked for at the time ``sent_at``."""
         self._renewed(sent_at)
-        renewing = Deferred.fromCoroutine(self._renew())
-        self._renewing = renewing.addCallbacks(self._lose, self._failed)
+        self._renew_after(self.ttl / RENEWALS - (self.runtime.seconds() - sent_at))
 
     async def end(self) -> None:
         """Revoke the lease with all its keys.  If this raises UringError, the lease expires."""
-        self._give_up()
+        self.give_up()
         try:
             if self.id:
                 # NotFound: it has expired, or was revoked by a request whose answer was lost.
@@ -87,7 +84,7 @@ class HeldLease:
 
     def stop(self) -> None:
         """Stop renewing: the lease expires."""
-        self._give_up()
+        self.give_up()
         watched, self._watched = self._watched, None
         if watched is not None:
             watched.release()
@@ -96,7 +93,7 @@ class HeldLease:
     @contextmanager
     def killed_after(self, seconds: float) -> Iterator[None]:
         """Let the witness kill this process if the block takes longer than ``seconds``."""
-        kill_at = self._seconds() + seconds
+        kill_at = self.runtime.seconds() + seconds
         insort(self._kill_times, kill_at)
         self._set_kill_time()
         try:
@@ -115,7 +112,7 @@ class HeldLease:
         is_watched = self._watched is not None and self._watched.is_connected
         if self.witness is not None and not is_watched:  # it was not started yet, or was killed
             self._watched = self.witness.watch(
-                self._check,
+                self.check,
                 self._times,
                 lease=self.id,
                 ttl=self.ttl,
@@ -125,37 +122,57 @@ class HeldLease:
             if self._watched is not None:
                 self._times = self._watched.times
 
-    def _check(self) -> None:
-        if not self.is_lost and not self.seconds_left:
+    def check(self) -> None:
+        """Report a loss whose timer has not fired yet, because the event loop was blocked."""
+        if self._renewing is not None and not self.seconds_left:
             self._lose(self._not_renewed)
 
-    def _give_up(self) -> None:
+    def give_up(self) -> None:
         """Stop using and renewing the lease."""
         self._times[BY_WORKER] = 0.0
         renewing, self._renewing = self._renewing, None
         if renewing is not None:
             renewing.cancel()
 
-    async def _renew(self) -> str:
-        """Renew the lease until it is lost; return the reason."""
-        pause = interval = self.ttl / RENEWALS
-        while True:
-            await deferLater(self.reactor, min(pause, self.seconds_left))
+    def _renew_after(self, seconds: float) -> None:
+        wait = max(0.0, min(seconds, self.seconds_left))
+        self._renewing = self.runtime.call_later(wait, self._start_renewal)
+
+    def _start_renewal(self) -> None:
+        timer = self._renewing
+        renewal = self.runtime.spawn(self._renew())
+        if self._renewing is timer:  # unless the renewal has ended already
+            self._renewing = renewal
+
+    async def _renew(self) -> None:
+        """Renew the lease once; then set the timer for the next time, or report the loss."""
+        interval, sent_at, reason = self.ttl / RENEWALS, self.runtime.seconds(), ""
+        try:
             if not self.seconds_left:
-                return self._not_renewed
-            sent_at = self._seconds()
-            # The new TTL counts from ``sent_at``, so a slow call would hardly extend the lease.
-            renewing: Deferred[Any] = Deferred.fromCoroutine(self.calls.keep_alive(self.id))
-            renewing.addTimeout(min(interval, self.seconds_left), self.reactor)
-            try:
-                await renewing
-                self._renewed(sent_at)
-                pause = interval
-            except NotFound:
-                return "the lease has ended"
-            except (UringError, defer.TimeoutError) as error:
-                _log.info("a lease is not renewed: {error}", error=error)
-                pause = interval / 4
+                reason = self._not_renewed
+            else:
+                # The new TTL counts from ``sent_at``: a slow call would hardly extend the lease.
+                limit = min(interval, self.seconds_left)
+                await self.runtime.timeout(limit, self.calls.keep_alive(self.id))
+                if self.seconds_left:  # otherwise, ``is_held`` may have been False already
+                    self._renewed(sent_at)
+        except NotFound:
+            reason = "the lease has ended"
+        except (UringError, TimeoutError) as error:
+            self.runtime.log.info("a lease is not renewed: {error}", error=error)
+            interval /= 4
+        except self.runtime.Cancelled:
+            raise
+        except Exception as error:
+            self.runtime.log.failure("a lease is not renewed any more")
+            reason = f"renewing it failed: {error}"
+        if self._renewing is None:
+            return
+        if reason:
+            self._renewing = None
+            self._lose(reason)
+        else:
+            self._renew_after(interval)
 
     @property
     def _not_renewed(self) -> str:
@@ -163,13 +180,8 @@ class HeldLease:
 
     def _lose(self, reason: str) -> None:
         if self.on_stuck == "kill":  # unless :meth:`end` or :meth:`stop` is called first
-            insort(self._kill_times, self._seconds() + self.ttl * MARGIN / 2)
+            insort(self._kill_times, self.runtime.seconds() + self.ttl * MARGIN / 2)
             self._set_kill_time()
-        self._give_up()
+        self.give_up()
         self.is_lost = True
         self.on_lost(reason)
-
-    def _failed(self, failure: Any) -> None:
-        if not failure.check(CancelledError):
-            _log.failure("a lease is not renewed any more", failure=failure)
-            self._lose(f"renewing it failed: {failure.value}")

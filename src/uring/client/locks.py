@@ -1,66 +1,39 @@
-"""Locks as in Chubby: fair, held under a lease, and with a token that fences writes.
-
-Each process that wants the lock NAME creates a key ``NAME/<lease in 16 hexadecimal digits>``, which
-is attached to its lease.  The key that was created first has the lock, and the revision at which it
-was created is the fencing token: that of the next holder is greater.  Every other process watches
-the key before its own, so that only one of them wakes up when a holder leaves.
-"""
+"""Locks as in Chubby: fair, held under a lease, and with a token that fences writes."""
 
 from __future__ import annotations
 
-import re
-from typing import Any, Self, TypeVar
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any, Self
 
 from attrs import define, field
-from twisted.internet import defer
-from twisted.internet.defer import CancelledError, Deferred
-from twisted.logger import Logger
 
-from uring.client.fencing import FencedKey
-from uring.client.keyspace import Item, Value, compare, get_op, put_op
+from uring.client.arguments import check_timeout, check_ttl
+from uring.client.fencing import FencedKey, LockLost
+from uring.client.keyspace import Value, check_value
 from uring.client.lease import HeldLease
-from uring.client.rest import RestClient
-from uring.client.watch import Snapshot
-from uring.errors import Conflict, NotFound, UringError
+from uring.client.lock_queue import Place, check_name
+from uring.client.runtime.base import Condition, Task
+from uring.errors import Conflict, UringError
+
+if TYPE_CHECKING:
+    from uring.client.base import BaseClient
+
+__all__ = ["Lock", "LockLost", "LockTimeout", "check_name"]
 
 TTL_SECONDS = 10.0
 """The default time for which a lock outlives its holder."""
 RELEASE_SECONDS = 5.0
 """Time-out of a release: after it, the lock is free when its lease expires."""
 
-_LEASE = re.compile(r"[0-9a-f]{16}")
-_log = Logger(namespace="uring.client")
-T = TypeVar("T")
-
 
 class LockTimeout(Conflict):
     """The lock was not free within the given time."""
 
 
-def check_name(name: str) -> str:
-    """Return ``name``.  Raises ValueError if it is not valid for a lock or an election."""
-    if not name or name.endswith("/") or not name.isprintable():
-        raise ValueError(f"{name!r}: a name has printable characters, and does not end with /")
-    return name
-
-
-async def read_queue(calls: RestClient, name: str) -> tuple[list[Item], int]:
-    """Return the keys of the lock ``name``, that of the holder first, and their revision."""
-    found: list[Item] = []
-    revision, cursor = 0, None
-    while True:
-        page = await calls.page(f"{name}/", cursor, 1000)
-        # Later pages may include newer keys, but all keys of the first page's revision are found.
-        revision = revision or page.revision
-        found += [item for item in page.items if is_lock_key(name, item.key)]
-        cursor = page.cursor
-        if cursor is None:
-            return sorted(found, key=lambda item: item.created), revision
-
-
-def is_lock_key(name: str, key: str) -> bool:
-    """Tell whether ``key`` belongs to the lock or election ``name``."""
-    return key.startswith(f"{name}/") and bool(_LEASE.fullmatch(key, len(name) + 1))
+def _check_wait(wait: float | None) -> float | None:
+    return check_timeout("wait", wait)
 
 
 @define(eq=False)
@@ -70,21 +43,25 @@ class Lock(FencedKey):
     ``async with`` acquires and releases it; its end raises LockLost if the lock was lost meanwhile.
     """
 
-    _client: Any
-    """The :class:`uring.client.Client`."""
+    _client: BaseClient
     name: str = field(converter=check_name)
-    ttl: float
-    wait: float | None
-    value: Value
+    ttl: float = field(converter=check_ttl)
+    wait: float | None = field(converter=_check_wait)
+    value: Value = field(converter=check_value)
     witness: bool = False
     _lease: HeldLease | None = field(default=None, init=False)
+    _place: Place | None = field(default=None, init=False)
     _acquired: bool = field(default=False, init=False)
-    _queueing: Deferred[None] | None = field(default=None, init=False)
-    _guarding: Deferred[None] | None = field(default=None, init=False)
+    _guarding: Task[None] | None = field(default=None, init=False)
+    """Follows the queue, first until the lock is acquired, and then until it is lost."""
+    _releasing: Task[None] | None = field(default=None, init=False)
+    _end_interrupts: Callable[[], bool] | None = field(default=None, init=False)
+    """None unless the lock is used in a block, whose end reports a loss."""
+    _in_loop: Callable[[Callable[[], object]], None] = field(init=False)
 
     def __attrs_post_init__(self) -> None:
-        self._calls = RestClient(self._client._transport.for_lease(self.ttl))
-        self._client._locks.add(self)
+        self._runtime = self._client._runtime
+        self._changed = Condition(self._runtime)
 
     @property
     def key(self) -> str:
@@ -107,21 +84,30 @@ class Lock(FencedKey):
 
     @property
     def title(self) -> str:
+        """The name of the lock in messages."""
         return f"the lock {self.name!r}"
 
     async def __aenter__(self) -> Self:
         await self.acquire()
+        self._end_interrupts = self._runtime.interrupt_on(self._when_lost())
         return self
 
     async def __aexit__(self, kind: Any, *raised: object) -> None:
         if kind is GeneratorExit:
             # The coroutine was discarded, perhaps in another thread, and cannot await anything.
-            reactor = self._client.reactor
-            reactor.callFromThread(lambda: Deferred.fromCoroutine(self.release()))
+            self._in_loop(lambda: self._runtime.spawn(self.release()))
             return
+        if (
+            self._end_interrupts is not None
+            and self._end_interrupts()
+            and kind is self._runtime.Cancelled
+        ):
+            kind = None
         await self.release()
-        if kind is None and self._loss is not None:
-            raise self._loss
+        if self._loss is not None and kind is not LockLost:
+            if kind is None:
+                raise self._loss from None
+            self._runtime.log.warn("{loss}", loss=self._loss)  # the other error is raised
 
     async def acquire(self) -> int:
         """Wait for the lock; return its fencing token.
@@ -132,131 +118,124 @@ class Lock(FencedKey):
         """
         if self._lease is not None:
             raise RuntimeError("a Lock can be acquired only once; call client.lock() again")
-        acquiring = Deferred.fromCoroutine(self._acquire())
-        if self.wait:
-            acquiring.addTimeout(self.wait, self._client.reactor, onTimeoutCancel=self._timed_out)
+        self._releasing, self._in_loop = None, self._runtime.threadsafe()
+        self._calls = self._client._lease_calls(self.ttl)
+        self._client._state.resources[self] = None
+        deadline = self._runtime.seconds() + self.wait if self.wait else None
         try:
-            await acquiring
-        except Exception:  # includes CancelledError, but not GeneratorExit, after which await fails
+            while not await self._queue_up(deadline):
+                self._runtime.log.info("the place in the queue for {name} is lost", name=self.name)
+        except GeneratorExit:
+            self._in_loop(lambda: self._runtime.spawn(self.release()))
+            raise
+        except BaseException:
             await self.release()
             raise
         return self.token
 
     async def release(self) -> None:
-        """Release the lock, within some seconds.
+        """Release the lock, within some seconds, also if this call is cancelled.
 
         Never raises: if no node can be reached, the lock is free when its lease expires.
         """
+        self._check()
+        was_held, valid_for = bool(self.token), self._lease.seconds_left if self._lease else 0.0
         self._acquired, self.token, self._loss_waiters = False, 0, {}
+        if self._place is not None and self._releasing is None:
+            self._releasing = self._runtime.start(self._leave(self._place, was_held, valid_for))
+        self._changed.notify()
+        if self._releasing is not None:
+            timer = self._runtime.call_later(min(self.ttl, RELEASE_SECONDS), self._releasing.cancel)
+            try:
+                await self._releasing.finish()
+            finally:
+                timer.cancel()
+
+    async def _leave(self, place: Place, was_held: bool, valid_for: float) -> None:
+        valid_until = self._runtime.seconds() + valid_for
+        self._place = None
         if self._guarding is not None:
             self._guarding.cancel()
-        if self._lease is None:
-            return
-        ending = Deferred.fromCoroutine(self._lease.end())
-        ending.addTimeout(min(self.ttl, RELEASE_SECONDS), self._client.reactor)
         try:
-            await ending
-        except (UringError, defer.TimeoutError) as error:
-            _log.info("{name} is free when its lease ends: {error}", name=self.name, error=error)
+            # Later, the lease may have expired only because the release has taken so long.
+            if not await place.leave(was_held) and self._runtime.seconds() < valid_until:
+                self._report_loss("its key was removed")
+        except (UringError, self._runtime.Cancelled) as error:  # the latter is the time-out
+            log = self._runtime.log
+            log.info("{name} is free when its lease ends: {error}", name=self.name, error=error)
 
     async def _abandon(self) -> None:
         """Stop waiting for the lock, or renewing its lease, because the client is closed.
 
         The lease of a holder is not revoked, because its work may take some time to end.
         """
-        if self._queueing is not None:
-            self._queueing.cancel()  # ends acquire()
-            await self.release()
-        elif self._acquired:
-            assert self._lease is not None and self._guarding is not None
-            self._lease.stop()
+        if self.token:
+            assert self._place is not None and self._guarding is not None
+            self._place.lease.stop()
+            self._place.close()
             self._guarding.cancel()
             self._lose("the client was closed")
+        else:
+            await self.release()  # which ends acquire()
 
-    def _timed_out(self, result: Any, seconds: float) -> Any:
-        raise LockTimeout(f"the lock {self.name!r} was not free within {seconds:g} s")
+    async def _queue_up(self, deadline: float | None) -> bool:
+        """Wait for the lock at a new place; return False if the place was lost meanwhile."""
+        runtime, former = self._runtime, self._place
+        witness = self._client.witness if self.witness else None
+        self._lease = HeldLease(self._calls, runtime, self.ttl, self._lose, witness)
+        on_gone = partial(self._lose, "its key was removed")
+        self._place = place = Place(self._client, self.name, self._lease, on_gone)
+        self._guarding = guarding = runtime.start(self._follow(place, former), self._changed.notify)
 
-    async def _acquire(self) -> None:
-        """Queue up for the lock, and once more if the lease is lost meanwhile."""
-        while not self._acquired:
-            self._lease = lease = HeldLease(
-                self._calls,
-                self._client.reactor,
-                self.ttl,
-                self._lease_lost,
-                self._client.witness if self.witness else None,
-            )
-            self._queueing = Deferred.fromCoroutine(self._queue_up(lease))
-            try:
-                await self._queueing
-            except CancelledError:
-                if not lease.is_lost:
-                    raise
-            finally:
-                self._queueing = None
-            if not self._acquired:
-                lease.stop()
-                _log.info("the place in the queue for {name} is lost", name=self.name)
+        def is_over() -> bool:
+            is_lost = place.is_gone or place.lease.is_lost
+            return bool(self.token or guarding.is_done or is_lost or self._releasing)
 
-    async def _queue_up(self, lease: HeldLease) -> None:
-        """Create the key, and wait until it is the first one, or until it is deleted."""
-        await lease.begin()
-        token = await self._create_key(lease)
-        while True:
-            queue, revision = await read_queue(self._calls, self.name)
-            ahead = [item.key for item in queue if item.created < token]
-            if not lease.seconds_left or not any(item.created == token for item in queue):
-                return
-            if not ahead:
-                break
+        left = None if deadline is None else deadline - runtime.seconds()
+        if not await self._changed.until(is_over, left):
+            raise LockTimeout(f"the lock {self.name!r} was not free within {self.wait:g} s")
+        if self._releasing is not None:
+            raise runtime.Cancelled
+        if not self.token:
+            if guarding.is_done:
+                guarding.result()
+            guarding.cancel()
+            place.close()
+            place.lease.stop()
+        return bool(self.token)
+
+    async def _follow(self, place: Place, former: Place | None) -> None:
+        """Enter the queue, take the lock when it is free, and notice when its key is removed."""
+        if former is not None and not former.is_gone:
+            # A new leader may have given its lease the whole time again.
+            with suppress(UringError, TimeoutError):
+                await self._runtime.timeout(self.ttl / 3, former.leave(False))
+        await place.enter(self.value)
+        while not (place.is_first or place.is_gone):
             if self.wait == 0:
                 raise LockTimeout(f"another process has the lock {self.name!r}")
-            await self._wait_for_removal(ahead[-1], revision + 1)
-        self.token, self._acquired = token, True
-        self._guarding = Deferred.fromCoroutine(self._guard(revision))
-        # Without the watch, the lease still tells whether the lock is held.
-        self._guarding.addErrback(lambda failure: failure.trap(CancelledError, UringError))
+            await place.advance()
+        if place.is_gone or not place.lease.seconds_left or self._releasing is not None:
+            return
+        self.token, self._acquired = place.token, True
+        self._changed.notify()
+        with suppress(UringError):  # without news, the lease still tells whether the lock is held
+            while self._acquired:
+                await place.advance()
 
-    async def _create_key(self, lease: HeldLease) -> int:
-        """Create the key, unless an earlier attempt has; return the revision of its creation.
-
-        Returns 0 if the lease has ended.
-        """
-        put = put_op(self.key, self.value, lease.id)
-        absent = compare(self.key, "created", 0)
-        try:
-            done = await self._calls.txn([absent], [put], [get_op(self.key)], repeatable=True)
-        except Conflict:
-            try:
-                await self._calls.keep_alive(lease.id)
-            except NotFound:
-                return 0
-            raise
-        existing = done.results[0]
-        return done.revision if existing is None or done.succeeded else existing.created
-
-    async def _wait_for_removal(self, key: str, start: int) -> None:
-        """Return when ``key`` was removed after ``start``, or when the queue must be read again."""
-        async with self._client.watch("kv", prefix=key, start=start) as watch:
-            async for news in watch:
-                if isinstance(news, Snapshot) or news.event.get("Delete", {}).get("key") == key:
-                    return
-
-    async def _guard(self, revision: int) -> None:
-        """Lose the lock once its key was removed although the lease has not ended."""
-        while True:
-            await self._wait_for_removal(self.key, revision + 1)
-            queue, revision = await read_queue(self._calls, self.name)
-            if not any(item.created == self.token for item in queue):
-                return self._lose("its key was removed")
-
-    def _lease_lost(self, reason: str) -> None:
-        if self._acquired:
-            self._lose(reason)
-        elif self._queueing is not None:
-            self._queueing.cancel()
+    def _check(self) -> None:
+        if self._acquired and self._lease is not None:
+            self._lease.check()
 
     def _lose(self, reason: str) -> None:
         if self._acquired:
             self._acquired = False
-            super()._lose(reason)
+            self._report_loss(reason)
+        else:
+            self._changed.notify()
+
+    def _report_loss(self, reason: str) -> None:
+        if self._loss is None:
+            if self._end_interrupts is None:
+                self._runtime.log.warn("{lock} is lost: {reason}", lock=self.title, reason=reason)
+            FencedKey._lose(self, reason)

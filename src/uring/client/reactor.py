@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any, TypeVar
@@ -16,6 +15,8 @@ from twisted.internet.interfaces import (
 )
 from zope.interface import implementer
 
+from uring.client.runtime.base import monotonic
+
 T = TypeVar("T")
 
 
@@ -26,8 +27,7 @@ def monotonic_clock(reactor: Any) -> Callable[[], float]:
     """
     if not IReactorCore.providedBy(reactor):  # a test's Clock
         return reactor.seconds  # type: ignore[no-any-return]
-    clock = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-    return lambda: time.clock_gettime(clock)
+    return monotonic
 
 
 def cancellable(inner: Deferred[T]) -> Deferred[T]:

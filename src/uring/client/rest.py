@@ -1,27 +1,20 @@
-"""Calls for keys and values, transactions, leases, the cluster, its tokens, and the ring."""
+"""Calls for the cluster, its tokens and the ring, which only the REST API has."""
 
 from __future__ import annotations
 
-import os
-from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any, cast
-from urllib.parse import quote, urlencode
+from collections.abc import Mapping, Sequence
+from typing import Any
 
-import orjson
-from attrs import evolve, frozen
+from attrs import frozen
 
-from uring.client.errors import parsing
-from uring.client.keyspace import Item, Page, TxnResult, Value, from_json, parse_item
-from uring.client.transport import Answer, Reply, Request, Transport
-from uring.errors import Conflict, NotFound, NotSupported, OutcomeUnknown
+from uring.client.commands import JSON, encode, path, query
+from uring.client.errors import field, parsing
+from uring.client.key_calls import KeyCalls
+from uring.client.keyspace import Swap
+from uring.client.transport import Answer, Reply, Request
+from uring.errors import Conflict, NotFound, OutcomeUnknown
 
-
-@frozen
-class Swap:
-    """Whether a compare-and-swap stored; ``current`` is the value found when it did not."""
-
-    stored: bool
-    current: str | None = None
+__all__ = ["RestClient", "RingNode", "Swap", "parse_ring"]
 
 
 @frozen
@@ -32,43 +25,12 @@ class RingNode:
     vnodes: tuple[int, ...]
 
 
-class RestClient:
-    """A typed method for each route of a node.
+class RestClient(KeyCalls):
+    """A typed method for each route of a node."""
 
-    With ``retry``, every write of keys carries an idempotency key, so that it can be sent again, to
-    another node if need be, when its outcome is unknown.
-    """
-
-    _has_idempotency_keys = True
-    """Whether the nodes support them, as far as this client knows."""
-
-    def __init__(self, transport: Transport) -> None:
-        self._transport = transport
-
-    async def get(self, key: str, *, stale: bool = False, revision: int = 0) -> str | None:
-        """Return the value of ``key``, None if there is none.
-
-        With ``stale``, the node answers at once with the newest value that it knows.  With
-        ``revision``, this is the value at that revision; raises Compacted if it is too old.
-        """
-        answer = await self._ask("GET", path("kv", key) + _query(stale, revision))
-        return None if answer.expect(200, 404).code == 404 else field(answer.data, "value")
-
-    async def put(self, key: str, value: str) -> None:
-        """Store ``value`` under ``key``."""
-        await self._do("POST", path("kv", key), {"value": value})
-
-    async def delete(self, key: str) -> str | None:
-        """Remove ``key``; return the value it had, None if there was none."""
-        return cast("str | None", await self.remove(key))
-
-    async def cas(self, key: str, check: str | None, store: str) -> Swap:
-        """Store ``store`` if ``key`` holds ``check`` (None: does not exist)."""
-        body = {"check": check, "store": store}
-        answer = (await self._ask("POST", path("kv", key, "cas"), body)).expect(201, 409)
-        if answer.code == 201:
-            return Swap(stored=True)
-        return Swap(stored=False, current=field(answer.data, "value"))
+    async def close(self) -> None:
+        """Close the connections that were kept for the next request."""
+        await self._transport.close()
 
     async def batch(
         self, commands: Sequence[tuple[str, Mapping[str, Any]]], *, stale: bool = False
@@ -81,115 +43,12 @@ class RestClient:
         """
         body = [{name: dict(fields)} for name, fields in commands]
         are_reads = all(name == "Get" for name, _ in commands)
-        found = await self._do("POST", "/kv" + _query(stale), body, repeatable=are_reads)
+        found = await self._do("POST", "/kv" + query(stale), body, repeatable=are_reads)
         with parsing(found, "a list of replies"):
             return [
                 Reply(None, int(each["code"]), each["data"], each.get("error"))
                 for each, _ in zip(found, commands, strict=True)
             ]
-
-    async def look(self, key: str, *, stale: bool = False, revision: int = 0) -> Item | None:
-        """Return ``key`` with its revisions, None if there is none; see :meth:`get`."""
-        query = _query(stale, revision, detail="true")
-        answer = await self._ask("GET", path("kv", key) + query)
-        return None if answer.expect(200, 404).code == 404 else parse_item(answer.data)
-
-    async def store(
-        self,
-        key: str,
-        value: Value,
-        *,
-        revision: int | None = None,
-        absent: bool = False,
-        lease: int = 0,
-    ) -> int:
-        """Store ``value`` and return its revision.
-
-        Raises PreconditionFailed if the key is not at ``revision``, or exists although it should be
-        ``absent``.  The end of ``lease`` deletes the key.
-        """
-        headers = {} if revision is None else {"If-Match": f'"{revision}"'}
-        if absent:
-            headers["If-None-Match"] = "*"
-        data = value.encode() if isinstance(value, str) else value
-        query = f"?lease={lease}" if lease else ""
-        answer = await self._do("PUT", path("kv", key) + query, data, headers=headers)
-        return int(field(answer, "revision"))
-
-    async def remove(self, key: str, *, revision: int | None = None) -> Value | None:
-        """Remove ``key`` and return its value, None without one.  Raises PreconditionFailed."""
-        headers = {} if revision is None else {"If-Match": f'"{revision}"'}
-        answer = await self._ask("DELETE", path("kv", key), headers=headers)
-        is_missing = answer.expect(200, 404).code == 404
-        return None if is_missing else from_json(field(answer.data, "value"))
-
-    async def page(
-        self, prefix: str = "", cursor: str | None = None, limit: int = 100, revision: int = 0
-    ) -> Page:
-        """Return up to ``limit`` (1 to 1000) keys that begin with ``prefix``, in order.
-
-        With ``revision``, they are those of that revision.
-        """
-        query = {"prefix": prefix, "limit": str(limit)} | ({"cursor": cursor} if cursor else {})
-        found = await self._do("GET", "/kv" + _query(False, revision, **query))
-        with parsing(found, "a list of keys"):
-            items = tuple(map(parse_item, found["items"]))
-            return Page(items, int(found["revision"]), found.get("cursor"))
-
-    async def keys(self, prefix: str = "", *, revision: int = 0) -> AsyncIterator[Item]:
-        """Iterate over all keys that begin with ``prefix``, in order, page by page.
-
-        With ``revision``, all pages show the same state.
-        """
-        cursor = None
-        while cursor != "":
-            page = await self.page(prefix, cursor, 1000, revision)
-            for each in page.items:
-                yield each
-            cursor = page.cursor or ""
-
-    async def txn(
-        self,
-        compare: Sequence[Mapping[str, Any]] = (),
-        then: Sequence[Mapping[str, Any]] = (),
-        otherwise: Sequence[Mapping[str, Any]] = (),
-        *,
-        repeatable: bool | None = None,
-    ) -> TxnResult:
-        """Run ``then`` if every comparison holds, else ``otherwise``: see :func:`compare`.
-
-        A transaction is ``repeatable`` if it does no harm when it is carried out twice.  Only data
-        in etcd needs this: our own nodes carry out each one once.
-        """
-        body = {"compare": list(compare), "then": list(then), "else": list(otherwise)}
-        found = await self._do("POST", "/txn", body, repeatable=repeatable)
-        with parsing(found, "the result of a transaction"):
-            results = tuple(None if each is None else parse_item(each) for each in found["results"])
-            return TxnResult(bool(found["succeeded"]), int(found["revision"]), results)
-
-    async def grant(self, ttl: float) -> int:
-        """Create a lease of ``ttl`` seconds (from 1) and return its id."""
-        return int(await self._field("id", "POST", "/lease", {"ttl": ttl}))
-
-    async def keep_alive(self, lease: int) -> float:
-        """Renew ``lease``, and return its TTL in seconds; raises NotFound if it has ended."""
-        return float(await self._field("ttl", "POST", f"/lease/{int(lease)}"))
-
-    async def revoke(self, lease: int) -> None:
-        """End ``lease`` and remove its keys; raises NotFound if it has ended already."""
-        await self._remove(f"/lease/{int(lease)}")
-
-    async def lease_keys(self, lease: int) -> list[str]:
-        """Return the keys attached to ``lease``; raises NotFound if it has ended."""
-        return list(await self._field("keys", "GET", f"/lease/{int(lease)}"))
-
-    async def lease_ttl(self, lease: int) -> float:
-        """Return the TTL of ``lease`` in seconds; raises NotFound if it has ended."""
-        return float(await self._field("ttl", "GET", f"/lease/{int(lease)}"))
-
-    async def close(self) -> None:
-        """Close the connections that were kept for the next request."""
-        await self._transport.close()
 
     async def status(self) -> dict[str, Any]:
         """Return the status of the node: id, role, term, leader, members ..."""
@@ -328,7 +187,7 @@ class RestClient:
 
     async def all_partitions(self, stale: bool = False) -> list[dict[str, Any]]:
         """Return all partitions by name, with their workers and the unserved ones."""
-        return await self._do("GET", f"/partitions{_query(stale)}")
+        return await self._do("GET", f"/partitions{query(stale)}")
 
     async def _do(self, method: str, target: str, body: Any = None, **options: Any) -> Any:
         """Send one request, and return the JSON of a successful answer."""
@@ -343,28 +202,16 @@ class RestClient:
         method: str,
         target: str,
         body: Any = None,
-        headers: Mapping[str, str] | None = None,
         repeatable: bool | None = None,
         **options: Any,
     ) -> Answer:
-        """Send one request with a body of bytes, or of JSON; return any answer."""
-        headers = dict(headers or {})
-        if body is not None and not isinstance(body, bytes):
-            body = orjson.dumps(body)
-            headers["Content-Type"] = "application/json"
-        retry = self._transport.limits.retry
-        changes_keys = method != "GET" and target.startswith(("/kv/", "/txn"))
-        # Other requests have the same effect if they are repeated, apart from an additional lease,
-        # which ends by itself.  Exceptions set ``repeatable``.
-        may_repeat = retry and not changes_keys if repeatable is None else repeatable
-        request = Request(method, target, body, headers, repeatable=may_repeat, **options)
-        if retry and changes_keys and self._has_idempotency_keys:
-            headers = {**headers, "Idempotency-Key": os.urandom(16).hex()}
-            answer = await self._transport.ask(evolve(request, headers=headers, repeatable=True))
-            if answer.code != NotSupported.status:
-                return answer
-            self._has_idempotency_keys = False  # the data is in etcd
-        return await self._transport.ask(request)
+        """Send one request with a body of JSON; return any answer."""
+        headers = {} if body is None else JSON
+        data = None if body is None else encode(body)
+        # These requests have the same effect if they are repeated.  Exceptions set ``repeatable``.
+        may_repeat = self._limits.retry if repeatable is None else repeatable
+        request = Request(method, target, data, headers, may_repeat, **options)
+        return await self._transport.ask(request, self._limits)
 
     async def _remove(self, target: str) -> Answer:
         """Send a DELETE; raises NotFound if there was nothing to remove."""
@@ -378,22 +225,3 @@ def parse_ring(answer: Any) -> list[RingNode]:
     """Return the nodes of a ring, in the order of adding.  Raises ProtocolError."""
     with parsing(answer, "a ring"):
         return [RingNode(str(node["id"]), tuple(map(int, node["vnodes"]))) for node in answer]
-
-
-def path(*segments: str) -> str:
-    """Return a path; each segment is escaped, slashes in keys included."""
-    return "".join("/" + quote(segment, safe="") for segment in segments)
-
-
-def field(found: Any, name: str) -> Any:
-    """Return a field of a JSON object; raises ProtocolError if it is missing."""
-    with parsing(found, f"an object with {name!r}"):
-        return found[name]
-
-
-def _query(stale: bool = False, revision: int = 0, /, **query: str) -> str:
-    if revision:
-        query["revision"] = str(revision)
-    if stale:
-        query["consistency"] = "stale"
-    return f"?{urlencode(query)}" if query else ""

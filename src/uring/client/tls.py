@@ -22,8 +22,8 @@ from twisted.internet.ssl import (
 from twisted.web.iweb import IPolicyForHTTPS
 from zope.interface import implementer
 
-from uring.client.blocking import authorities
-from uring.client.endpoints import SECURE
+from uring.client.authorities import authorities
+from uring.client.endpoints import SECURE, host_and_port
 from uring.client.errors import TlsFailed, tls_failed
 
 
@@ -64,12 +64,15 @@ class TlsTrust:
         return optionsForClientTLS(host, trustRoot=self._root, clientCertificate=self._own)
 
     def endpoint(self, reactor: Any, address: str, timeout: float) -> IStreamClientEndpoint:
-        host, _, port = address.removeprefix(SECURE).rpartition(":")
-        host = host.strip("[]")
-        plain = HostnameEndpoint(reactor, host, int(port), timeout=timeout)
+        host, port = host_and_port(address)
+        plain = HostnameEndpoint(reactor, host, port, timeout=timeout)
         if not address.startswith(SECURE):
             return plain
         return wrapClientTLS(self._options(host), plain)
+
+
+Trust = TlsTrust
+"""The name in version 0.1."""
 
 
 def tls_failure(endpoint: str, cause: BaseException) -> TlsFailed | None:

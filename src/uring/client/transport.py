@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+import os
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping, Sequence
-from copy import copy
-from typing import Any, Self
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any, Protocol, Self
 
 import orjson
-from attrs import evolve, frozen
+from attrs import define, frozen
 
 from uring.client import endpoints as addresses
 from uring.client.errors import TlsFailed, Unreachable, error_from, none_reachable
@@ -28,7 +28,7 @@ REPLICATED_ERRORS = (404, 409, 412)
 gets the error of its first attempt.  Other errors say nothing about earlier attempts."""
 
 
-@frozen
+@define(unsafe_hash=True)  # one is made for each call, and a frozen class would be slower
 class Reply:
     """One reply: ``code`` is the status as in HTTP, ``error`` the problem if it was refused."""
 
@@ -48,17 +48,31 @@ class Reply:
         return error_from(self.code, self.error)
 
 
-@frozen
+@define
 class Answer(Reply):
-    """One HTTP response; ``data`` is its JSON, or its text if it is not JSON."""
+    """A reply on the WebSocket or, without ``rid``, an HTTP response with its JSON or text."""
 
     is_repeated: bool = False
     """Whether an earlier attempt, whose answer was lost, may have taken effect."""
+    etag: str = ""
 
     @classmethod
-    def of(cls, code: int, body: bytes) -> Self:
+    def of(cls, code: int, body: bytes, etag: str = "") -> Self:
         data = json_or_text(body)
-        return cls(None, code, data, data)
+        return cls(None, code, data, data, False, etag)
+
+
+class Call(Protocol):
+    """A :class:`Request`, or a :class:`uring.client.commands.Command`."""
+
+    @property
+    def is_read(self) -> bool: ...
+    @property
+    def repeatable(self) -> bool: ...
+    @property
+    def accepts(self) -> int: ...
+    def unanswered(self, reason: str) -> UringError: ...
+    def for_http(self) -> Request | None: ...
 
 
 @frozen
@@ -79,9 +93,10 @@ class Request:
 
     def unanswered(self, reason: str) -> UringError:
         """Return the error for a lost answer: a write may have taken effect."""
-        if self.is_read:
-            return Unavailable(reason)
-        return OutcomeUnknown(f"{reason}; the request may still take effect")
+        return unanswered(self.is_read, reason)
+
+    def for_http(self) -> Self:
+        return self
 
 
 @frozen
@@ -92,6 +107,8 @@ class Limits:
     attempt_timeout: float | None
     retry: bool
     wait_for_ready: bool
+    patience: float | None = None
+    """If given, all nodes are tried again for this time, and ``retry`` only concerns writes."""
 
 
 class Transport(ABC):
@@ -109,6 +126,11 @@ class Transport(ABC):
         self.limits = limits
         self._authorization = authorization(token)
         self._current = 0
+        self.moves = 0
+        """How often :meth:`move_on` was called."""
+        self.has_idempotency_keys = True
+        """Whether the nodes support them, as far as this client knows."""
+        self._key_prefix, self._keys = "", 0
 
     @abstractmethod
     async def _pause(self, seconds: float) -> None:
@@ -129,10 +151,16 @@ class Transport(ABC):
     def endpoint(self) -> str:
         return self.endpoints[self._current]
 
+    def in_order(self) -> list[str]:
+        """Return the endpoints in the order in which they are asked."""
+        return self.endpoints[self._current :] + self.endpoints[: self._current]
+
     @property
     def attempt_seconds(self) -> float:
         """How long to wait for the answer of one node."""
-        limits = self.limits
+        return self._attempt_seconds(self.limits)
+
+    def _attempt_seconds(self, limits: Limits) -> float:
         if limits.attempt_timeout is not None:
             return limits.attempt_timeout
         is_last = not limits.retry and len(self.endpoints) == 1
@@ -141,60 +169,90 @@ class Transport(ABC):
     def move_on(self) -> None:
         """Ask the next node from now on."""
         self._current = (self._current + 1) % len(self.endpoints)
+        self.moves += 1
 
-    def for_lease(self, ttl: float) -> Self:
-        """Return a transport whose calls can be repeated before a lease of this TTL ends."""
-        own, other = self.limits, copy(self)
-        timeout = max(ttl / 3, own.timeout) if own.retry else ttl / 3
+    def move_on_after(self, moves: int) -> None:
+        """Leave the node that was asked when ``moves`` was read, unless another call has."""
+        if self.moves == moves:
+            self.move_on()
+
+    def idempotency_key(self) -> str:
+        """Return a new key.  They ascend, because nodes store such keys faster."""
+        self._keys += 1
+        self._key_prefix = self._key_prefix or os.urandom(12).hex()
+        return f"{self._key_prefix}{self._keys:08x}"
+
+    def lease_limits(self, ttl: float) -> Limits:
+        """Return limits with which a call can be repeated before a lease of this TTL ends."""
+        own = self.limits
+        timeout = max(ttl / 3, own.timeout) if own.retry or own.patience else ttl / 3
         attempt = min(max(ttl / 6, ATTEMPT_SECONDS_MIN), self.attempt_seconds)
-        other.limits = evolve(own, timeout=timeout, attempt_timeout=attempt, retry=True)
-        return other
+        return Limits(timeout, attempt, True, own.wait_for_ready)
 
-    async def ask(self, request: Request) -> Answer:
+    async def ask(self, request: Call, limits: Limits | None = None) -> Answer:
         """Return the answer, or raise UringError if no node could serve the request in time."""
-        deadline = self._seconds() + self.limits.timeout
+        limits = limits or self.limits
+        began, left = self._seconds(), limits.timeout
         pause, is_in_doubt = PAUSE_SECONDS, False
         failures: dict[str, UringError] = {}
         while True:
             for _ in self.endpoints:
-                endpoint = self.endpoint
-                answer, error = await self._attempt(request, endpoint, deadline)
+                endpoint, moves = self.endpoint, self.moves
+                limit = max(PAUSE_SECONDS, min(self._attempt_seconds(limits), left))
+                answer, error = await self._attempt(request, endpoint, limit)
                 if error is None or not _may_try_elsewhere(request, error):
                     return _decided(answer, error, is_in_doubt)
                 failures.pop(endpoint, None)
                 failures[endpoint] = error
                 is_in_doubt = is_in_doubt or not (request.is_read or error.definite)
-                if self.endpoint == endpoint:  # unless another request has done so
-                    self.move_on()
-                left = deadline - self._seconds()
+                self.move_on_after(moves)
+                left = began + limits.timeout - self._seconds()
                 if left <= 0:
                     break
-            if left <= PAUSE_SECONDS or not self._is_worth_another_round(failures):
+            if left <= PAUSE_SECONDS or not _is_worth_another_round(failures, limits, left):
                 raise _failure(failures, is_in_doubt)
             await self._pause(min(pause, left / 2))
+            left = began + limits.timeout - self._seconds()
             pause = min(2 * pause, PAUSE_SECONDS_MAX)
 
+    def _deliver(self, request: Call, endpoint: str, limit: float) -> Awaitable[Answer]:
+        """Send a call to one node as :meth:`_send` does; this class knows only HTTP."""
+        over_http = request.for_http()
+        assert over_http is not None
+        return self._send(over_http, endpoint, limit)
+
     async def _attempt(
-        self, request: Request, endpoint: str, deadline: float
+        self, request: Call, endpoint: str, limit: float
     ) -> tuple[Answer | None, UringError | None]:
         """Return the answer of one node, and the error if it has failed or answered with one."""
-        limit = max(PAUSE_SECONDS, min(self.attempt_seconds, deadline - self._seconds()))
         try:
-            answer = await self._send(request, endpoint, limit)
+            answer = await self._deliver(request, endpoint, limit)
         except UringError as error:
             return None, error
         if answer.code == request.accepts:
             return answer, None
-        if not _is_from_node(request, answer):
+        if answer.rid is None and not _is_from_node(request, answer):
             reason = f"{endpoint} did not answer as a node does ({answer.exception()})"
             return None, request.unanswered(reason)
         return answer, answer.exception() if answer.code >= 400 else None
 
-    def _is_worth_another_round(self, failures: Mapping[str, UringError]) -> bool:
-        if all(isinstance(error, TlsFailed) for error in failures.values()):
-            return False
-        is_down = all(isinstance(error, Unreachable) for error in failures.values())
-        return self.limits.retry and (self.limits.wait_for_ready or not is_down)
+
+def _is_worth_another_round(
+    failures: Mapping[str, UringError], limits: Limits, left: float
+) -> bool:
+    if all(isinstance(error, TlsFailed) for error in failures.values()):
+        return False
+    if limits.patience is not None:
+        return limits.timeout - left < limits.patience
+    is_down = all(isinstance(error, Unreachable) for error in failures.values())
+    return limits.retry and (limits.wait_for_ready or not is_down)
+
+
+def unanswered(is_read: bool, reason: str) -> UringError:
+    """Return the error for a lost answer: a write may have taken effect."""
+    if is_read:
+        return Unavailable(reason)
+    return OutcomeUnknown(f"{reason}; the request may still take effect")
 
 
 def json_or_text(body: bytes) -> Any:
@@ -215,14 +273,14 @@ def authorization(token: str | None) -> dict[str, str]:
     return {"Authorization": f"Bearer {token}"}
 
 
-def _is_from_node(request: Request, answer: Answer) -> bool:
+def _is_from_node(request: Call, answer: Answer) -> bool:
     """Tell whether a node has answered, and not a proxy that may have passed the request on."""
     if answer.code in (404, 503):
         return isinstance(answer.data, Mapping) and "code" in answer.data
     return answer.code >= 400 or request.is_read or not isinstance(answer.data, str)
 
 
-def _may_try_elsewhere(request: Request, error: UringError) -> bool:
+def _may_try_elsewhere(request: Call, error: UringError) -> bool:
     """Tell whether another node may be asked: nothing happened, or it may happen again."""
     may_repeat = request.is_read or request.repeatable
     return isinstance(error, Unavailable) or (not error.definite and may_repeat)
@@ -235,7 +293,8 @@ def _decided(answer: Answer | None, error: UringError | None, is_in_doubt: bool)
     if answer is None:
         assert error is not None
         raise error
-    return evolve(answer, is_repeated=is_in_doubt)
+    answer.is_repeated = is_in_doubt
+    return answer
 
 
 def _failure(failures: Mapping[str, UringError], is_in_doubt: bool) -> UringError:

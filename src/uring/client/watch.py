@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from typing import Any, Self, TypeAlias
+from typing import TYPE_CHECKING, Any, Self, TypeAlias
 
 from attrs import define, field, frozen
-from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.task import deferLater
-from twisted.logger import Logger
 
 from uring.client.errors import error_from
-from uring.client.websocket import Subscription, WebSocketSession
+from uring.client.feeds import Feed
+from uring.client.runtime.base import Condition, Task
+from uring.client.subscription import Subscription
+from uring.client.watch_sources import open_watch
 from uring.errors import Forbidden, Unauthorized, Unavailable, UringError
+
+if TYPE_CHECKING:
+    from uring.client.base import BaseClient
 
 PROGRESS_SECONDS = 5
 """The interval in which a node reports its revision if there are no changes."""
@@ -21,9 +24,7 @@ PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 2.0
 UNAUTHORIZED_SECONDS = 5.0
 """Nodes that are behind reject a new token; after this time, the rejection counts."""
 WAITING_MAX = 1000
-"""News that wait for a slow reader; then the connection is not read until half of them are gone."""
-
-_log = Logger(namespace="uring.client")
+"""News that wait for a slow reader; then the subscription ends until half of them are read."""
 
 
 @frozen
@@ -49,95 +50,120 @@ News: TypeAlias = Change | Snapshot
 
 
 @define(eq=False)
-class Watch(Subscription[Any]):
+class Watch(Subscription[News]):
     """An asynchronous iterator over changes and snapshots, by :meth:`uring.client.Client.watch`."""
 
-    _client: Any
-    """The :class:`uring.client.Client`."""
-    channel: str
+    _client: BaseClient
     prefix: str = ""
     next: int | None = None
     """The revision after the news that were read; a later watch can resume there."""
-    _previous: int | None = field(default=None, init=False)
-    """The value of ``next`` before the last news were read."""
+    _snapshot: bool = False
     _next: int | None = field(init=False)
-    """The revision after the news that were received; the next connection resumes there."""
+    """The revision after the news that were received; the next subscription resumes there."""
     _received_of_next: int = field(default=0, init=False)
     """Changes of the revision ``_next`` that were received already."""
     _repeated: int = field(default=0, init=False)
-    """How many of them the present connection still repeats."""
-    _snapshot: bool = False
+    """How many of them the present subscription still repeats."""
     _end: Exception | None = field(factory=StopAsyncIteration, init=False)  # until it is started
-    _running: Deferred[None] | None = field(default=None, init=False)
-    _socket: WebSocketSession | None = field(default=None, init=False)
+    _running: Task[None] | None = field(default=None, init=False)
+    _feed: Feed = field(init=False)
+    _state_changed: Condition = field(init=False)
+    """Notified when a subscription has begun or ended, or can begin again."""
     _begins: bool = field(default=True, init=False)
     """Whether the next piece of a snapshot is the first one."""
-    _silence: Any = field(default=None, init=False)
-    """The call that leaves a silent node; not active while the connection is not read."""
+    _heard_at: float = field(default=0.0, init=False)
+    _is_full: bool = field(default=False, init=False)
     _subscribed: bool = field(default=False, init=False)
-    """Whether the node has accepted the subscription on the present connection."""
+    """Whether the node has accepted the present subscription."""
     _rejection: UringError | None = field(default=None, init=False)
-    """The error if the node rejected the token on the present connection."""
+    """The error if the node rejected the token for the present subscription."""
 
     def __attrs_post_init__(self) -> None:
         self._next = self.next
+        self._state_changed = Condition(self._client._runtime)
+        self._feed = Feed(self._received, self._state_changed.notify)
 
     def __aiter__(self) -> Self:
         self.start()
         return self
 
     async def __aenter__(self) -> Self:
-        return self.__aiter__()
+        """Start; wait until a node has fixed the first revision, so that it is not a later one."""
+        self.start()
+        try:
+            if self._next is None and not self._snapshot:
+                await self._state_changed.until(
+                    lambda: self._subscribed or self._end, self._client.timeout
+                )
+        except BaseException:
+            await self.close()
+            raise
+        return self
 
     async def __aexit__(self, *raised: object) -> None:
         await self.close()
 
-    async def __anext__(self) -> News:
-        news, following = await super().__anext__()
-        self._previous, self.next = self.next, following
-        is_paused = self._socket is not None and not self._silence.active()
-        if is_paused and len(self._queue.pending) <= WAITING_MAX // 2:
-            self._expect_messages()
-            self._socket.transport.resumeProducing()  # type: ignore[union-attr]
-        return news
+    async def read(self, timeout: float | None = None) -> News | None:
+        """Return the next change or snapshot; None after ``timeout`` seconds, or at the end."""
+        if self._running is None and not self._queue:
+            self.start()
+        if await self._changed.until(lambda: self._queue or self._end, timeout):
+            return await anext(self, None)
+        return None
 
-    def _put_back(self, news: News) -> None:
-        super()._put_back((news, self.next))
-        self.next = self._previous
+    def _take(self) -> News:
+        entry: Any = self._queue.popleft()
+        news, self.next = entry
+        if self._is_full and len(self._queue) <= WAITING_MAX // 2:
+            self._is_full = False
+            self._state_changed.notify()
+        return news
 
     def start(self) -> None:
         """Begin to connect; iterating does that by itself."""
-        if self._running is None and isinstance(self._end, StopAsyncIteration):
+        if isinstance(self._end, StopAsyncIteration):
             self._end = None
-            self._running = Deferred.fromCoroutine(self._run())
-            self._running.addErrback(self._failed)
+            self._client._state.resources[self] = None
+            self._running = self._client._runtime.start(self._run())
 
     async def close(self) -> None:
         """End the watch; news that are waiting can still be read."""
-        running, self._running = self._running, None
-        if running is not None:
-            running.cancel()
-        self._finish()
+        self._stop()
 
-    def _failed(self, failure: Any) -> None:
-        self._running = None
-        if not failure.check(CancelledError):
-            self._finish(failure.value)
+    async def _abandon(self) -> None:
+        self._stop()
+
+    def _stop(self, error: Exception | None = None) -> None:
+        self._feed.close()
+        if self._running is not None:
+            self._running.cancel()
+        self._finish(error)
+        self._state_changed.notify()
 
     async def _run(self) -> None:
+        runtime = self._client._runtime
+        try:
+            await self._subscribe_again_and_again()
+        except Exception as error:
+            if not isinstance(error, runtime.Cancelled):
+                self._finish(error)
+                self._state_changed.notify()
+
+    async def _subscribe_again_and_again(self) -> None:
+        runtime, transport = self._client._runtime, self._client._transport
         pause, rejected_for = PAUSE_SECONDS, 0.0
-        while True:
-            self._subscribed, self._rejection = False, None
+        while self._end is None:
+            self._subscribed, self._rejection, moves = False, None, transport.moves
             try:
-                self._socket = await self._client.connect_websocket()
-                await self._subscribe(self._socket)
+                await self._subscribe()
             except Unavailable as error:
-                _log.debug("a watch goes to another node: {error}", error=error)
+                runtime.log.debug("a watch goes to another node: {error}", error=error)
             except UringError as error:
                 self._rejection = error
-            finally:
-                self._disconnect()
-            self._client.move_on()
+            if self._is_full:
+                await self._state_changed.until(lambda: not self._is_full)
+                continue
+            transport.move_on_after(moves)
             pause = min(2 * pause, PAUSE_SECONDS_MAX)
             if self._rejection is not None:
                 if rejected_for >= UNAUTHORIZED_SECONDS:
@@ -145,12 +171,11 @@ class Watch(Subscription[Any]):
                 rejected_for += pause
             elif self._subscribed:
                 pause, rejected_for = PAUSE_SECONDS, 0.0
-            await deferLater(self._client.reactor, pause)
+            await runtime.sleep(pause)
 
-    async def _subscribe(self, socket: WebSocketSession) -> None:
-        """Subscribe, and return when the connection is closed."""
-        socket.observer = self._received
-        fields: dict[str, Any] = {"rid": 1, "channel": self.channel, "progress": PROGRESS_SECONDS}
+    async def _subscribe(self) -> None:
+        """Subscribe, and return when the subscription has ended, or the node is silent."""
+        fields: dict[str, Any] = {"channel": self.channel, "progress": PROGRESS_SECONDS}
         if self.prefix:
             fields["prefix"] = self.prefix
         if self.channel != "uring":
@@ -159,27 +184,19 @@ class Watch(Subscription[Any]):
             elif self._next is not None:
                 fields["from"] = self._next
         self._repeated = self._received_of_next
-        self._expect_messages()
-        socket.send({"Subscribe": fields})
-        await socket.closed
-
-    def _expect_messages(self) -> None:
-        self._silence = self._client.reactor.callLater(SILENCE_SECONDS, self._disconnect)
-
-    def _disconnect(self) -> None:
-        socket, self._socket = self._socket, None
-        if socket is not None:
-            socket.observer = None
-            if self._silence.active():
-                self._silence.cancel()
-            socket.drop()
+        self._feed.can_move = self.channel != "uring"
+        seconds = self._client._runtime.seconds
+        await open_watch(self._client, fields, self._feed)
+        self._heard_at = seconds()
+        while self._feed.is_open and (left := self._heard_at + SILENCE_SECONDS - seconds()) > 0:
+            await self._state_changed.wait(left)
+        self._feed.close()
 
     def _received(self, message: dict[str, Any]) -> None:
-        if self._silence.active():
-            self._silence.reset(SILENCE_SECONDS)
+        self._heard_at = self._client._runtime.seconds()
         match message:
             case {"Msg": body}:
-                self._changed(body.get("revision", 0), body["msg"], "more" in body)
+                self._add_change(body.get("revision", 0), body["msg"], "more" in body)
             case {"Snapshot": body}:
                 self._add_piece(body)
             case {"Progress": {"revision": revision}}:
@@ -191,11 +208,12 @@ class Watch(Subscription[Any]):
                 if self._next is None and not self._snapshot and self.channel != "uring":
                     self._next = body["revision"] + 1
                     self._advance()
+                self._state_changed.notify()
             case {"Compacted": _}:  # a snapshot follows
                 self._snapshot = self._begins = True
             case {"Ended": body}:
                 error = error_from(body.get("code", Unavailable.status), body.get("error"))
-                _log.debug("a subscription ended: {error}", error=error)
+                self._client._runtime.log.debug("a subscription ended: {error}", error=error)
                 self._refused(error, is_final=isinstance(error, Forbidden))
             case {"code": int(code)} if code >= 400:
                 error = error_from(code, message.get("error"))
@@ -203,10 +221,10 @@ class Watch(Subscription[Any]):
 
     def _advance(self) -> None:
         """Resume from the revision that was received, if all news were read."""
-        if not self._queue.pending:
+        if not self._queue:
             self.next = self._next
 
-    def _changed(self, revision: int, event: dict[str, Any], has_more: bool) -> None:
+    def _add_change(self, revision: int, event: dict[str, Any], has_more: bool) -> None:
         """Take a change; ``has_more`` tells whether another one of the same revision follows."""
         if self.channel != "uring" and "CasConflict" not in event:  # which changes nothing
             if self._next is not None and revision < self._next:
@@ -220,7 +238,7 @@ class Watch(Subscription[Any]):
 
     def _add_piece(self, body: dict[str, Any]) -> None:
         piece = Snapshot(body["revision"], tuple(body["items"]), self._begins, body["last"])
-        self._begins = False
+        self._begins, self._feed.can_move = False, piece.ends
         if piece.ends:
             self._snapshot = False
             self._next, self._received_of_next, self._repeated = piece.revision + 1, 0, 0
@@ -231,13 +249,13 @@ class Watch(Subscription[Any]):
         if isinstance(error, Unauthorized):
             self._rejection = error
         elif is_final:
-            self._finish(error)
-            if self._running is not None:
-                self._running.cancel()
-        self._disconnect()
+            self._stop(error)
+        self._feed.end()
 
     def _put(self, news: News) -> None:
-        self._queue.put((news, self._next))
-        if len(self._queue.pending) >= WAITING_MAX and self._silence.active():
-            self._silence.cancel()
-            self._socket.transport.pauseProducing()  # type: ignore[union-attr]
+        entry: Any = news, self._next
+        self._queue.append(entry)
+        if len(self._queue) >= WAITING_MAX and not self._snapshot:  # which cannot be resumed
+            self._is_full = True
+            self._feed.end()
+        self._changed.notify()

@@ -3,111 +3,74 @@
 from __future__ import annotations
 
 import itertools
-import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any, Generic, Self, TypeVar, cast
+from functools import partial
+from typing import TYPE_CHECKING, Any
 
 import orjson
 from attrs import define, field
-from autobahn.exception import Disconnected
-from autobahn.twisted.websocket import WebSocketClientFactory, WebSocketClientProtocol
-from twisted.internet import defer
-from twisted.internet.defer import CancelledError, Deferred, DeferredQueue
-from twisted.internet.protocol import connectionDone
-from twisted.logger import Logger
-from twisted.python.failure import Failure
 
-from uring.client.endpoints import SECURE
-from uring.client.errors import error_from, none_reachable, unreachable
-from uring.client.reactor import cancellable
-from uring.client.tls import TlsTrust, tls_failure
-from uring.client.transport import CONNECT_SECONDS, Reply, authorization, json_or_text
-from uring.errors import OutcomeUnknown, Overloaded, Unavailable, UringError
+from uring.client.errors import TlsFailed, Unreachable, none_reachable
+from uring.client.framing import NoWebSocket, WebSocket
+from uring.client.runtime.base import Condition, Future, Runtime, resolve
+from uring.client.subscription import Subscription
+from uring.client.transport import Reply, json_or_text
+from uring.errors import OutcomeUnknown, Unavailable, UringError
 
-EVENTS_WAITING_MAX = 10_000
-"""Events that a subscription keeps for a slow reader; then it ends."""
-MESSAGE_BYTES_MAX = 64 * 2**20
+if TYPE_CHECKING:
+    from uring.client.shared_transport import SharedTransport
+
+__all__ = ["Subscription", "WebSocketSession", "connect"]
+
 BATCH_COMMANDS_MAX = 1024
 """The largest number of commands that a node accepts in one message."""
-_STATUS = re.compile(rb"HTTP/1\.[01] ([45][0-9]{2})\b")
-_log = Logger()
 
 EventListener = Callable[[dict[str, Any]], None]
-T = TypeVar("T")
 
 
-@define(eq=False)
-class Subscription(Generic[T]):
-    """The events of one channel, in order: ``async for event in subscription``.
+def _as_runtime(given: Any) -> Runtime:
+    """Return a runtime as it is, and the runtime of a reactor."""
+    if isinstance(given, Runtime):
+        return given
+    from uring.client.runtime.twisted import TwistedRuntime
 
-    Ends when the socket is closed; raises Overloaded when it was not read fast enough.
-    """
-
-    _queue: DeferredQueue[T] = field(factory=DeferredQueue, init=False)
-    _end: Exception | None = field(default=None, init=False)
-
-    def _add(self, event: T) -> None:
-        if len(self._queue.pending) >= EVENTS_WAITING_MAX:
-            self._finish(Overloaded(f"{EVENTS_WAITING_MAX} events were not read in time"))
-        if self._end is None:
-            self._queue.put(event)
-
-    def _finish(self, error: Exception | None = None) -> None:
-        """Raise ``error``, or stop the iteration, after the events that are waiting."""
-        self._end = self._end or error or StopAsyncIteration()
-        while self._queue.waiting:
-            self._queue.waiting.pop(0).errback(self._end)
-
-    def __aiter__(self) -> Self:
-        return self
-
-    async def __anext__(self) -> T:
-        if self._end is not None and not self._queue.pending:
-            raise self._end
-        return await self._queue.get()
-
-    def _put_back(self, event: T) -> None:
-        """Make an event that was read the next one again."""
-        if self._queue.waiting:
-            self._queue.put(event)
-        else:
-            self._queue.pending.insert(0, event)
+    return TwistedRuntime(given)
 
 
 @define(eq=False, slots=False)
 class WebSocketSession:
-    """The conversation over one socket, which ``send_text`` and ``hang_up`` belong to."""
+    """The conversation over one socket, which ``send_text`` and ``hang_up`` belong to.
 
-    _reactor: Any
+    Its futures are Deferreds in Twisted, and those of asyncio in asyncio.
+    """
+
+    _runtime: Runtime = field(converter=_as_runtime)
     _send_text: Callable[[bytes], None]
     _hang_up: Callable[[], None]
     _timeout: float
-    transport: Any = None
-    """The connection; None in tests."""
-    _close_waiters: list[Deferred[None]] = field(factory=list, init=False)
+    _abort: Callable[[], None] | None = None
+    _close_waiters: list[Future[None]] = field(factory=list, init=False)
     observer: Callable[[dict[str, Any]], None] | None = field(default=None, init=False)
     """Gets every message instead of the session: a watch has its own protocol."""
     _rids: Iterator[int] = field(factory=lambda: itertools.count(1), init=False)
-    _waiting: dict[int, Deferred[Reply]] = field(factory=dict, init=False)
+    _waiting: dict[int, Callable[[Reply | UringError], None]] = field(factory=dict, init=False)
     _listeners: dict[str, list[EventListener]] = field(factory=dict, init=False)
     _close_reason: str | None = field(default=None, init=False)
 
     @property
-    def closed(self) -> Deferred[None]:
-        """A new Deferred, which fires when the connection is closed by either side."""
-        waiter: Deferred[None] = Deferred()
+    def closed(self) -> Future[None]:
+        """A new future, which fires when the connection is closed by either side."""
+        waiter: Future[None] = self._runtime.future()
         if self._close_reason is None:
             self._close_waiters.append(waiter)
         else:
-            waiter.callback(None)
+            waiter.set_result(None)
         return waiter
 
     def drop(self) -> None:
         """Close the connection at once, without a closing handshake."""
-        if self.transport is not None:
-            self.transport.abortConnection()
-        elif self._close_reason is None:
-            self._hang_up()
+        if self._close_reason is None:
+            (self._abort or self._hang_up)()
 
     def send(self, message: dict[str, Any] | list[dict[str, Any]]) -> None:
         """Send a message; raises Unavailable if the connection is closed."""
@@ -124,19 +87,19 @@ class WebSocketSession:
         """Choose the protocol ("KV", "MRing", ...) of the commands that follow."""
         (await self.request("Select", protocol=protocol)).expect(200)
 
-    def request(self, command: str, **fields: Any) -> Deferred[Reply]:
-        """Send one command of the selected protocol; the Deferred fires with its reply.
+    def request(self, command: str, **fields: Any) -> Future[Reply]:
+        """Send one command of the selected protocol; the future fires with its reply.
 
         Fails with OutcomeUnknown if the connection is lost, or if no reply comes in time.
         """
         rid = next(self._rids)
-        return self._reply_to(rid, {command: {"rid": rid, **fields}})
+        return self._ask({command: {"rid": rid, **fields}}, [rid])
 
-    def request_as(self, protocol: str, command: str, **fields: Any) -> Deferred[Reply]:
+    def request_as(self, protocol: str, command: str, **fields: Any) -> Future[Reply]:
         """Send one command of ``protocol``, whichever is selected."""
         rid = next(self._rids)
         message = {command: {"rid": rid, **fields}}
-        return self._reply_to(rid, {"As": {"protocol": protocol, "cmd": message}})
+        return self._ask({"As": {"protocol": protocol, "cmd": message}}, [rid])
 
     async def execute_as(self, protocol: str, command: str, **fields: Any) -> Any:
         """Send one command of ``protocol``; return the data of its reply, raise if refused."""
@@ -154,26 +117,48 @@ class WebSocketSession:
         """Remove ``key``; return the value it had."""
         return (await self.request_as("KV", "Delete", key=key)).expect(200, 404).data
 
-    def batch(self, commands: Sequence[tuple[str, Mapping[str, Any]]]) -> Deferred[list[Reply]]:
+    def batch(self, commands: Sequence[tuple[str, Mapping[str, Any]]]) -> Future[list[Reply]]:
         """Send up to 1024 commands of the selected protocol in one message.
 
-        ``commands`` are (name, fields), such as ("Put", {"key": "k", "store": "v"}).  The Deferred
+        ``commands`` are (name, fields), such as ("Put", {"key": "k", "store": "v"}).  The future
         fires with their replies in the same order; each may be a refusal.  The commands are no
         transaction.
         """
         if not 0 < len(commands) <= BATCH_COMMANDS_MAX:
             raise ValueError(f"a batch must have 1 to {BATCH_COMMANDS_MAX} commands")
         numbered = [(next(self._rids), name, fields) for name, fields in commands]
-        self.send([{name: {"rid": rid, **fields}} for rid, name, fields in numbered])
-        replies = [self._reply_to(rid) for rid, _, _ in numbered]
-        return defer.gatherResults(replies, consumeErrors=True).addErrback(first_error)
+        message = [{name: {"rid": rid, **fields}} for rid, name, fields in numbered]
+        return self._ask(message, [rid for rid, _, _ in numbered])
 
-    def _reply_to(self, rid: int, message: dict[str, Any] | None = None) -> Deferred[Reply]:
-        """Send ``message``, unless it was sent already, and return the reply."""
-        if message is not None:
-            self.send(message)
-        reply = self._waiting[rid] = Deferred(lambda _: self._waiting.pop(rid, None))  # type: ignore[arg-type]
-        return reply.addTimeout(self._timeout, self._reactor, onTimeoutCancel=_timed_out)
+    def _ask(self, message: Any, rids: list[int]) -> Future[Any]:
+        """Send a command or a list of them, and return the future of the reply or the replies."""
+        self.send(message)
+        future = self._runtime.future()
+        replies: dict[int, Reply] = {}
+
+        def answer(rid: int, reply: Reply | UringError) -> None:
+            if future.done():
+                return
+            if isinstance(reply, UringError):
+                future.set_exception(reply)
+                return
+            replies[rid] = reply
+            if len(replies) == len(rids):
+                future.set_result([*map(replies.get, rids)] if isinstance(message, list) else reply)
+
+        def expire() -> None:
+            text = f"no reply in {self._timeout:g} s; the command may still take effect"
+            answer(0, OutcomeUnknown(text))
+
+        def forget(future: object) -> None:
+            timer.cancel()
+            for rid in rids:
+                self._waiting.pop(rid, None)
+
+        self._waiting.update({rid: partial(answer, rid) for rid in rids})
+        timer = self._runtime.call_later(self._timeout, expire)
+        future.add_done_callback(forget)
+        return future
 
     def listen(self, channel: str, listener: EventListener) -> None:
         """Subscribe to "kv", "mring", or "uring"; ``listener`` is called with each event."""
@@ -183,9 +168,9 @@ class WebSocketSession:
 
     def subscribe(self, channel: str) -> Subscription[dict[str, Any]]:
         """Subscribe to a channel; the events are iterated over with ``async for``."""
-        subscription = Subscription[dict[str, Any]]()
+        subscription = Subscription[dict[str, Any]](Condition(self._runtime), channel)
         self.listen(channel, subscription._add)
-        self.closed.addBoth(lambda _: subscription._finish())
+        self.closed.add_done_callback(lambda _: subscription._finish())
         return subscription
 
     def text_received(self, payload: bytes) -> None:
@@ -198,17 +183,17 @@ class WebSocketSession:
                 case {"Msg": {"channel": str(channel), "msg": dict(event)}}:
                     self._publish(channel, event)
                 case {"Selected": {"rid": int(rid)}} if rid in self._waiting:
-                    self._waiting.pop(rid).callback(Reply(rid, 200, None))
+                    self._waiting.pop(rid)(Reply(rid, 200, None))
                 case {"rid": int(rid), "code": int(code)} if rid in self._waiting:
                     reply = Reply(rid, code, message.get("data"), message.get("error"))
-                    self._waiting.pop(rid).callback(reply)
+                    self._waiting.pop(rid)(reply)
 
     def _publish(self, channel: str, event: dict[str, Any]) -> None:
         for listener in self._listeners.get(channel, ()):
             try:
                 listener(event)
             except Exception:
-                _log.failure("a listener of {channel} failed", channel=channel)
+                self._runtime.log.failure("a listener of {channel} failed", channel=channel)
 
     def connection_lost(self, reason: str) -> None:
         """Fail the requests that wait for a reply, and end the subscriptions."""
@@ -216,101 +201,40 @@ class WebSocketSession:
             self._close_reason = reason
             waiting, self._waiting = self._waiting, {}
             text = f"the connection was lost ({reason}); the command may still take effect"
-            for reply in waiting.values():
-                reply.errback(OutcomeUnknown(text))
+            for answer in waiting.values():
+                answer(OutcomeUnknown(text))
             for waiter in self._close_waiters:
-                waiter.callback(None)
+                resolve(waiter, None)
 
 
-def _timed_out(result: Any, seconds: float) -> Any:
-    raise OutcomeUnknown(f"no reply in {seconds:g} s; the command may still take effect")
+def first_error(failure: Any) -> Any:
+    """Return the Failure of the first of several Deferreds that failed."""
+    return getattr(failure.value, "subFailure", failure)
 
 
-def first_error(failure: Failure) -> Failure:
-    """Return the failure of the first of several replies that failed."""
-    if isinstance(failure.value, defer.FirstError):
-        return failure.value.subFailure
-    return failure
-
-
-class _Protocol(WebSocketClientProtocol):  # type: ignore[misc]
-    """Connects autobahn with the session."""
-
-    factory: Any
-    session: WebSocketSession | None = None
-
-    def connectionLost(self, reason: Failure = connectionDone) -> None:
-        self._lost = cast(BaseException, reason.value)  # onClose gets only a text
-        super().connectionLost(reason)
-
-    def onOpen(self) -> None:
-        factory = self.factory
-        self.session = WebSocketSession(
-            factory.reactor, self.send_text, self.sendClose, factory.timeout, self.transport
-        )
-        factory.opened.callback(self.session)
-
-    def send_text(self, payload: bytes) -> None:
-        try:
-            self.sendMessage(payload)
-        except Disconnected as error:
-            raise Unavailable("the connection is closing; nothing was sent") from error
-
-    def onMessage(self, payload: bytes, isBinary: bool) -> None:
-        if self.session is not None:
-            self.session.text_received(payload)
-
-    def onClose(self, wasClean: bool, code: int | None, reason: str | None) -> None:
-        reason = reason or f"code {code}"
-        if self.session is not None:
-            self.session.connection_lost(reason)
-        elif not self.factory.opened.called:
-            failure = tls_failure(self.factory.endpoint, self._lost) or self._refusal(reason)
-            self.factory.opened.errback(failure)
-
-    def _refusal(self, reason: str) -> UringError:
-        """Return the error that the node has answered the handshake with."""
-        head, _, body = self.data.partition(b"\r\n\r\n")
-        status = _STATUS.match(head)
-        if status is None:
-            return Unavailable(f"the WebSocket could not be opened: {reason}")
-        error = error_from(int(status[1]), json_or_text(body))
-        return error if error.definite else Unavailable(str(error))  # nothing was sent yet
-
-
-async def connect(
-    reactor: Any, address: str, timeout: float, trust: TlsTrust, token: str | None = None
-) -> WebSocketSession:
-    """Open the WebSocket of ``address``.
+async def connect(runtime: Runtime, transport: SharedTransport, timeout: float) -> WebSocketSession:
+    """Open a WebSocket to the present endpoint.
 
     Raises Unavailable if that fails or takes longer than ``timeout`` seconds, and Unauthorized if
-    the node does not accept ``token``.
+    the node does not accept the token.
     """
-    scheme = "wss" if address.startswith(SECURE) else "ws"
-    url = f"{scheme}://{address.removeprefix(SECURE)}/uring"
-    factory: Any = WebSocketClientFactory(url, reactor=reactor, headers=authorization(token))
-    factory.protocol = _Protocol
-    factory.noisy = False
-    factory.timeout = timeout
-    factory.endpoint = address
-    factory.opened = Deferred()
-    factory.setProtocolOptions(
-        openHandshakeTimeout=timeout,
-        closeHandshakeTimeout=min(timeout, 1.0),
-        maxMessagePayloadSize=MESSAGE_BYTES_MAX,
-        maxFramePayloadSize=MESSAGE_BYTES_MAX,
+
+    def send_text(text: bytes) -> None:
+        if not socket.is_open:
+            raise Unavailable("the connection is closing; nothing was sent")
+        socket.send(text)
+
+    session = WebSocketSession(
+        runtime, send_text, lambda: socket.close(), timeout, lambda: socket.abort()
     )
-    protocol: Any = None
+    socket = WebSocket(runtime, session.text_received, session.connection_lost)
     try:
-        endpoint = trust.endpoint(reactor, address, min(timeout, CONNECT_SECONDS))
-        protocol = await cancellable(endpoint.connect(factory))
-        return await factory.opened
-    except UringError:
+        await transport.open(socket, timeout)
+    except TlsFailed:
         raise
-    except CancelledError:
-        if protocol is not None:
-            protocol.transport.abortConnection()
-        raise
-    except Exception as error:
-        failure = tls_failure(address, error) or unreachable(address, error)
-        raise none_reachable([failure]) from error
+    except Unreachable as error:
+        raise none_reachable([error]) from error
+    except NoWebSocket as error:
+        refusal = error.answer.exception() if error.answer and error.answer.code >= 400 else error
+        raise refusal if refusal.definite else Unavailable(str(refusal)) from None
+    return session

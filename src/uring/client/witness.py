@@ -14,33 +14,28 @@ from contextlib import ExitStack, suppress
 from typing import Any
 
 from attrs import define, field
-from twisted.internet.interfaces import IReadDescriptor
-from twisted.internet.task import deferLater
-from twisted.logger import Logger
-from zope.interface import implementer
 
 from uring.client import witness_program
-from uring.client.transport import Transport, authorization
+from uring.client.runtime.base import Runtime
+from uring.client.transport import authorization
 from uring.client.witness_program import MEMORY_BYTES, RELEASED, VARIABLE, WAKE, receive
 
-_log = Logger(namespace="uring.client")
 
-
-@implementer(IReadDescriptor)
 @define(eq=False)
 class WatchedLease:
     """The connection to the witness for one lease; both processes share the memory ``times``."""
 
     times: MutableSequence[float]
     _channel: socket.socket
-    _reactor: Any
+    _runtime: Runtime
     _on_wake: Callable[[], None]
     """Called when the lease may have ended, although timers have not fired."""
     is_connected: bool = field(default=True, init=False)
+    _stop_reading: Callable[[], object] = field(init=False)
 
     def __attrs_post_init__(self) -> None:
         self._channel.setblocking(False)
-        self._reactor.addReader(self)
+        self._stop_reading = self._runtime.add_reader(self._channel.fileno(), self._read)
 
     def wake(self) -> None:
         """Let the witness read the times again."""
@@ -56,24 +51,16 @@ class WatchedLease:
             self._channel.send(message)
 
     def _disconnect(self) -> None:
-        self.is_connected = False
-        self._reactor.removeReader(self)
-        self._channel.close()
+        if self.is_connected:
+            self.is_connected = False
+            self._stop_reading()
+            self._channel.close()
 
-    def fileno(self) -> int:
-        return self._channel.fileno()
-
-    def logPrefix(self) -> str:
-        return "uring.client"
-
-    def doRead(self) -> None:
-        if receive(self._channel):
+    def _read(self) -> None:
+        if self.is_connected and receive(self._channel):
             self._on_wake()
         else:
             self._disconnect()
-
-    def connectionLost(self, reason: Any) -> None:
-        """The reactor has stopped."""
 
 
 @define(eq=False)
@@ -83,8 +70,9 @@ class Witness:
     Without a witness, leases are renewed by this process alone, and expire when it is gone.
     """
 
-    _reactor: Any
-    _transport: Transport
+    _runtime: Runtime
+    _endpoints: Callable[[], list[str]]
+    """Returns the endpoints, the best one first."""
     _ca: str | None
     _token: str | None
     _is_etcd: bool = False
@@ -111,10 +99,9 @@ class Witness:
 
         :class:`uring.client.witness_program.LeaseWatcher` describes the other arguments.
         """
-        current, endpoints = self._transport.endpoint, self._transport.endpoints
         order |= {
             "pid": os.getpid(),
-            "endpoints": sorted(endpoints, key=lambda each: each != current),
+            "endpoints": self._endpoints(),
             "headers": authorization(self._token),
             "ca": self._ca,
             "is_etcd": self._is_etcd,
@@ -127,11 +114,11 @@ class Witness:
             os.environ.pop(VARIABLE, None)  # the next renewal starts another witness
             self._warn(f"there is no witness for the leases: {error}")
             return None
-        return WatchedLease(memory, channel, self._reactor, on_wake)
+        return WatchedLease(memory, channel, self._runtime, on_wake)
 
     def _warn(self, problem: str) -> None:
         if not self._has_failed:
-            _log.warn("{problem}", problem=problem)
+            self._runtime.log.warn("{problem}", problem=problem)
         self._has_failed = True
 
     def _send(self, order: bytes, times: Iterable[float]) -> tuple[socket.socket, Any]:
@@ -153,7 +140,7 @@ class Witness:
             self._warn(f"the witness of the leases ended with exit code {code}; another one starts")
             self._disconnect()
         if self._control is None:
-            self._control = _inherited() or self._start()
+            self._control = _inherited(self._runtime) or self._start()
             self._control.setblocking(False)
         return self._control
 
@@ -161,7 +148,7 @@ class Witness:
         own, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with other:
             self._process = subprocess.Popen(
-                [_interpreter(), "-I", "-S", witness_program.__file__],
+                [interpreter(), "-I", "-S", witness_program.__file__],
                 cwd="/",
                 stdin=other.fileno(),
                 stdout=subprocess.DEVNULL,
@@ -182,10 +169,10 @@ class Witness:
         if process is not None:
             process.kill()
             while process.poll() is None:
-                await deferLater(self._reactor, 0.002)
+                await self._runtime.sleep(0.002)
 
 
-def _inherited() -> socket.socket | None:
+def _inherited(runtime: Runtime) -> socket.socket | None:
     """Return the connection to the witness that is the parent of this process, if there is one."""
     descriptor, _, inode = os.environ.get(VARIABLE, "").partition(":")
     try:
@@ -193,11 +180,11 @@ def _inherited() -> socket.socket | None:
         if descriptor and os.fstat(int(descriptor)).st_ino == int(inode):
             return socket.socket(fileno=os.dup(int(descriptor)))
     except (OSError, ValueError) as error:
-        _log.info("the witness that started this process is not used: {error}", error=error)
+        runtime.log.info("the witness that started this process is not used: {error}", error=error)
     return None
 
 
-def _interpreter() -> str:
+def interpreter() -> str:
     """Return the path of a Python interpreter.
 
     Raises FileNotFoundError if there is none.  If Python is embedded in another program,

@@ -45,11 +45,12 @@ _SECURE = "https://"
 _PASSED_ON = {
     getattr(signal, name)
     for name in ("SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGUSR1", "SIGUSR2", "SIGWINCH")
+    if hasattr(signal, name)  # Windows imports this module for its constants
 }
 
 
 def seconds() -> float:
-    """Read the clock that :func:`uring.client.reactor.monotonic_clock` reads."""
+    """Read the clock that :func:`uring.client.runtime.base.monotonic` reads."""
     return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
@@ -242,7 +243,7 @@ class LeaseWatcher(Thread):
 
 
 def _tls_context(ca: str | None, certificate: list[str] | None) -> Any:
-    """Return the same context as :func:`uring.client.blocking.authorities`."""
+    """Return the same context as :func:`uring.client.authorities.authorities`."""
     import ssl
 
     context = ssl.create_default_context(cafile=ca)

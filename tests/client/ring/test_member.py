@@ -154,7 +154,8 @@ class OwnershipTests(SynchronousTestCase):
             self.joined.append(fields.get("add", True))
         if command == "FinishHandoff":
             status, self.owner = self.after_finish
-        nodes = [{"id": self.owner, "ranges": [[4, self.last]]}]
+        about = {"node": self.owner, "address": "host:9001"}
+        nodes = [{"id": self.owner, "ranges": [[4, self.last]], **about}]
         data = {"lease": 7, "revision": 3, "nodes": nodes, "handoffs": [], "owner": self.owner}
         return succeed(Reply(1, status, data, {"detail": "refused"}))
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import hashlib
 
+from uring.client.arguments import check_number
+from uring.client.key_calls import KeyCalls
 from uring.client.keyspace import compare, get_op, put_op
-from uring.client.rest import RestClient
 from uring.errors import BadRequest, Conflict, NotFound
 
 COUNT_MAX = 1 << 14
@@ -23,12 +24,10 @@ def partition_number(key: str, count: int) -> int:
 
 def check_count(count: int | None) -> int | None:
     """Return ``count``.  Raises ValueError if it is not an allowed number of partitions."""
-    if count is not None and not 1 <= count <= COUNT_MAX:
-        raise ValueError(f"the number of partitions must be from 1 to {COUNT_MAX}, not {count}")
-    return count
+    return None if count is None else check_number("the number of partitions", count, 1, COUNT_MAX)
 
 
-async def create(calls: RestClient, name: str, wanted: int | None) -> int:
+async def create(calls: KeyCalls, name: str, wanted: int | None) -> int:
     """Return the stored number of partitions; store ``wanted`` first if there is none yet."""
     key = key_of(name, "count")
     then = [] if wanted is None else [put_op(key, str(wanted))]
@@ -44,10 +43,10 @@ async def create(calls: RestClient, name: str, wanted: int | None) -> int:
     return wanted
 
 
-async def resize(calls: RestClient, name: str, count: int) -> None:
+async def resize(calls: KeyCalls, name: str, count: int) -> None:
     """Change the number of partitions to a multiple of the present one."""
     key = key_of(name, "count")
-    present = await calls.look(key)
+    present = await calls.get(key, detail=True)
     if present is None:
         raise NotFound(f"there are no partitions {name!r}; the first worker creates them")
     if not 1 <= count <= COUNT_MAX or count % int(present.value):

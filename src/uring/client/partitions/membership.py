@@ -2,57 +2,41 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
+from functools import partial
 from itertools import islice
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import orjson
-from attrs import define, field, frozen
-from attrs.validators import ge, instance_of, le, matches_re
-from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.task import deferLater
-from twisted.logger import Logger
+from attrs import define, field
 
 from uring.client.followed_keys import follow
+from uring.client.key_calls import KeyCalls
 from uring.client.keyspace import Item, delete_op, put_op
 from uring.client.lease import RENEWALS, HeldLease
 from uring.client.partitions.counting import key_of
 from uring.client.partitions.partition import Partition
 from uring.client.partitions.reports import Report
-from uring.client.rest import RestClient
+from uring.client.partitions.worker import Worker
+from uring.client.runtime.base import Cancellable, Condition, Runtime
 from uring.errors import NotFound, UringError
+
+if TYPE_CHECKING:
+    from uring.client.base import BaseClient
 
 RETRY_SECONDS = 0.2
 RELEASES_MAX = 100
 """The most partitions that are released in one transaction."""
-WEIGHT_MAX = 65_535
-_log = Logger(namespace="uring.client")
-
-
-@frozen(kw_only=True)
-class Worker:
-    """The published description of a worker; see :meth:`uring.client.Client.partitions`."""
-
-    name: str = field(validator=matches_re(r"[^\x00-\x1f\x7f]{0,200}"))
-    weight: int = field(validator=[instance_of(int), ge(1), le(WEIGHT_MAX)])
-    zone: str = field(validator=instance_of(str))
-    value: str = field(validator=instance_of(str))
-
-    def text(self, weight: int) -> str:
-        """Return the value of the worker's key, with ``weight`` instead of its own."""
-        about = {"name": self.name, "weight": weight, "zone": self.zone, "value": self.value}
-        return orjson.dumps(about).decode()
 
 
 @define(eq=False)
 class Membership:
-    _client: Any
-    _calls: RestClient
+    _client: BaseClient
+    _calls: KeyCalls
     _partitions: str
     """The name of the partitions."""
     _worker: Worker
-    _make_lease: Callable[[Callable[[str], None]], HeldLease]
     _keeps_on: bool
     """Whether the work continues until a node confirms that the lease has ended."""
     _on_part: Callable[[Partition], None]
@@ -61,26 +45,35 @@ class Membership:
     """The partitions whose work may be running."""
     _lease: HeldLease = field(init=False)
     _report: Report = field(init=False)
-    _end: Deferred[None] = field(factory=Deferred, init=False)
-    """Fires when the lease has ended."""
+    _runtime: Runtime = field(init=False)
+    _changed: Condition = field(init=False)
+    """Notified when the lease has ended, and when work has ended or was released."""
     has_ended: bool = field(default=False, init=False)
     _is_leaving: bool = field(default=False, init=False)
     _keeps_parts: bool = field(default=False, init=False)
     """Whether the partitions wait for this worker to return."""
-    _following: list[Deferred[None]] = field(factory=list, init=False)
+    _following: list[Cancellable] = field(factory=list, init=False)
     """The watches of the worker's partitions, and of its own key."""
-    _renewing: Deferred[None] | None = field(default=None, init=False)
+    _renewing: Cancellable | None = field(default=None, init=False)
     """The renewal of a lease that may have ended, with ``keep_on``."""
     _to_release: dict[str, Partition] = field(factory=dict, init=False)
     """The partitions whose work has ended and that must still be released, by their keys."""
     _is_releasing: bool = field(default=False, init=False)
-    _idle: Deferred[None] | None = field(default=None, init=False)
-    """Fires when no work is running, and all partitions are released."""
     _successors: dict[int, Partition] = field(factory=dict, init=False)
     """The partitions that this worker got again before their former work had ended."""
 
     def __attrs_post_init__(self) -> None:
-        self._lease = self._make_lease(self._lease_lost)
+        self._runtime, worker = self._client._runtime, self._worker
+        self._changed = Condition(self._runtime)
+        self._lease = HeldLease(
+            self._calls,
+            self._runtime,
+            worker.ttl,
+            self._lease_lost,
+            self._client.witness,
+            worker.silent_for,
+            worker.on_stuck,
+        )
 
     def _key(self, *parts: object) -> str:
         return key_of(self._partitions, *parts)
@@ -90,31 +83,34 @@ class Membership:
         try:
             await self._lease.begin()
             lease = self._lease.id
-            self._report = Report(
-                self._calls, self._client.reactor, self._key("reports", lease), lease
-            )
+            self._report = Report(self._calls, self._runtime, self._key("reports", lease), lease)
             joined = await self._store_worker(self._worker.weight, self._report.put_op())
         except UringError:
             with suppress(UringError):
                 await self._lease.end()  # a node may have stored the key
             raise
-        except Exception:
+        except BaseException:
             self._lease.stop()
+            self._runtime.spawn(self._revoke())
             raise
         self._following = [
-            Deferred.fromCoroutine(watching).addErrback(self._cannot_follow)
-            for watching in (self._follow(joined), self._follow_own_key(joined))
+            self._runtime.spawn(self._or_finish(partial(watch, joined)))
+            for watch in (self._follow, self._follow_own_key)
         ]
+
+    async def _revoke(self) -> None:
+        with suppress(UringError):
+            await self._lease.end()
 
     async def until_over(self) -> None:
         """Wait until the lease and all work have ended."""
-        await self._end
+        await self._changed.until(lambda: self.has_ended)
         await self._until_idle(self._warn())
 
     async def _warn(self) -> None:
         """Name the work that continues although other workers may have got its partitions."""
-        await deferLater(self._client.reactor, self._lease.ttl)
-        _log.warn(
+        await self._runtime.sleep(self._lease.ttl)
+        self._runtime.log.warn(
             "the lease of this worker has ended; it joins {name} again when its work on these"
             " partitions has ended: {numbers}",
             name=self._partitions,
@@ -136,11 +132,19 @@ class Membership:
                 else:
                     await self._store_worker(0)  # each partition moves when its own work has ended
             except UringError as error:
-                _log.info("partitions move only when all work has ended: {error}", error=error)
+                self._runtime.log.info(
+                    "partitions move only when all work has ended: {error}", error=error
+                )
             finally:  # also if this call is cancelled, because the lease then ends
                 self._stop_all("the worker stops")
         await self._until_idle(self._retire(grace))
         await self._lease.end()
+
+    async def stop_work(self) -> None:
+        """Stop all work, and wait until it has ended."""
+        self._is_leaving = True
+        self._stop_all("the worker stops")
+        await self._changed.until(lambda: not self.parts)
 
     async def hand_back(self) -> None:
         """Let the partitions move at once, now that the lease is lost and all work has ended.
@@ -162,12 +166,12 @@ class Membership:
     async def _retire(self, grace: float) -> None:
         """After ``grace`` seconds, let partitions move although other work has not ended."""
         while self._keeps_parts and not self.has_ended:
-            await deferLater(self._client.reactor, grace)
+            await self._runtime.sleep(grace)
             try:
                 await self._store_worker(0)
                 return
             except UringError as error:
-                _log.info("partitions wait longer: {error}", error=error)
+                self._runtime.log.info("partitions wait longer: {error}", error=error)
 
     def close(self) -> None:
         """Stop all requests, and let the lease expire."""
@@ -197,26 +201,25 @@ class Membership:
 
     def _lease_lost(self, reason: str) -> None:
         if self._keeps_on and not self.has_ended:
-            _log.warn(
+            self._runtime.log.warn(
                 "the work on {name} continues although {reason}",
                 name=self._partitions,
                 reason=reason,
             )
-            self._renewing = Deferred.fromCoroutine(self._keep_on())
-            self._renewing.addErrback(self._cannot_follow)
+            self._renewing = self._runtime.spawn(self._or_finish(self._keep_on))
         else:
             self._finish(reason)
 
     async def _keep_on(self) -> None:
         """Renew the lease, however long that takes, until a node answers that it has ended."""
         while not self.has_ended:
-            await deferLater(self._client.reactor, self._lease.ttl / RENEWALS)
+            await self._runtime.sleep(self._lease.ttl / RENEWALS)
             try:
                 await self._calls.keep_alive(self._lease.id)
             except NotFound:
                 self._finish("the lease has ended")
             except UringError as error:
-                _log.info("a lease is not renewed: {error}", error=error)
+                self._runtime.log.info("a lease is not renewed: {error}", error=error)
 
     def _finish(self, reason: str) -> None:
         """Stop all work, because the lease has ended, or the key of the worker is gone."""
@@ -227,7 +230,7 @@ class Membership:
         for watching in self._following:
             watching.cancel()
         self._stop_all(reason)
-        self._end.callback(None)
+        self._changed.notify()
 
     def _stop_all(self, reason: str) -> None:
         for part in list(self.parts.values()):
@@ -237,27 +240,32 @@ class Membership:
 
     async def _follow(self, joined: int) -> None:
         prefix = self._key("owners", self._lease.id, "")
-        async for keys, changed in follow(self._client, prefix, joined + 1):
-            for key in changed:
-                item = keys.get(key)
-                # An older key belonged to another worker with this ID, in another cluster.
-                if item is None or item.created > joined:
-                    self._update(int(key[len(prefix) :]), item)
+        async with aclosing(follow(self._client, prefix, joined + 1)) as changes:
+            async for keys, changed in changes:
+                for key in changed:
+                    item = keys.get(key)
+                    # An older key belonged to another worker with this ID, in another cluster.
+                    if item is None or item.created > joined:
+                        self._update(int(key[len(prefix) :]), item)
 
     async def _follow_own_key(self, joined: int) -> None:
         """Finish when the key of the worker is gone: without it, the worker gets no partitions."""
         key = self._key("workers", self._lease.id)
-        changes: Any = follow(self._client, key, joined)
-        async with aclosing(changes):
+        async with aclosing(follow(self._client, key, joined)) as changes:
             async for keys, _ in changes:
                 if key not in keys or keys[key].created != joined:
                     break
         self._finish("the key of this worker is gone")
 
-    def _cannot_follow(self, failure: Any) -> None:
-        if not failure.check(CancelledError):
-            _log.info("a worker joins again: {error}", error=failure.value)
-            self._finish(f"its changes cannot be watched: {failure.value}")
+    async def _or_finish(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Await work without which this worker cannot go on."""
+        try:
+            await work()
+        except self._runtime.Cancelled:
+            raise
+        except Exception as error:
+            self._runtime.log.info("a worker joins again: {error}", error=error)
+            self._finish(f"its changes cannot be watched: {error}")
 
     def _update(self, number: int, item: Item | None) -> None:
         """Handle a change of the key of a partition; ``item`` is None if it was deleted."""
@@ -279,11 +287,13 @@ class Membership:
     def _add(self, number: int, item: Item, about: dict[str, Any]) -> None:
         part = Partition(
             calls=self._calls,
+            runtime=self._runtime,
             key=item.key,
             number=number,
             count=about["count"],
             token=item.created,
             is_valid=self.is_valid,
+            check_lease=self._lease.check,
             killed_after=self._lease.killed_after,
             on_end=self._ended,
             on_failing=self._report.set_failing,
@@ -315,27 +325,33 @@ class Membership:
             self._to_release[part.key] = part
             if not self._is_releasing:
                 self._is_releasing = True
-                Deferred.fromCoroutine(self._release())
+                self._runtime.spawn(self._release())
         successor = self._successors.pop(part.number, None)
         if successor is not None:
             self._begin(successor)
-        self._check_idle()
+        self._changed.notify()
 
     async def _release(self) -> None:
         """Tell the keeper which work has ended, in few transactions if many partitions move."""
-        await deferLater(self._client.reactor, 0)  # work that ends now is released together
-        while self._to_release and not self.has_ended:
-            parts = list(islice(self._to_release.values(), RELEASES_MAX))
-            try:
-                await self._release_all(parts)
-                for part in parts:
-                    if self._to_release.get(part.key) is part:
-                        del self._to_release[part.key]
-            except UringError as error:
-                _log.info("{parts} partitions not released: {error}", parts=len(parts), error=error)
-                await deferLater(self._client.reactor, RETRY_SECONDS)
-        self._is_releasing = False
-        self._check_idle()
+        try:
+            await self._runtime.sleep(0)  # work that ends now is released together
+            while self._to_release and not self.has_ended:
+                await self._release_some(list(islice(self._to_release.values(), RELEASES_MAX)))
+        finally:
+            self._is_releasing = False
+            self._changed.notify()
+
+    async def _release_some(self, parts: list[Partition]) -> None:
+        try:
+            await self._release_all(parts)
+        except UringError as error:
+            log = self._runtime.log
+            log.info("{parts} partitions not released: {error}", parts=len(parts), error=error)
+            await self._runtime.sleep(RETRY_SECONDS)
+            return
+        for part in parts:
+            if self._to_release.get(part.key) is part:
+                del self._to_release[part.key]
 
     async def _release_all(self, parts: list[Partition]) -> None:
         fences, ops = [part.fence for part in parts], [part.release_op() for part in parts]
@@ -344,18 +360,10 @@ class Membership:
             for fence, op in zip(fences, ops, strict=True):
                 await self._calls.txn([fence], [op], repeatable=True)
 
-    async def _until_idle(self, meanwhile: Coroutine[Any, Any, None]) -> None:
-        """Wait until all work has ended; then cancel ``meanwhile``."""
-        idle = self._idle = Deferred()
-        running = Deferred.fromCoroutine(meanwhile)
-        running.addErrback(lambda failure: failure.trap(CancelledError))
-        self._check_idle()
+    async def _until_idle(self, meanwhile: Awaitable[None]) -> None:
+        """Wait until all work has ended, and is released; then cancel ``meanwhile``."""
+        running = self._runtime.spawn(meanwhile)
         try:
-            await idle
+            await self._changed.until(lambda: not self.parts and not self._is_releasing)
         finally:
             running.cancel()
-
-    def _check_idle(self) -> None:
-        if self._idle is not None and not self.parts and not self._is_releasing:
-            idle, self._idle = self._idle, None
-            idle.callback(None)

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
-from typing import Any
+from contextlib import aclosing
+from typing import TYPE_CHECKING
 
 import orjson
 from attrs import define, field, frozen
-from twisted.internet.defer import Deferred
 
 from uring.client.followed_keys import follow
 from uring.client.keyspace import Item
 from uring.client.partitions.counting import key_of, partition_number
+from uring.client.runtime.base import Condition, Task
 from uring.errors import NotFound
+
+if TYPE_CHECKING:
+    from uring.client.base import BaseClient
 
 
 @frozen
@@ -31,7 +35,7 @@ class Owner:
 class OwnerMap:
     """The owners of all partitions with one name, kept up to date by a watch."""
 
-    _client: Any
+    _client: BaseClient
     name: str
     _keys: dict[str, Item] | None = field(default=None, init=False)
     """All keys of these partitions; None before they are known."""
@@ -39,8 +43,12 @@ class OwnerMap:
     """For the key of each assignment: the number of all partitions then, and that of this one."""
     _owners: dict[tuple[int, int], str] = field(factory=dict, init=False)
     """The key of the assignment for each value of ``_places``."""
-    _following: Deferred[None] | None = field(default=None, init=False)
-    _waiting: list[Deferred[None]] = field(factory=list, init=False)
+    _following: Task[None] | None = field(default=None, init=False)
+    _changed: Condition = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._changed = Condition(self._client._runtime)
+        self._client._state.resources[self] = None
 
     async def owner(self, key: str) -> Owner | None:
         """Return the owner of the partition of ``key``, None while it has none."""
@@ -54,14 +62,13 @@ class OwnerMap:
 
     async def count(self) -> int:
         """Return the number of partitions.  Raises NotFound if no worker has created them."""
-        if self._following is None:
-            self._following = Deferred.fromCoroutine(self._follow())
-            self._following.addErrback(self._ended)
-        if self._keys is None:
-            waiting: Deferred[None] = Deferred()
-            self._waiting.append(waiting)
-            await waiting
-        assert self._keys is not None
+        while self._keys is None:
+            if self._following is None or self._following.is_done:
+                self._following = self._client._runtime.start(self._follow(), self._ended)
+            following = self._following
+            await self._changed.until(lambda task=following: self._keys is not None or task.is_done)  # type: ignore[misc]
+            if following.is_done:
+                following.result()
         count = self._keys.get(key_of(self.name, "count"))
         if count is None:
             raise NotFound(
@@ -70,7 +77,7 @@ class OwnerMap:
             )
         return int(count.value)
 
-    def close(self) -> None:
+    async def _abandon(self) -> None:
         if self._following is not None:
             self._following.cancel()
 
@@ -84,14 +91,13 @@ class OwnerMap:
         return Owner(number, about["value"], self._keys[key].created, about["name"], about["zone"])
 
     async def _follow(self) -> None:
-        async for keys, changed in follow(self._client, key_of(self.name, "")):
-            self._keys = keys
-            for key in changed:
-                if key.startswith(key_of(self.name, "owners", "")):
-                    self._update(key, keys.get(key))
-            waiting, self._waiting = self._waiting, []
-            for each in waiting:
-                each.callback(None)
+        async with aclosing(follow(self._client, key_of(self.name, ""))) as changes:
+            async for keys, changed in changes:
+                self._keys = keys
+                for key in changed:
+                    if key.startswith(key_of(self.name, "owners", "")):
+                        self._update(key, keys.get(key))
+                self._changed.notify()
 
     def _update(self, key: str, item: Item | None) -> None:
         place = self._places.pop(key, None)
@@ -101,9 +107,7 @@ class OwnerMap:
             place = orjson.loads(item.value)["count"], int(key.rpartition("/")[2])
             self._places[key], self._owners[place] = place, key
 
-    def _ended(self, failure: Any) -> None:
+    def _ended(self) -> None:
         """Fail the waiting calls; the next call begins another watch."""
-        self._following = self._keys = None
-        waiting, self._waiting = self._waiting, []
-        for each in waiting:
-            each.errback(failure)
+        self._keys = None
+        self._changed.notify()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, ExitStack
 from typing import Any, TypeVar
 
@@ -10,8 +10,9 @@ import orjson
 from attrs import define, field
 
 from uring.client.fencing import FencedKey
+from uring.client.key_calls import KeyCalls
 from uring.client.keyspace import put_op
-from uring.client.rest import RestClient
+from uring.client.runtime.base import Condition, Runtime
 
 T = TypeVar("T")
 
@@ -23,7 +24,8 @@ class Partition(FencedKey):
     Another worker gets it after the work in :meth:`run` has ended, or when the lease has ended.
     """
 
-    _calls: RestClient
+    _calls: KeyCalls
+    _runtime: Runtime
     key: str
     number: int
     count: int
@@ -32,6 +34,8 @@ class Partition(FencedKey):
     """The fencing token, greater than those of all previous owners."""
     _is_valid: Callable[[], bool]
     """Tells whether the lease of the worker is certainly valid."""
+    _check_lease: Callable[[], None]
+    """Stops all work if only the clock shows that the lease has ended."""
     _killed_after: Callable[[float], AbstractContextManager[None]]
     """Returns a context manager that kills this process if it lasts more than these seconds."""
     _on_end: Callable[[Partition], None]
@@ -49,8 +53,12 @@ class Partition(FencedKey):
     _limit: ExitStack = field(factory=ExitStack, init=False)
     """Limits the time in which cancelled work must end."""
 
+    def __attrs_post_init__(self) -> None:
+        self._changed = Condition(self._runtime)
+
     @property
     def title(self) -> str:
+        """The name of the partition in messages."""
         return f"partition {self.number} of {self.key.split('/')[1]!r}"
 
     @property
@@ -58,13 +66,13 @@ class Partition(FencedKey):
         """Whether this worker certainly owns the partition: False before another can get it."""
         return self._loss is None and self._is_valid()
 
-    async def run(self, work: Coroutine[Any, Any, T]) -> T:
+    async def run(self, work: Awaitable[T]) -> T:
         """Await ``work``, and cancel it when the partition is lost; then raise LockLost.
 
         No other worker gets the partition before ``work`` has ended, unless the lease has ended.
         """
         if self._loss is not None:
-            work.close()
+            getattr(work, "close", lambda: None)()
             raise self._loss
         self._runs += 1
         try:
@@ -92,6 +100,9 @@ class Partition(FencedKey):
         value = {"count": self.count, "next": self.next, "released": True}
         text = orjson.dumps({**value, "failed": self._has_failed}).decode()
         return put_op(self.key, text)
+
+    def _check(self) -> None:
+        self._check_lease()
 
     def _lose(self, reason: str) -> None:
         if self._loss is None and self._runs and self.stop_within is not None:

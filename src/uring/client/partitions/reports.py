@@ -6,34 +6,31 @@ from typing import Any
 
 import orjson
 from attrs import define, field
-from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.task import deferLater
-from twisted.logger import Logger
 
+from uring.client.key_calls import KeyCalls
 from uring.client.keyspace import put_op
-from uring.client.rest import RestClient
+from uring.client.runtime.base import Cancellable, Runtime
 from uring.errors import UringError
 
 DELAY_SECONDS = 1.0
 """Changes within this time are stored together, after the work on new partitions has begun."""
 FAILING_MAX = 100
 """The most partitions that a report names."""
-_log = Logger(namespace="uring.client")
 
 
 @define(eq=False)
 class Report:
     """The key ``reports/ID`` of one worker, which is attached to its lease."""
 
-    _calls: RestClient
-    _reactor: Any
+    _calls: KeyCalls
+    _runtime: Runtime
     _key: str
     _lease: int
     _seen: int = field(default=0, init=False)
     """The token of the newest partition that the worker has received."""
     _failing: set[int] = field(factory=set, init=False)
     """The partitions whose work fails again and again."""
-    _storing: Deferred[None] | None = field(default=None, init=False)
+    _storing: Cancellable | None = field(default=None, init=False)
     _is_closed: bool = field(default=False, init=False)
 
     def put_op(self) -> dict[str, Any]:
@@ -58,17 +55,16 @@ class Report:
 
     def _store_soon(self) -> None:
         if self._storing is None and not self._is_closed:
-            self._storing = Deferred.fromCoroutine(self._store())
-            self._storing.addErrback(lambda failure: failure.trap(CancelledError))
+            self._storing = self._runtime.spawn(self._store())
 
     async def _store(self) -> None:
         stored = None
         while stored != self.put_op():
-            await deferLater(self._reactor, DELAY_SECONDS)
+            await self._runtime.sleep(DELAY_SECONDS)
             put = self.put_op()
             try:
                 await self._calls.txn(then=[put], repeatable=True)
                 stored = put
             except UringError as error:
-                _log.info("the report of a worker is not stored: {error}", error=error)
+                self._runtime.log.info("the report of a worker is not stored: {error}", error=error)
         self._storing = None

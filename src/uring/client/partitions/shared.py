@@ -2,41 +2,43 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Any, Self, TypeAlias
+from functools import partial
+from typing import TYPE_CHECKING, Any, Self
 
 from attrs import define, field
-from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.interfaces import IReactorCore
-from twisted.internet.task import deferLater
-from twisted.logger import Logger
 
+from uring.client.arguments import check_seconds, check_text, check_timeout
+from uring.client.errors import InvalidValue
 from uring.client.fencing import LockLost
-from uring.client.lease import HeldLease
+from uring.client.key_calls import KeyCalls
 from uring.client.partitions import counting
 from uring.client.partitions.counting import check_count, partition_number
-from uring.client.partitions.membership import RETRY_SECONDS, Membership, Worker
+from uring.client.partitions.membership import RETRY_SECONDS, Membership
 from uring.client.partitions.owners import Owner, OwnerMap
 from uring.client.partitions.partition import Partition
-from uring.client.rest import RestClient
+from uring.client.partitions.worker import Worker
+from uring.client.runtime.base import Cancellable, Condition, Runtime, Task
 from uring.errors import UringError
 
-Work: TypeAlias = Callable[[Partition], Coroutine[Any, Any, Any]]
-GRACE_SECONDS = 30.0
+if TYPE_CHECKING:
+    from uring.client.base import BaseClient
+
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 1.0, 30.0
 """The pause before work starts again, which doubles after each failure, and its maximum."""
+HURRY_SECONDS = 2.0
+"""The time for handing the partitions over, if a worker is cancelled while it leaves."""
 FAILURES_MAX = 5
 """The number of failures in a row after which another worker gets the partition."""
 FAILURES_REPORTED = 3
 """The number of failures in a row after which ``uring doctor`` reports the partition."""
-_log = Logger(namespace="uring.client")
 
 
 def check_name(name: str) -> str:
     """Return ``name``.  Raises ValueError if it is not a valid name of partitions."""
-    if not name or "/" in name or not name.isprintable():
-        raise ValueError(f"{name!r}: the name of partitions has printable characters, and no /")
+    if not check_text("the name of partitions", name) or "/" in name or not name.isprintable():
+        raise InvalidValue(f"{name!r}: the name of partitions has printable characters, and no /")
     return name
 
 
@@ -48,26 +50,47 @@ class Partitions:
     this worker gets, until :meth:`stop` is called.
     """
 
-    _client: Any
-    _calls: RestClient
+    _client: BaseClient
     name: str = field(converter=check_name)
     _wanted: int | None = field(converter=check_count)
     """The number of partitions to create if there are none yet."""
     _worker: Worker
-    _make_lease: Callable[[Callable[[str], None]], HeldLease]
     grace: float
     keep_on: bool
-    _owners: OwnerMap
+    _runtime: Runtime = field(init=False)
+    _changed: Condition = field(init=False)
+    """Notified when there is a new partition, when the worker must stop, and when it has left."""
     _count: int = field(default=0, init=False)
     _membership: Membership | None = field(default=None, init=False)
-    _joining: Deferred[None] | None = field(default=None, init=False)
-    _left: Deferred[None] | None = field(default=None, init=False)
-    """Fires when this worker has left; None before it has joined."""
+    _joining: Cancellable | None = field(default=None, init=False)
+    _is_member: bool = field(default=False, init=False)
+    """Whether this worker has joined, and not left yet."""
+    _in_loop: Callable[[Callable[[], object]], None] = field(init=False)
     _new: dict[Partition, None] = field(factory=dict, init=False)
     """Partitions that the iteration has not yielded yet."""
-    _next: Deferred[None] | None = field(default=None, init=False)
-    """Fires when there is a new partition, or when the iteration must end."""
     _is_stopping: bool = field(default=False, init=False)
+    _exit: SystemExit | None = field(default=None, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        check_seconds("grace", self.grace)
+        self._runtime = self._client._runtime
+        self._changed = Condition(self._runtime)
+
+    @property
+    def _calls(self) -> KeyCalls:
+        return self._client._lease_calls(self._worker.ttl)
+
+    @property
+    def _owners(self) -> OwnerMap:
+        owners = self._client._state.owners
+        if self.name not in owners:
+            self._start_keepers()
+            owners[self.name] = OwnerMap(self._client, self.name)
+        return owners[self.name]
+
+    def _start_keepers(self) -> None:
+        if self._client._etcd is not None:
+            self._client._etcd.start_keepers()
 
     # -- information -----------------------------------------------------------------------------
 
@@ -88,7 +111,7 @@ class Partitions:
 
     def number(self, key: str) -> int:
         """Return the number of the partition that ``key`` belongs to; see :attr:`count`."""
-        return partition_number(key, self.count)
+        return partition_number(check_text("key", key), self.count)
 
     async def owner(self, key: str) -> Owner | None:
         """Return the owner of the partition of ``key``, None while it has none.
@@ -96,6 +119,7 @@ class Partitions:
         A watch keeps the answer up to date, so that only the first call asks a node.  Raises
         NotFound if there are no such partitions.
         """
+        check_text("key", key)
         self._count = await self._owners.count()
         return await self._owners.owner(key)
 
@@ -111,29 +135,52 @@ class Partitions:
     async def __aenter__(self) -> Self:
         if self._joining is not None:
             raise RuntimeError("this object is in use; call client.partitions() again")
+        self._in_loop = self._runtime.threadsafe()
+        self._client._state.workers[self] = None
+        self._start_keepers()
         await self._create()
         await self._join()
-        self._left = Deferred()
-        self._joining = Deferred.fromCoroutine(self._join_again())
-        self._joining.addErrback(lambda failure: failure.trap(CancelledError))
+        self._is_member = True
+        self._joining = self._runtime.spawn(self._join_again())
         return self
 
     async def __aexit__(self, kind: Any, *raised: object) -> None:
         if kind is GeneratorExit:
             # The coroutine was discarded, perhaps in another thread, and cannot await anything.
-            reactor = self._client.reactor
-            reactor.callFromThread(lambda: Deferred.fromCoroutine(self.__aexit__(None)))
+            self._in_loop(lambda: self._runtime.spawn(self._leave()))
             return
-        assert self._membership and self._joining and self._left
+        leaving = self._runtime.start(self._leave())
+        try:
+            await leaving.wait()
+        except self._runtime.Cancelled:
+            await self._runtime.start(self._hurry(leaving)).finish()
+            raise
+        leaving.result()
+
+    async def _hurry(self, leaving: Task[None]) -> None:
+        """Stop all work at once; when it has ended, wait only a little for the nodes."""
+        assert self._membership
+        await self._membership.stop_work()
+        if not await leaving.wait(HURRY_SECONDS):
+            leaving.cancel()
+            await leaving.wait()
+
+    async def _leave(self) -> None:
+        assert self._membership and self._joining
         self.stop()
         self._joining.cancel()
         try:
             await self._membership.leave(self.grace)
         except UringError as error:
-            _log.info("{name} moves when the lease ends: {error}", name=self.name, error=error)
+            log = self._runtime.log
+            log.info("{name} moves when the lease ends: {error}", name=self.name, error=error)
         finally:
             self._membership.close()
-            self._left.callback(None)
+            self._is_member = False
+            self._changed.notify()
+
+    async def _until_stopped(self) -> None:
+        await self._changed.until(lambda: not self._is_member)
 
     def __aiter__(self) -> Self:
         return self
@@ -145,78 +192,60 @@ class Partitions:
                 del self._new[part]
                 if part.is_held:
                     return part
-            self._next = Deferred()
-            await self._next
+            await self._changed.wait()
         raise StopAsyncIteration
-
-    def _put_back(self, part: Partition) -> None:
-        """Make a partition that was yielded the next one again."""
-        self._new = {part: None, **self._new}
-        self._wake()
 
     def stop(self) -> None:
         """End the iteration.  :meth:`run` then stops all work, hands it over, and returns."""
         self._is_stopping = True
-        self._wake()
+        self._changed.notify()
 
-    async def run(self, work: Work, stop_within: float | None = None) -> None:
+    async def run(
+        self, work: Callable[[Partition], Awaitable[Any]], stop_within: float | None = None
+    ) -> None:
         """Run ``work(partition)`` for each partition that this worker owns, until SIGTERM.
 
-        Before a partition moves to another worker, its work is cancelled, and must end.  If that
+        Before a partition moves to another worker, its work is told to stop, and must end.  If that
         takes longer than ``stop_within`` seconds, this process is killed.  Work that returns or
         fails is started again after a pause.
         """
-        finished: Deferred[None] = Deferred()
-        reactor = self._client.reactor
-        triggers: list[Any] = []
-
-        def shut_down() -> Deferred[None]:
-            triggers.clear()  # a trigger that has fired cannot be removed
-            self.stop()
-            return finished
-
-        if IReactorCore.providedBy(reactor):
-            triggers.append(reactor.addSystemEventTrigger("before", "shutdown", shut_down))
-        try:
+        self._runtime.check_work(work)
+        stop_within = check_timeout("stop_within", stop_within)
+        with self._runtime.stopped_by_sigterm(self.stop):
             async with self:
                 async for part in self:
-                    serving = Deferred.fromCoroutine(self._serve(part, work, stop_within))
-                    serving.addErrback(lambda it: _log.failure("partition is unserved", failure=it))
-        finally:
-            finished.callback(None)
-            for trigger in triggers:
-                reactor.removeSystemEventTrigger(trigger)
+                    part.stop_within = stop_within
+                    self._runtime.spawn(self._serve(part, work))
+        if self._exit is not None:
+            raise self._exit
 
-    async def _serve(self, part: Partition, work: Work, stop_within: float | None) -> None:
+    async def _serve(self, part: Partition, work: Callable[[Partition], Awaitable[Any]]) -> None:
         """Run the work on one partition until it is lost."""
-        part.stop_within = stop_within
-        pause, failures = PAUSE_SECONDS, 0
+        runtime, pause, failures = self._runtime, PAUSE_SECONDS, 0
         while part.is_held:
             # Work that has failed, and now runs for longer than any pause, has recovered.
-            recovered = (
-                self._client.reactor.callLater(PAUSE_SECONDS_MAX, part._set_failing, False)
-                if failures
-                else None
-            )
+            recover = partial(part._set_failing, False)
+            recovered = runtime.call_later(PAUSE_SECONDS_MAX, recover) if failures else None
             try:
-                await part.run(work(part))
+                await part.run(runtime.call_work(work, part))
                 pause, failures = PAUSE_SECONDS, 0
-            except Exception:
-                if not part.is_held:
+            except SystemExit as error:  # it would only end the thread of blocking work
+                self._exit = error
+                self.stop()
+                break
+            except (Exception, runtime.Cancelled) as error:
+                is_stop = isinstance(error, runtime.Cancelled | LockLost) and not part.is_held
+                if is_stop or runtime.is_cancelling():
                     break
-                _log.failure("the work on {part} has failed", part=part.title)
+                runtime.log.failure("the work on {part} has failed", part=part.title)
                 pause, failures = min(2 * pause, PAUSE_SECONDS_MAX), failures + 1
             finally:
-                if recovered is not None and recovered.active():
+                if recovered is not None:
                     recovered.cancel()
             part._set_failing(failures >= FAILURES_REPORTED)
             if failures >= FAILURES_MAX and not part.was_offered:
                 part.give_up()
-            with suppress(LockLost):
-                await part.run(self._wait(pause))
-
-    async def _wait(self, seconds: float) -> None:
-        await deferLater(self._client.reactor, seconds)
+            await part.wait_lost(pause)
 
     # -- the lease -------------------------------------------------------------------------------
 
@@ -224,7 +253,7 @@ class Partitions:
         """Read the number of partitions, which the first worker stores."""
         self._count = await counting.create(self._calls, self.name, self._wanted)
         if self._wanted not in (None, self._count):
-            _log.warn(
+            self._runtime.log.warn(
                 "{name} has {count} partitions, not {wanted}; to change this: "
                 "uring partitions resize {name} {wanted}",
                 name=self.name,
@@ -238,7 +267,6 @@ class Partitions:
             self._calls,
             self.name,
             self._worker,
-            self._make_lease,
             self.keep_on,
             self._add,
         )
@@ -250,24 +278,21 @@ class Partitions:
         while (ended := self._membership) is not None:
             await ended.until_over()
             ended.close()
-            _log.info("a worker of {name} joins again", name=self.name)
+            self._runtime.log.info("a worker of {name} joins again", name=self.name)
             while self._membership is ended:
                 try:
                     # The number may be gone, too: it was deleted, or an older backup was restored.
                     self._count = await counting.create(self._calls, self.name, self._count)
                     await self._join()
                 except UringError as error:
-                    _log.info("joining {name} has failed: {error}", name=self.name, error=error)
-                    await deferLater(self._client.reactor, RETRY_SECONDS)
+                    self._runtime.log.info(
+                        "joining {name} has failed: {error}", name=self.name, error=error
+                    )
+                    await self._runtime.sleep(RETRY_SECONDS)
             with suppress(UringError):
                 await ended.hand_back()
 
     def _add(self, part: Partition) -> None:
         self._count = part.count
         self._new[part] = None
-        self._wake()
-
-    def _wake(self) -> None:
-        waiting, self._next = self._next, None
-        if waiting is not None:
-            waiting.callback(None)
+        self._changed.notify()

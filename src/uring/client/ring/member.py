@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+import warnings
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 from attrs import define, field
@@ -14,6 +15,7 @@ from twisted.logger import Logger
 from uring.client.client import Client
 from uring.client.reactor import monotonic_clock
 from uring.client.ring.handoff import Receiver, Vnodes, factory, send_vnode
+from uring.client.tls import Trust
 from uring.client.websocket import WebSocketSession
 from uring.errors import NotFound, OutcomeUnknown, Overloaded, Unavailable, UringError
 
@@ -26,7 +28,7 @@ _SENDS = 3
 _log = Logger(namespace="uring.ring")
 
 
-@define(eq=False)
+@define(eq=False, init=False)
 class RingMember:
     """Takes part in the ring of the cluster as ``name``.
 
@@ -34,6 +36,10 @@ class RingMember:
     others that might use the same name: choose it once, and store it with the data.  ``ttl`` is
     that of its lease, in seconds; the time-out of the client must be shorter.  A token of the
     client must have the role write, and no prefixes.
+
+    The arguments are ``client, name, host, port, instance, vnodes, ttl, weight, zone, parallel``.
+    The form that begins with ``reactor, endpoints`` instead, and ends with ``timeout, trust,
+    token``, is deprecated.
     """
 
     _client: Client
@@ -49,6 +55,9 @@ class RingMember:
     """Vnodes that are sent at a time."""
     owners: dict[int, str] = field(factory=dict, init=False)
     """Vnode -> the node that owned it when the ring was last read."""
+    addresses: dict[str, str] = field(factory=dict, init=False)
+    """Where the nodes that take part can be reached."""
+    _owns_client: bool = field(default=False, init=False)
     _owned: set[int] = field(factory=set, init=False)
     _frozen: set[int] = field(factory=set, init=False)
     _sending: set[int] = field(factory=set, init=False)
@@ -68,8 +77,41 @@ class RingMember:
     _running: bool = field(default=False, init=False)
     _port: Any = field(default=None, init=False)
 
-    def __attrs_post_init__(self) -> None:
+    def __init__(self, *args: Any, **options: Any) -> None:
+        owns_client = "endpoints" in options or (len(args) > 1 and not isinstance(args[1], str))
+        if owns_client:
+            text = "pass a Client to RingMember, instead of a reactor and endpoints"
+            warnings.warn(text, DeprecationWarning, stacklevel=2)
+            args, options = _with_client(*args, **options), {}
+        self.__attrs_init__(*args, **options)  # type: ignore[attr-defined]
+        self._owns_client = owns_client
         self._seconds = monotonic_clock(self._client.reactor)
+
+    @property
+    def reactor(self) -> Any:
+        return self._client.reactor
+
+    @property
+    def endpoints(self) -> Sequence[str]:
+        return self._client._configuration.endpoints
+
+    @property
+    def timeout(self) -> float:
+        return self._client.timeout
+
+    @property
+    def trust(self) -> Trust | None:
+        ca = self._client._configuration.ca
+        return None if ca is None else Trust(ca)
+
+    @property
+    def token(self) -> str | None:
+        return self._client._configuration.token
+
+    @property
+    def waiting(self) -> int:
+        """The number of vnodes that this member still has to hand over, as far as it knows."""
+        return len(self._pending)
 
     async def start(self) -> None:
         """Listen, join, and read the ring; returns when the owned vnodes can be served.
@@ -94,6 +136,8 @@ class RingMember:
         self._disconnect(self._socket)
         if self._port is not None:
             self._port.stopListening()
+        if self._owns_client:
+            Deferred.fromCoroutine(self._client.close())
 
     def serves(self, vnode: int) -> bool:
         """Tell whether this node certainly owns ``vnode``, and is not handing it over.
@@ -141,7 +185,8 @@ class RingMember:
                 self._client.move_on()
             self._socket = socket
             socket.listen("mring", lambda event: self._expect_change())
-            socket.closed.addBoth(lambda _: self._disconnect(socket))
+            closed: Any = socket.closed
+            closed.addBoth(lambda _: self._disconnect(socket))
         return self._socket
 
     def _disconnect(self, socket: WebSocketSession | None) -> None:
@@ -223,6 +268,7 @@ class RingMember:
             start = handoffs[-1]["vnode"] + 1
         owners.update((handoff["vnode"], handoff["owner"]) for handoff in handoffs)
         self.owners = owners
+        self.addresses = {node["node"]: node["address"] for node in page["nodes"]}
         self._pending = [handoff for handoff in handoffs if handoff["owner"] == self.name]
 
     async def _hand_over_all(self) -> None:
@@ -292,3 +338,25 @@ class RingMember:
                 self.owners[vnode] = owner
                 self._pending = [each for each in self._pending if each["vnode"] != vnode]
             self._frozen.discard(vnode)
+
+
+def _with_client(
+    reactor: Any,
+    endpoints: Sequence[str],
+    name: str,
+    host: str,
+    port: int,
+    instance: str,
+    vnodes: Vnodes,
+    ttl: float = 10.0,
+    weight: int = 1,
+    zone: str = "",
+    parallel: int = 2,
+    timeout: float = 5.0,
+    trust: Trust | None = None,
+    token: str | None = None,
+) -> tuple[Any, ...]:
+    """Return the arguments of a RingMember for those of the deprecated form."""
+    ca = None if trust is None else trust.file
+    client = Client(*endpoints, reactor=reactor, timeout=timeout, ca=ca, token=token)
+    return client, name, host, port, instance, vnodes, ttl, weight, zone, parallel

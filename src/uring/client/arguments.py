@@ -1,0 +1,45 @@
+"""Checks of arguments, which are made before anything is sent or acquired."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from uring.client.errors import InvalidType, InvalidValue
+
+TTL_SECONDS_MIN, TTL_SECONDS_MAX = 1, 30 * 24 * 3600
+
+
+def check_text(name: str, value: Any) -> str:
+    """Return ``value``, which must be a string."""
+    if not isinstance(value, str):
+        raise InvalidType(f"{name} must be a string, not {type(value).__name__}")
+    return value
+
+
+def check_seconds(name: str, value: Any, least: float = 0.0, most: float = float("inf")) -> float:
+    """Return ``value``, which must be a number of seconds within the limits."""
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        raise InvalidType(f"{name} must be a number of seconds, not {value!r}")
+    if not least <= value <= most:
+        allowed = f"at least {least:g}" if most == float("inf") else f"from {least:g} to {most:.0f}"
+        raise InvalidValue(f"{name} must be {allowed} seconds, not {value!r}")
+    return value
+
+
+def check_timeout(name: str, value: Any) -> float | None:
+    """Return a time to wait, which is None if it has no limit."""
+    return None if value is None or check_seconds(name, value) == float("inf") else value
+
+
+def check_ttl(ttl: Any) -> float:
+    """Return ``ttl``, which must be allowed for a lease."""
+    return check_seconds("ttl", ttl, TTL_SECONDS_MIN, TTL_SECONDS_MAX)
+
+
+def check_number(name: str, value: Any, least: int = 0, most: int = 2**63 - 1) -> int:
+    """Return ``value``, which must be an integer within the limits."""
+    if isinstance(value, bool) or not isinstance(value, int):
+        raise InvalidType(f"{name} must be an integer, not {value!r}")
+    if not least <= value <= most:
+        raise InvalidValue(f"{name} must be from {least} to {most}, not {value}")
+    return value

@@ -1,0 +1,123 @@
+"""The arguments of a client, completed from the environment as on the command line."""
+
+from __future__ import annotations
+
+import os
+import warnings
+from collections.abc import Sequence
+from typing import Any
+
+from attrs import frozen
+
+from uring.client.arguments import check_seconds
+from uring.client.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
+from uring.client.transport import Limits, authorization
+
+TIMEOUT_SECONDS = 10.0
+"""Longer than the election of a leader, and than the time-outs of a node."""
+_TIMEOUT_SECONDS_MIN = 0.001
+_TOKEN_BYTES_MAX = 4096
+
+
+@frozen
+class Configuration:
+    endpoints: tuple[str, ...]
+    etcd: str | None
+    """The address of an etcd cluster; the endpoints are then only names for the embedded API."""
+    timeout: float
+    limits: Limits
+    ca: str | None
+    token: str | None
+
+
+def configure(
+    endpoints: Sequence[Any],
+    timeout: float | None,
+    attempt_timeout: float | None,
+    retry: bool,
+    wait_for_ready: bool,
+    ca: Any,
+    token: str | None,
+    patience: float | None = None,
+    repeat: bool | None = None,
+) -> Configuration:
+    """Check the arguments of a client.  Raises ValueError or TypeError."""
+    nodes, etcd = _addresses(endpoints or _variable("URING_ENDPOINTS"))
+    timeout = _timeout(timeout)
+    if attempt_timeout is not None:
+        check_seconds("attempt_timeout", attempt_timeout, _TIMEOUT_SECONDS_MIN)
+    limits = Limits(timeout, attempt_timeout, retry, wait_for_ready)
+    if patience is not None or repeat is not None:
+        if attempt_timeout is not None or not retry:
+            raise TypeError("patience and repeat cannot be used with attempt_timeout or retry")
+        text = "patience and repeat are deprecated; use timeout, attempt_timeout and retry"
+        warnings.warn(text, DeprecationWarning, stacklevel=3)
+        limits = patient_limits(timeout, patience or 0.0, bool(repeat), len(nodes))
+    ca = os.fspath(ca) if ca is not None else os.environ.get("URING_CA") or None
+    if ca is not None:
+        from uring.client.authorities import authorities
+
+        authorities(ca)
+        ca = os.path.abspath(ca)  # it is read again for connections, perhaps after a chdir
+    token = _token() if token is None else token
+    authorization(token)
+    return Configuration(nodes, etcd, timeout, limits, ca, token)
+
+
+def patient_limits(timeout: float, patience: float, repeat: bool, endpoints: int) -> Limits:
+    """Return the limits of ``patience``: ``timeout`` is for one attempt, and all nodes get one."""
+    total = check_seconds("patience", patience) + timeout * endpoints
+    return Limits(total, timeout, repeat, True, patience)
+
+
+def _variable(name: str) -> list[str]:
+    value = os.environ.get(name, "").strip()
+    return [value] if value else []
+
+
+def _addresses(given: Sequence[Any]) -> tuple[tuple[str, ...], str | None]:
+    """Return the endpoints, and the address of etcd if that was given instead."""
+    if not given:
+        return _running() or (DEFAULT_ENDPOINT,), None
+    if any(str(each).startswith(ETCD) for each in given):
+        if len(given) > 1:
+            raise ValueError("specify one address for etcd: etcd://HOST:PORT,HOST:PORT")
+        return (DEFAULT_ENDPOINT,), given[0]
+    texts = [part for each in given for part in _split(each)]
+    return tuple(map(endpoint, texts or [""])), None
+
+
+def _split(given: Any) -> list[Any]:
+    if not isinstance(given, str):
+        return [given]
+    return [each.strip() for each in given.split(",") if each.strip()]
+
+
+def _running() -> tuple[str, ...]:
+    """Return the endpoints of the cluster that ``uring up`` runs on this machine."""
+    if os.name != "posix":
+        return ()
+    from uring.client import discovery
+
+    return discovery.running()
+
+
+def _timeout(given: float | None) -> float:
+    if given is None:
+        text = os.environ.get("URING_TIMEOUT", "").strip()
+        try:
+            given = float(text) if text else TIMEOUT_SECONDS
+        except ValueError:
+            raise ValueError(f"URING_TIMEOUT must be a number of seconds, not {text!r}") from None
+    return check_seconds("timeout", given, _TIMEOUT_SECONDS_MIN)
+
+
+def _token() -> str | None:
+    for name in _variable("URING_TOKEN_FILE"):
+        try:
+            with open(name, "rb") as file:
+                return file.read(_TOKEN_BYTES_MAX).decode("utf-8", "replace").strip()
+        except OSError as error:  # the name is not shown: it may be the token itself
+            text = f"URING_TOKEN_FILE names no file that can be read ({error.strerror})"
+            raise ValueError(text) from None
+    return next(iter(_variable("URING_TOKEN")), None)

@@ -1,0 +1,228 @@
+"""Calls for keys, transactions and leases."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import Any, Literal, overload
+
+from uring.client.arguments import check_number, check_text, check_ttl
+from uring.client.commands import Command
+from uring.client.errors import InvalidType, InvalidValue, field, parsing
+from uring.client.keyspace import Item, Page, Swap, TxnResult, Value, from_json, parse_item, to_json
+from uring.client.transport import Answer, Limits, Transport
+from uring.errors import NotFound, NotSupported
+
+
+class KeyCalls:
+    """The calls that go over the shared WebSocket, if the transport has one.
+
+    With ``retry``, every write of keys carries an idempotency key, so that it can be sent again, to
+    another node if need be, when its outcome is unknown.
+    """
+
+    def __init__(self, transport: Transport, limits: Limits | None = None) -> None:
+        self._transport = transport
+        self._limits = limits or transport.limits
+
+    @overload
+    async def get(
+        self, key: str, *, stale: bool = False, revision: int = 0, detail: Literal[False] = False
+    ) -> Value | None: ...
+
+    @overload
+    async def get(
+        self, key: str, *, stale: bool = False, revision: int = 0, detail: Literal[True]
+    ) -> Item | None: ...
+
+    async def get(
+        self, key: str, *, stale: bool = False, revision: int = 0, detail: bool = False
+    ) -> Value | Item | None:
+        """Return the value of ``key``, None if there is none; bytes if the value is not UTF-8.
+
+        With ``detail``, return an :class:`Item`, which also has the revisions and the lease.  With
+        ``stale``, the node answers at once with the newest value that it knows.  With
+        ``revision``, this is the value at that revision; raises Compacted if it is too old.
+        """
+        fields: dict[str, Any] = {"key": check_text("key", key)}
+        if revision:
+            fields["revision"] = check_number("revision", revision)
+        if stale:
+            fields["consistency"] = "stale"
+        answer = await self._run(Command("Look" if detail else "Get", fields))
+        if answer.expect(200, 404).code == 404:
+            return None
+        return parse_item(answer.data) if detail else from_json(answer.data)
+
+    async def put(
+        self,
+        key: str,
+        value: Value,
+        *,
+        revision: int | None = None,
+        absent: bool = False,
+        lease: int = 0,
+    ) -> int:
+        """Store ``value``, a text or bytes, and return its revision.
+
+        Raises PreconditionFailed if the key is not at ``revision``, or exists although it should be
+        ``absent``.  The end of ``lease`` deletes the key.
+        """
+        fields: dict[str, Any] = {
+            "key": check_text("key", key),
+            "store": to_json(value),
+            "returns": "revision",
+        }
+        if lease:
+            fields["lease"] = check_number("lease", lease)
+        if absent and revision:
+            raise InvalidValue("a key cannot be absent and have a revision; leave one of them out")
+        if absent or revision is not None:
+            fields["if_revision"] = check_number("revision", revision or 0)
+        return (await self._write("Put", fields)).expect(200, 201).data
+
+    async def delete(self, key: str, *, revision: int | None = None) -> Value | None:
+        """Delete ``key``; return the value that it had, None if there was none.
+
+        Raises PreconditionFailed if the key is not at ``revision``.
+        """
+        fields: dict[str, Any] = {"key": check_text("key", key)}
+        if revision is not None:
+            fields["if_revision"] = check_number("revision", revision)
+        answer = (await self._write("Delete", fields)).expect(200, 404)
+        return None if answer.code == 404 else from_json(answer.data)
+
+    async def cas(self, key: str, check: Value | None, store: Value) -> Swap:
+        """Store ``store`` if ``key`` has the value ``check`` (None: if it does not exist)."""
+        expected = None if check is None else to_json(check)
+        fields = {"key": check_text("key", key), "check": expected, "store": to_json(store)}
+        answer = (await self._write("Cas", fields)).expect(201, 409)
+        if answer.code == 201:
+            return Swap(stored=True)
+        return Swap(stored=False, current=None if answer.data is None else from_json(answer.data))
+
+    async def look(self, key: str, *, stale: bool = False, revision: int = 0) -> Item | None:
+        """Another name for :meth:`get` with ``detail=True``."""
+        return await self.get(key, stale=stale, revision=revision, detail=True)
+
+    async def store(
+        self,
+        key: str,
+        value: Value,
+        *,
+        revision: int | None = None,
+        absent: bool = False,
+        lease: int = 0,
+    ) -> int:
+        """Another name for :meth:`put`."""
+        return await self.put(key, value, revision=revision, absent=absent, lease=lease)
+
+    async def remove(self, key: str, *, revision: int | None = None) -> Value | None:
+        """Another name for :meth:`delete`."""
+        return await self.delete(key, revision=revision)
+
+    async def page(
+        self, prefix: str = "", cursor: str | None = None, limit: int = 100, revision: int = 0
+    ) -> Page:
+        """Return up to ``limit`` (1 to 1000) keys that begin with ``prefix``, in order.
+
+        With ``revision``, they are those of that revision.
+        """
+        fields: dict[str, Any] = {"prefix": check_text("prefix", prefix), "limit": limit}
+        if cursor:
+            fields["cursor"] = cursor
+        if revision:
+            fields["revision"] = check_number("revision", revision)
+        found = (await self._run(Command("List", fields))).expect(200).data
+        with parsing(found, "a list of keys"):
+            items = tuple(map(parse_item, found["items"]))
+            return Page(items, int(found["revision"]), found.get("cursor"))
+
+    async def keys(self, prefix: str = "", *, revision: int = 0) -> AsyncIterator[Item]:
+        """Iterate over all keys that begin with ``prefix``, in order, page by page.
+
+        With ``revision``, all pages show the same state.
+        """
+        cursor = None
+        while cursor != "":
+            page = await self.page(prefix, cursor, 1000, revision)
+            for each in page.items:
+                yield each
+            cursor = page.cursor or ""
+
+    async def txn(
+        self,
+        compare: Sequence[Mapping[str, Any]] = (),
+        then: Sequence[Mapping[str, Any]] = (),
+        otherwise: Sequence[Mapping[str, Any]] = (),
+        *,
+        repeatable: bool | None = None,
+    ) -> TxnResult:
+        """Run ``then`` if every comparison holds, else ``otherwise``: see :func:`compare`.
+
+        A transaction is ``repeatable`` if it does no harm when it is carried out twice.  Only data
+        in etcd needs this: our own nodes carry out each one once.
+        """
+        fields = {
+            "compare": as_list("compare", compare),
+            "then": as_list("then", then),
+            "else": as_list("otherwise", otherwise),
+        }
+        found = (await self._write("Txn", fields, bool(repeatable))).expect(200).data
+        with parsing(found, "the result of a transaction"):
+            results = tuple(None if each is None else parse_item(each) for each in found["results"])
+            return TxnResult(bool(found["succeeded"]), int(found["revision"]), results)
+
+    async def grant(self, ttl: float) -> int:
+        """Create a lease of ``ttl`` seconds (from 1) and return its ID."""
+        # A repeated request creates an additional lease, which ends by itself.
+        answer = await self._run(Command("Grant", {"ttl": check_ttl(ttl)}, self._limits.retry))
+        return int(field(answer.expect(200, 201).data, "id"))
+
+    async def keep_alive(self, lease: int) -> float:
+        """Renew ``lease``, and return its TTL in seconds; raises NotFound if it has ended."""
+        return float(field(await self._on_lease("KeepAlive", lease), "ttl"))
+
+    async def revoke(self, lease: int) -> None:
+        """End ``lease`` and delete its keys; raises NotFound if it has ended already."""
+        await self._on_lease("Revoke", lease)
+
+    async def lease_keys(self, lease: int) -> list[str]:
+        """Return the keys attached to ``lease``; raises NotFound if it has ended."""
+        return list(field(await self._on_lease("Lease", lease), "keys"))
+
+    async def lease_ttl(self, lease: int) -> float:
+        """Return the TTL of ``lease`` in seconds; raises NotFound if it has ended."""
+        return float(field(await self._on_lease("Lease", lease), "ttl"))
+
+    async def _on_lease(self, name: str, lease: int) -> Any:
+        fields = {"lease": check_number("lease", lease)}
+        answer = await self._run(Command(name, fields, self._limits.retry))
+        if answer.expect(200, 204, 404).code != 404:
+            return answer.data
+        if name == "Revoke" and answer.is_repeated:
+            return None  # an earlier attempt, whose answer was lost, has ended it
+        raise NotFound("the lease does not exist, or has expired")
+
+    async def _run(self, command: Command) -> Answer:
+        """Return any reply to a command."""
+        answer = await self._transport.ask(command, self._limits)
+        return command.from_http(answer) if answer.rid is None else answer
+
+    async def _write(self, name: str, fields: dict[str, Any], repeatable: bool = False) -> Answer:
+        """Run a command that changes keys."""
+        transport = self._transport
+        if self._limits.retry and transport.has_idempotency_keys:
+            fields["idempotency_key"] = transport.idempotency_key()
+            answer = await self._run(Command(name, fields, True))
+            if answer.code != NotSupported.status:
+                return answer
+            transport.has_idempotency_keys = False  # the data is in etcd
+            del fields["idempotency_key"]
+        return await self._run(Command(name, fields, repeatable))
+
+
+def as_list(name: str, elements: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+    """Return the comparisons or operations of a transaction.  Raises InvalidType."""
+    if isinstance(elements, dict | str):
+        raise InvalidType(f"{name} must be a list; write {name}=[...] also for one element")
+    return list(elements)

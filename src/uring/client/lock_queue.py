@@ -1,0 +1,240 @@
+"""The queue of a lock, and one place in it.
+
+Each process that wants the lock NAME creates a key ``NAME/<lease in 16 hexadecimal digits>``, which
+is attached to its lease.  The key that was created first has the lock, and the revision at which it
+was created is the fencing token: that of the next holder is greater.
+
+A node does all of this for the command Lock, and tells the client when its turn has come.  Where
+that command is missing, the client lists the queue, and watches the key before its own.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from uring.client.arguments import check_text
+from uring.client.commands import Command
+from uring.client.errors import InvalidValue, parsing
+from uring.client.feeds import Feed
+from uring.client.key_calls import KeyCalls
+from uring.client.keyspace import Item, Value, compare, delete_op, get_op, put_op, to_json
+from uring.client.lease import HeldLease
+from uring.client.runtime.base import Condition
+from uring.client.transport import PAUSE_SECONDS, Answer
+from uring.client.watch import Snapshot
+from uring.errors import Conflict, NotFound, NotSupported, Unavailable
+
+if TYPE_CHECKING:
+    from uring.client.base import BaseClient
+
+_LEASE = re.compile(r"-?[0-9a-f]{1,16}")
+
+
+def check_name(name: str) -> str:
+    """Return ``name``.  Raises ValueError if it is not valid for a lock or an election."""
+    if not check_text("the name", name) or name.endswith("/") or not name.isprintable():
+        raise InvalidValue(f"{name!r}: a name has printable characters, and does not end with /")
+    return name
+
+
+def new_lease_id() -> int:
+    """Return a random ID, far from those that nodes assign, and exact in JavaScript."""
+    return 1 << 52 | int.from_bytes(os.urandom(7)) >> 4
+
+
+async def read_queue(calls: KeyCalls, name: str) -> tuple[list[Item], int]:
+    """Return the keys of the lock ``name``, that of the holder first, and their revision."""
+    found: list[Item] = []
+    revision, cursor = 0, None
+    while True:
+        page = await calls.page(f"{name}/", cursor, 1000)
+        # Later pages may include newer keys, but all keys of the first page's revision are found.
+        revision = revision or page.revision
+        found += [item for item in page.items if is_lock_key(name, item)]
+        cursor = page.cursor
+        if cursor is None:
+            return sorted(found, key=lambda item: item.created), revision
+
+
+def is_lock_key(name: str, item: Item) -> bool:
+    """Tell whether ``item`` belongs to the lock or election ``name``."""
+    digits = _digits(name, item.key)
+    if needs_lease(name, item.key):
+        return 0 != item.lease % 2**64 == int(digits, 16) % 2**64
+    return bool(digits)
+
+
+def needs_lease(name: str, key: str) -> bool:
+    """Tell whether ``key`` has the form of etcd's clients, which write no leading zeros.
+
+    Such a key counts only if it is attached to that lease, because ``jobs/12`` may also be data.
+    """
+    return len(_digits(name, key)) not in (0, 16)
+
+
+def _digits(name: str, key: str) -> str:
+    digits = key.removeprefix(f"{name}/")
+    return digits if digits != key and _LEASE.fullmatch(digits) else ""
+
+
+class Place:
+    """One key in the queue, under a lease of its own.  ``on_gone`` is called when it is deleted."""
+
+    def __init__(
+        self, client: BaseClient, name: str, lease: HeldLease, on_gone: Callable[[], None]
+    ) -> None:
+        self.name, self.lease = name, lease
+        self.token = 0
+        self.is_first = False
+        self.is_gone = False
+        self._client, self._calls, self._on_gone = client, lease.calls, on_gone
+        self._changed = Condition(client._runtime)
+        self._feed = Feed(self._received, self._changed.notify)
+        self._request: Command | None = None
+        self._awaited: tuple[str, int] | None = None
+        """After a list: the key whose removal changes something, and the revision of the list."""
+
+    @property
+    def key(self) -> str:
+        return f"{self.name}/{self.lease.id:016x}"
+
+    async def enter(self, value: Value) -> None:
+        """Create the lease and the key.  Raises UringError."""
+        lease, sent_at = self.lease, self._client._runtime.seconds()
+        lease.id = new_lease_id()  # known before it exists, so that it can always be revoked
+        fields = {"name": self.name, "lease": lease.id, "ttl": lease.ttl, "value": to_json(value)}
+        self._request = Command("Lock", fields, True, self._feed)
+        answer = await self._calls._run(self._request)
+        if answer.code != NotSupported.status:
+            self._learn(answer)
+            lease.keep(sent_at)
+            return
+        if answer.is_repeated:  # another node may have created the key
+            await lease.end()
+        self._request, lease.id = None, 0
+        await lease.begin()
+        self.token = await self._create_key(value)
+        await self._list()
+
+    async def advance(self) -> None:
+        """Wait until :attr:`is_first` or :attr:`is_gone` may have changed.  Raises UringError."""
+        if self._feed.is_open:
+            await self._changed.wait()
+            return
+        if self._awaited is not None:
+            await self._wait_for_removal(*self._awaited)
+        else:
+            await self._client._runtime.sleep(PAUSE_SECONDS)
+        self._awaited = None
+        fields = {"name": self.name, "lease": self.lease.id, "token": self.token}
+        with suppress(Unavailable):  # the lease decides how long this is tried
+            answer = await self._calls._run(_Resume("Lock", fields, True, self._feed))
+            if answer.code == NotSupported.status:
+                await self._list()
+            else:
+                self._learn(answer)
+
+    def close(self) -> None:
+        """Stop following the queue."""
+        self._feed.close()
+
+    async def leave(self, was_held: bool) -> bool:
+        """Delete the key and the lease.  Return False if the key of a holder was gone already."""
+        self.close()
+        lease = self.lease
+        if self._request is not None and not self._request.was_sent:
+            lease.id = 0
+        if not was_held:
+            await lease.end()
+            return True
+        lease.give_up()
+        try:
+            was_there = await self._unlock()
+        finally:
+            lease.stop()
+        if not was_there:
+            self._gone()
+            # A restore or a recovery keeps the key under another lease, until its holder knows.
+            await self._calls.txn(then=[delete_op(self.key)], repeatable=True)
+        return was_there
+
+    async def _unlock(self) -> bool:
+        fields = {"name": self.name, "lease": self.lease.id, "token": self.token}
+        answer = await self._calls._run(Command("Unlock", fields, True))
+        if answer.code != NotSupported.status:
+            return answer.expect(200).data["held"] or answer.is_repeated
+        try:
+            await self._calls.revoke(self.lease.id)
+        except NotFound:
+            return answer.is_repeated
+        return True
+
+    # -- with the command Lock -------------------------------------------------------------------
+
+    def _learn(self, answer: Answer) -> None:
+        if answer.expect(200, 404).code == 404:
+            self._gone()
+            return
+        with parsing(answer.data, "a place in a queue"):
+            self.token = answer.data["token"]
+            self.is_first |= not answer.data["ahead"]
+
+    def _received(self, message: dict[str, Any]) -> None:
+        if "Acquired" in message:
+            self.is_first = True
+            self._changed.notify()
+            return
+        if "Lost" in message:
+            self._gone()
+        self._feed.end()
+
+    def _gone(self) -> None:
+        self.is_gone = True
+        self._on_gone()
+
+    # -- without it ------------------------------------------------------------------------------
+
+    async def _create_key(self, value: Value) -> int:
+        """Create the key, unless an earlier attempt has; return the revision of its creation.
+
+        Returns 0 if the lease has ended.
+        """
+        put, absent = put_op(self.key, value, self.lease.id), compare(self.key, "created", 0)
+        try:
+            done = await self._calls.txn([absent], [put], [get_op(self.key)], repeatable=True)
+        except Conflict:
+            try:
+                await self._calls.keep_alive(self.lease.id)
+            except NotFound:
+                return 0
+            raise
+        existing = done.results[0]
+        return done.revision if existing is None or done.succeeded else existing.created
+
+    async def _list(self) -> None:
+        queue, revision = await read_queue(self._calls, self.name)
+        ahead = [item.key for item in queue if item.created < self.token]
+        self._awaited = ahead[-1] if ahead else self.key, revision
+        if any(item.created == self.token for item in queue):
+            self.is_first = not ahead
+        else:
+            self._gone()
+
+    async def _wait_for_removal(self, key: str, revision: int) -> None:
+        """Return when ``key`` was removed after ``revision``, or when this cannot be known."""
+        async with self._client.watch("kv", prefix=key, start=revision + 1) as watch:
+            async for news in watch:
+                if isinstance(news, Snapshot) or news.event.get("Delete", {}).get("key") == key:
+                    return
+
+
+class _Resume(Command):
+    """The command Lock with a token, which changes nothing."""
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self.is_read = True

@@ -1,0 +1,62 @@
+"""The protocol of connections, which each runtime implements."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Protocol
+
+if TYPE_CHECKING:
+    from uring.client.transport import Answer, Request
+
+
+class Stream(Protocol):
+    """A connection.  The methods are those of asyncio's transports."""
+
+    def write(self, data: bytes, /) -> None: ...
+    def close(self) -> None: ...
+    def abort(self) -> None: ...
+
+
+class Receiver(Protocol):
+    """Gets what arrives on a connection."""
+
+    def data_received(self, data: bytes, /) -> None: ...
+    def connection_lost(self, error: BaseException | None, /) -> None: ...
+
+
+class Network(Protocol):
+    """Opens connections to nodes, and sends requests of the REST API."""
+
+    has_streams: bool
+    """False if a test has replaced the HTTP client, so that calls must not open connections."""
+
+    async def connect(self, endpoint: str, receiver: Receiver, timeout: float) -> Stream:
+        """Open a connection, with TLS for https://.  Raises Unreachable."""
+
+    def tls_failure(self, endpoint: str, error: BaseException | None) -> Exception | None:
+        """Return TlsFailed if a connection was lost because of its TLS handshake."""
+
+    async def send(
+        self, request: Request, headers: Mapping[str, str], endpoint: str, limit: float
+    ) -> Answer:
+        """Send a request with further headers; see ``Transport._send``."""
+
+    async def fetch(
+        self,
+        path: str,
+        headers: Mapping[str, str],
+        endpoint: str,
+        limit: float,
+        write: Callable[[bytes], object],
+    ) -> None:
+        """Pass the body at ``path`` to ``write`` in pieces, however large it is.
+
+        Raises Unavailable if the body is incomplete, or if no piece comes for ``limit`` seconds,
+        and what ``write`` raises.
+        """
+
+    def rotate(self) -> None:
+        """Let new connections begin with the next address of each name."""
+
+    async def close(self) -> None:
+        """Close the connections that were kept for the next request."""

@@ -1,0 +1,47 @@
+"""The options of a worker."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+import orjson
+from attrs import frozen
+
+from uring.client.arguments import check_number, check_text, check_timeout, check_ttl
+from uring.client.errors import InvalidValue
+
+NAME_LENGTH_MAX = 200
+WEIGHT_MAX = 65_535
+
+
+@frozen
+class Worker:
+    """See :meth:`uring.client.Client.partitions`.  Raises ValueError or TypeError."""
+
+    name: str
+    weight: int
+    zone: str
+    value: str
+    ttl: float
+    silent_for: float | None
+    on_stuck: Literal["kill"] | None
+
+    def __attrs_post_init__(self) -> None:
+        name = check_text("the name of a worker", self.name)
+        if len(name) > NAME_LENGTH_MAX or any(each < " " or each == "\x7f" for each in name):
+            raise InvalidValue(
+                f"{name!r}: the name of a worker has at most {NAME_LENGTH_MAX} characters, and no "
+                "control characters"
+            )
+        check_number("weight", self.weight, 1, WEIGHT_MAX)
+        check_text("zone", self.zone)
+        check_text("value", self.value)
+        check_ttl(self.ttl)
+        check_timeout("silent_for", self.silent_for)
+        if self.on_stuck not in (None, "kill"):
+            raise InvalidValue(f'on_stuck must be "kill" or None, not {self.on_stuck!r}')
+
+    def text(self, weight: int) -> str:
+        """Return the value of the worker's key, with ``weight`` instead of its own."""
+        about = {"name": self.name, "weight": weight, "zone": self.zone, "value": self.value}
+        return orjson.dumps(about).decode()

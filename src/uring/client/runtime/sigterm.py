@@ -1,0 +1,74 @@
+"""A handler of SIGTERM that exists only while it is needed, and only in this process."""
+
+from __future__ import annotations
+
+import os
+import signal
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Any
+
+_stops: list[Callable[[], object]] = []
+_forking = threading.local()
+
+
+class _Handler:
+    """Stops the work, and then calls the handler that it has replaced, such as a web server's."""
+
+    def __init__(self, replaced: Any) -> None:
+        self.replaced = replaced
+
+    def __call__(self, number: int, frame: Any) -> None:
+        stops = list(_stops)
+        for stop in stops:
+            stop()
+        if callable(self.replaced):
+            self.replaced(number, frame)
+        elif not stops:  # a web server has put this handler back after the work had ended
+            signal.signal(number, self.replaced)
+            signal.raise_signal(number)
+
+
+@contextmanager
+def handled(stop: Callable[[], object]) -> Iterator[None]:
+    """Let SIGTERM call ``stop`` within the block.  Only the main thread can install a handler."""
+    present = signal.getsignal(signal.SIGTERM)
+    _stops.append(stop)
+    if not isinstance(present, _Handler):
+        with suppress(ValueError):  # not in the main thread
+            signal.signal(signal.SIGTERM, _Handler(present or signal.SIG_DFL))
+    try:
+        yield
+    finally:
+        with suppress(ValueError):  # this is a forked child
+            _stops.remove(stop)
+        restore()
+
+
+def restore() -> None:
+    """Put the former handler back, if ours is not needed any more, and was not replaced."""
+    present = signal.getsignal(signal.SIGTERM)
+    if isinstance(present, _Handler) and not _stops:
+        with suppress(ValueError):
+            signal.signal(signal.SIGTERM, present.replaced)
+
+
+def _before_fork() -> None:
+    # Python discards a signal that reaches a handler of the child before the child runs.
+    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM]) if _stops else None
+
+
+def _unblock() -> None:
+    if getattr(_forking, "mask", None) is not None:
+        signal.pthread_sigmask(signal.SIG_SETMASK, _forking.mask)
+
+
+def _in_child() -> None:
+    _stops.clear()
+    restore()
+    _unblock()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_before_fork, after_in_parent=_unblock, after_in_child=_in_child)

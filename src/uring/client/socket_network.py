@@ -1,0 +1,152 @@
+"""Connections by the standard library, for asyncio and for blocking programs."""
+
+from __future__ import annotations
+
+import socket
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any
+
+from uring.client.endpoints import SECURE, host_and_port
+from uring.client.errors import tls_failed, unreachable
+from uring.client.network import Receiver, Stream
+from uring.client.runtime.base import Future, Runtime
+from uring.client.transport import Answer, Request
+
+if TYPE_CHECKING:
+    import ssl
+
+    from uring.client.http_pool import HttpPool
+
+
+class SocketNetwork(ABC):
+    """See :class:`uring.client.network.Network`.
+
+    A thread looks up the name and connects, because the former can block.
+    """
+
+    has_streams = True
+
+    def __init__(
+        self, runtime: Runtime, ca: str | None, unix_socket: Callable[[], str] | None
+    ) -> None:
+        self._runtime, self._ca, self._unix_socket = runtime, ca, unix_socket
+        self._first = 0
+        """The address of each name to begin with."""
+        self._pool: HttpPool | None = None
+
+    @abstractmethod
+    async def _attach(
+        self, sock: socket.socket, context: ssl.SSLContext | None, host: str, receiver: Receiver
+    ) -> Stream:
+        """Hand a connected socket over to the loop."""
+
+    def _secure(self, sock: socket.socket, context: ssl.SSLContext, host: str) -> socket.socket:
+        """Do the TLS handshake in the thread, if the loop cannot do it."""
+        return sock
+
+    @cached_property
+    def _context(self) -> ssl.SSLContext:
+        from uring.client.authorities import authorities
+
+        return authorities(self._ca)
+
+    async def connect(self, endpoint: str, receiver: Receiver, timeout: float) -> Stream:
+        try:
+            return await self._runtime.timeout(timeout, self._connect(endpoint, receiver, timeout))
+        except (OSError, UnicodeError) as error:  # UnicodeError: a name with an empty label
+            raise self.tls_failure(endpoint, error) or unreachable(endpoint, error) from error
+
+    def tls_failure(self, endpoint: str, error: BaseException | None) -> Exception | None:
+        reason = getattr(error, "verify_message", None) or getattr(error, "reason", None)
+        is_tls = type(error).__module__ == "ssl" and reason and "EOF" not in reason
+        return tls_failed(endpoint, str(reason)) if is_tls else None
+
+    async def _connect(self, endpoint: str, receiver: Receiver, timeout: float) -> Stream:
+        opened: Future[socket.socket] = self._runtime.future()
+        sockets: list[socket.socket] = []
+
+        def ended(sock: Any, error: BaseException | None) -> None:
+            if opened.done():
+                if error is None:
+                    sock.close()
+            elif error is not None:
+                opened.set_exception(error)
+            else:
+                sockets.append(sock)
+                opened.set_result(sock)
+
+        path = self._unix_socket and self._unix_socket()
+        self._runtime.start_thread(partial(self._open, endpoint, path, timeout), ended)
+        try:
+            sock = await opened
+        except BaseException:
+            for each in sockets:
+                each.close()
+            raise
+        context = self._context if endpoint.startswith(SECURE) else None
+        return await self._attach(sock, context, host_and_port(endpoint)[0], receiver)
+
+    def _open(self, endpoint: str, path: str | None, timeout: float) -> socket.socket:
+        """Return a connected socket.  Raises OSError."""
+        if path is not None:
+            return _connected(socket.AF_UNIX, path, timeout)
+        host, port = host_and_port(endpoint)
+        found = socket.getaddrinfo(host.encode(), port, type=socket.SOCK_STREAM)
+        first = self._first % len(found)
+        *others, last = [(each[0], each[4]) for each in found[first:] + found[:first]]
+        for family, address in others:
+            try:
+                sock = _connected(family, address, timeout / len(found))
+                break
+            except OSError:
+                continue
+        else:
+            sock = _connected(*last, timeout)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        sock.settimeout(timeout)
+        return self._secure(sock, self._context, host) if endpoint.startswith(SECURE) else sock
+
+    @property
+    def _http(self) -> HttpPool:
+        if self._pool is None:
+            from uring.client.http_pool import HttpPool  # most programs never need it
+
+            self._pool = HttpPool(self._runtime, self)
+        return self._pool
+
+    async def send(
+        self, request: Request, headers: Mapping[str, str], endpoint: str, limit: float
+    ) -> Answer:
+        return await self._http.send(request, headers, endpoint, limit)
+
+    async def fetch(
+        self,
+        path: str,
+        headers: Mapping[str, str],
+        endpoint: str,
+        limit: float,
+        write: Callable[[bytes], object],
+    ) -> None:
+        await self._http.fetch(path, headers, endpoint, limit, write)
+
+    def rotate(self) -> None:
+        self._first += 1
+        if self._pool is not None:
+            self._pool.close()
+
+    async def close(self) -> None:
+        if self._pool is not None:
+            await self._pool.until_closed()
+
+
+def _connected(family: int, address: Any, timeout: float) -> socket.socket:
+    sock = socket.socket(family)
+    try:
+        sock.settimeout(timeout)
+        sock.connect(address)
+    except BaseException:
+        sock.close()
+        raise
+    return sock

@@ -1,0 +1,95 @@
+"""The client for blocking code, also under gevent; see docs/CLIENT.md::
+
+    client = Client("10.0.0.1:8081,10.0.0.2:8081")
+    with client.lock("account-7", wait=5) as lock:
+        charge(fencing_token=lock.token)
+
+The classes in ``generated.py`` pass their calls on to those of :mod:`uring.client`.
+"""
+
+from __future__ import annotations
+
+from uring.client import base
+from uring.client.configuration import configure
+from uring.client.elections import Leader
+from uring.client.fencing import LockLost
+from uring.client.keyspace import Item, Page, Swap, TxnResult, compare, delete_op, get_op, put_op
+from uring.client.locks import LockTimeout
+from uring.client.partitions.owners import Owner
+from uring.client.rest import RingNode
+from uring.client.runtime.threaded import ThreadedRuntime
+from uring.client.sync.facade import Facade, present
+from uring.client.sync.generated import (
+    BaseClient,
+    Election,
+    Leadership,
+    Lock,
+    Partition,
+    Partitions,
+    Watch,
+)
+from uring.client.transport import Reply
+from uring.client.watch import Change, Snapshot
+
+__all__ = [
+    "Change",
+    "Client",
+    "Election",
+    "Item",
+    "Leader",
+    "Leadership",
+    "Lock",
+    "LockLost",
+    "LockTimeout",
+    "Owner",
+    "Page",
+    "Partition",
+    "Partitions",
+    "Reply",
+    "RingNode",
+    "Snapshot",
+    "Swap",
+    "TxnResult",
+    "Watch",
+    "compare",
+    "delete_op",
+    "get_op",
+    "put_op",
+]
+
+
+class Client(BaseClient):
+    """A client of a cluster, whose calls block.
+
+    It can be created at import time, shared by threads, and used after a fork: the child connects
+    again, and holds nothing of its parent.  A background thread renews the leases.
+    """
+
+    _can_fork = True
+
+    def __init__(
+        self,
+        *endpoints: str,
+        timeout: float | None = None,
+        attempt_timeout: float | None = None,
+        retry: bool = True,
+        wait_for_ready: bool = True,
+        ca: str | None = None,
+        token: str | None = None,
+    ) -> None:
+        """Use the nodes at ``endpoints``: "host:port,host:port", with "https://" for TLS.
+
+        "etcd://host:port,host:port" is an etcd cluster, which the client then uses without nodes.
+        The default is URING_ENDPOINTS, then the cluster that ``uring up`` runs on this machine,
+        then 127.0.0.1:8080.
+
+        A call may take ``timeout`` seconds (URING_TIMEOUT, or 10), of which one node gets
+        ``attempt_timeout``.  Without ``retry``, each node is asked once.  Without
+        ``wait_for_ready``, a call fails at once if no node can be reached.  ``ca`` (URING_CA) is
+        the file of the trusted authorities, and ``token`` (URING_TOKEN_FILE, URING_TOKEN) the
+        access token.  Raises ValueError or TypeError for an invalid argument.
+        """
+        given = configure(endpoints, timeout, attempt_timeout, retry, wait_for_ready, ca, token)
+        runtime = ThreadedRuntime(present)
+        self._core = base.BaseClient(runtime, given, base.etcd_process(runtime, given))
+        Facade._instances[id(self._core)] = self

@@ -1,0 +1,119 @@
+"""The base of the blocking classes, each of which passes its calls on to an object of the core."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, ClassVar
+from weakref import WeakValueDictionary
+
+from uring.client.runtime import sigterm
+from uring.client.runtime.selector_loop import SelectorLoop
+from uring.client.runtime.threaded import process_loop, run, start
+
+_ACQUIRING = frozenset({"acquire", "__aenter__"})
+_BINDING = _ACQUIRING | {"run", "start", "read", "__aiter__", "__anext__"}
+"""After one of these calls, an object belongs to its process."""
+_INHERITED: dict[str, Any] = {
+    "is_held": False,
+    "is_current": False,
+    "wait_lost": True,
+    "now": (),
+    **dict.fromkeys(("release", "resign", "stop", "close", "__aexit__")),
+}
+"""The results in a forked child, which holds nothing of its parent, and must not release it."""
+
+
+class Facade:
+    _classes: ClassVar[dict[str, type[Facade]]] = {}
+    """The blocking class for the qualified name of each class of the core."""
+    _instances: ClassVar[WeakValueDictionary[int, Facade]] = WeakValueDictionary()
+    _can_fork: ClassVar[bool] = False
+    """Whether a forked child can use an object that its parent has used."""
+    _core: Any
+    _loop: SelectorLoop | None = None
+
+    def __init_subclass__(cls, core: str = "") -> None:
+        if core:
+            Facade._classes[core] = cls
+
+    def __repr__(self) -> str:
+        name = getattr(self._core, "title", None) or getattr(self._core, "name", "")
+        return f"<uring.client.sync.{type(self).__name__}{name and ': '}{name}>"
+
+    def _is_inherited(self, name: str) -> bool:
+        """Tell whether ``name`` has its result for a forked child; raise if it has none."""
+        if self._loop is None:
+            if name in _BINDING and not self._can_fork:
+                self._loop = process_loop()
+            return False
+        if self._loop is process_loop():
+            return False
+        if name not in _INHERITED:
+            raise RuntimeError(
+                f"{self!r} belongs to the process that has forked this one; ask the client for "
+                "another one"
+            )
+        return True
+
+    def _get(self, name: str) -> Any:
+        """Return an attribute."""
+        if name in _INHERITED and self._is_inherited(name):
+            return _INHERITED[name]
+        with process_loop():
+            return present(getattr(self._core, name))
+
+    def _call(self, name: str, /, *args: Any, **options: Any) -> Any:
+        """Call a method that does not wait."""
+        if self._is_inherited(name):
+            return _INHERITED[name]
+        with process_loop():
+            return present(getattr(self._core, name)(*args, **options))
+
+    def _wait(self, name: str, /, *args: Any, **options: Any) -> Any:
+        """Call a coroutine method, and wait for its result."""
+        if self._is_inherited(name):
+            return _INHERITED[name]
+        undo = self._undo if name in _ACQUIRING and not self._can_fork else None
+        try:
+            return present(run(getattr(self._core, name)(*args, **options), undo))
+        except StopAsyncIteration:
+            raise StopIteration from None
+        finally:
+            if name == "run":
+                sigterm.restore()  # only the main thread can do it
+
+    def _undo(self) -> Any:
+        return self._core.__aexit__(KeyboardInterrupt, None, None)
+
+    def _iterate(self, name: str, /, *args: Any, **options: Any) -> Iterator[Any]:
+        """Iterate over an asynchronous generator."""
+        self._is_inherited(name)
+        items, loop = getattr(self._core, name)(*args, **options), process_loop()
+        try:
+            while loop is process_loop():
+                try:
+                    item = run(anext(items))
+                except StopAsyncIteration:
+                    return
+                yield present(item)
+            raise RuntimeError("an iteration cannot continue in a forked child; begin another one")
+        finally:
+            # This may be a finalizer, which must not wait.
+            loop.call_from_thread(lambda: start(items.aclose()))
+
+
+def present(value: Any) -> Any:
+    """Return the blocking object for an object of the core, and other values as they are."""
+    kind = type(value)
+    if kind is list:
+        return [present(each) for each in value]
+    blocking = Facade._classes.get(f"{kind.__module__}.{kind.__name__}")
+    if blocking is None:
+        return value
+    found = Facade._instances.get(id(value))
+    if found is None:
+        found = Facade._instances[id(value)] = object.__new__(blocking)
+        found._core = value
+        if getattr(value, "token", 0):  # it was acquired for the user, as partitions are
+            found._loop = process_loop()
+    return found

@@ -1,0 +1,734 @@
+"""The blocking classes.  Do not edit: run ``python -m tests.client.generate_sync``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, BinaryIO, Literal, Self, overload
+
+from uring.client.locks import TTL_SECONDS
+from uring.client.sync.facade import Facade
+
+if TYPE_CHECKING:
+    from uring.client.elections import Leader
+    from uring.client.keyspace import Item, Page, Swap, TxnResult, Value
+    from uring.client.partitions.owners import Owner
+    from uring.client.rest import RingNode
+    from uring.client.transport import Reply
+    from uring.client.watch import News
+
+
+class Watch(Facade, core="uring.client.watch.Watch"):
+    """An iterator over changes and snapshots, by :meth:`Client.watch`."""
+
+    @property
+    def channel(self) -> str:
+        return self._get("channel")
+
+    def __iter__(self) -> Self:
+        return self._call("__aiter__")
+
+    def __next__(self) -> News:
+        return self._wait("__anext__")
+
+    @property
+    def prefix(self) -> str:
+        return self._get("prefix")
+
+    @property
+    def next(self) -> int | None:
+        """The revision after the news that were read; a later watch can resume there."""
+        return self._get("next")
+
+    def __enter__(self) -> Self:
+        """Start; wait until a node has fixed the first revision, so that it is not a later one."""
+        return self._wait("__aenter__")
+
+    def __exit__(self, *raised: object) -> None:
+        self._wait("__aexit__", *raised)
+
+    def read(self, timeout: float | None = None) -> News | None:
+        """Return the next change or snapshot; None after ``timeout`` seconds, or at the end."""
+        return self._wait("read", timeout)
+
+    def start(self) -> None:
+        """Begin to connect; iterating does that by itself."""
+        self._call("start")
+
+    def close(self) -> None:
+        """End the watch; news that are waiting can still be read."""
+        self._wait("close")
+
+
+class Lock(Facade, core="uring.client.locks.Lock"):
+    """One turn at the lock ``name``, by :meth:`Client.lock`; use each only once.
+
+    ``with`` acquires and releases it; its end raises LockLost if the lock was lost meanwhile.
+    """
+
+    @property
+    def token(self) -> int:
+        """The fencing token, greater than those of all previous holders; 0 if it is not held."""
+        return self._get("token")
+
+    @property
+    def is_held(self) -> bool:
+        """Whether the lock is certainly held now: False before another process can have it.
+
+        It can be read from any thread.
+        """
+        return self._get("is_held")
+
+    @property
+    def key(self) -> str:
+        """The key of this turn; empty before it exists."""
+        return self._get("key")
+
+    @property
+    def title(self) -> str:
+        """The name of the lock in messages."""
+        return self._get("title")
+
+    @property
+    def fence(self) -> dict[str, Any]:
+        """The comparison that lets a transaction succeed only while the key is held."""
+        return self._get("fence")
+
+    def wait_lost(self, timeout: float | None = None) -> bool:
+        """Wait until the key is lost or released, but for at most ``timeout`` seconds.
+
+        Return True if it is not held any more, so that the work must stop.
+        """
+        return self._wait("wait_lost", timeout)
+
+    def txn(
+        self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
+    ) -> TxnResult:
+        """Run ``then`` if every comparison holds and the key is still held.
+
+        Raises LockLost, without any effect, if the key is not held.  For a transaction with an else
+        branch, use :attr:`fence`.
+        """
+        return self._wait("txn", compare, then)
+
+    def put(self, key: str, value: Value) -> int:
+        """Store ``value``, and return its revision.  Raises LockLost if nothing was stored."""
+        return self._wait("put", key, value)
+
+    @property
+    def name(self) -> str:
+        return self._get("name")
+
+    @property
+    def ttl(self) -> float:
+        return self._get("ttl")
+
+    @property
+    def wait(self) -> float | None:
+        return self._get("wait")
+
+    @property
+    def value(self) -> Value:
+        return self._get("value")
+
+    @property
+    def witness(self) -> bool:
+        return self._get("witness")
+
+    @property
+    def lease(self) -> int:
+        """The lease of the key, to attach other keys that the lock's end deletes; 0 without one."""
+        return self._get("lease")
+
+    def __enter__(self) -> Self:
+        return self._wait("__aenter__")
+
+    def __exit__(self, kind: Any, *raised: object) -> None:
+        self._wait("__aexit__", kind, *raised)
+
+    def acquire(self) -> int:
+        """Wait for the lock; return its fencing token.
+
+        Raises LockTimeout when ``wait`` is over, and another UringError if no node could serve for
+        the time-out of the client, or for a third of ``ttl`` if that is longer.  After an error or
+        a cancellation, nothing remains for longer than ``ttl``.
+        """
+        return self._wait("acquire")
+
+    def release(self) -> None:
+        """Release the lock, within some seconds, also if this call is cancelled.
+
+        Never raises: if no node can be reached, the lock is free when its lease expires.
+        """
+        self._wait("release")
+
+
+class Leadership(Lock, core="uring.client.elections.Leadership"):
+    """One candidacy: a :class:`uring.client.Lock` that can proclaim values."""
+
+    def proclaim(self, value: Value) -> int:
+        """Publish another ``value``; return its revision.  Raises LockLost."""
+        return self._wait("proclaim", value)
+
+    def resign(self) -> None:
+        """Another name for :meth:`release`."""
+        self._wait("resign")
+
+
+class Election(Facade, core="uring.client.elections.Election"):
+    """The election ``name``, made by :meth:`Client.election`.
+
+    ``ttl`` and ``witness`` are those of a lock.
+    """
+
+    @property
+    def name(self) -> str:
+        return self._get("name")
+
+    @property
+    def ttl(self) -> float:
+        return self._get("ttl")
+
+    @property
+    def witness(self) -> bool:
+        return self._get("witness")
+
+    def campaign(self, value: Value, wait: float | None = None) -> Leadership:
+        """Return a candidacy: ``with election.campaign("me") as leadership``."""
+        return self._call("campaign", value, wait)
+
+    def leader(self) -> Leader | None:
+        """Return the present leader, None if there is none."""
+        return self._wait("leader")
+
+    def observe(self) -> Iterator[Leader | None]:
+        """Iterate over the leaders and their last proclamations; None without a leader."""
+        return self._iterate("observe")
+
+
+class Partition(Facade, core="uring.client.partitions.partition.Partition"):
+    """A partition that this worker owns, with ``run``, ``put``, ``txn`` and ``fence`` of a lock.
+
+    Another worker gets it after the work in :meth:`run` has ended, or when the lease has ended.
+    """
+
+    @property
+    def token(self) -> int:
+        """The fencing token, greater than those of all previous owners."""
+        return self._get("token")
+
+    @property
+    def is_held(self) -> bool:
+        """Whether this worker certainly owns the partition: False before another can get it."""
+        return self._get("is_held")
+
+    @property
+    def key(self) -> str:
+        return self._get("key")
+
+    @property
+    def title(self) -> str:
+        """The name of the partition in messages."""
+        return self._get("title")
+
+    @property
+    def fence(self) -> dict[str, Any]:
+        """The comparison that lets a transaction succeed only while the key is held."""
+        return self._get("fence")
+
+    def wait_lost(self, timeout: float | None = None) -> bool:
+        """Wait until the key is lost or released, but for at most ``timeout`` seconds.
+
+        Return True if it is not held any more, so that the work must stop.
+        """
+        return self._wait("wait_lost", timeout)
+
+    def txn(
+        self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
+    ) -> TxnResult:
+        """Run ``then`` if every comparison holds and the key is still held.
+
+        Raises LockLost, without any effect, if the key is not held.  For a transaction with an else
+        branch, use :attr:`fence`.
+        """
+        return self._wait("txn", compare, then)
+
+    def put(self, key: str, value: Value) -> int:
+        """Store ``value``, and return its revision.  Raises LockLost if nothing was stored."""
+        return self._wait("put", key, value)
+
+    @property
+    def number(self) -> int:
+        return self._get("number")
+
+    @property
+    def count(self) -> int:
+        """The number of all partitions with this name."""
+        return self._get("count")
+
+    @property
+    def was_offered(self) -> bool:
+        """Whether the previous owner gave the partition up because its work failed."""
+        return self._get("was_offered")
+
+    @property
+    def stop_within(self) -> float | None:
+        """Seconds after which this process is killed if cancelled work has not ended."""
+        return self._get("stop_within")
+
+    @property
+    def next(self) -> str | None:
+        """The name of the worker that gets it next, if that is known."""
+        return self._get("next")
+
+    def give_up(self) -> None:
+        """Offer the partition to another worker, because the work fails here."""
+        self._call("give_up")
+
+
+class Partitions(Facade, core="uring.client.partitions.shared.Partitions"):
+    """The partitions ``name``, made by :meth:`Client.partitions`.
+
+    ``with`` joins the workers that share them.  ``for`` then yields each partition that
+    this worker gets, until :meth:`stop` is called.
+    """
+
+    @property
+    def name(self) -> str:
+        return self._get("name")
+
+    @property
+    def grace(self) -> float:
+        return self._get("grace")
+
+    @property
+    def keep_on(self) -> bool:
+        return self._get("keep_on")
+
+    @property
+    def now(self) -> list[Partition]:
+        """The partitions that this worker certainly owns now."""
+        return self._get("now")
+
+    @property
+    def count(self) -> int:
+        """The number of partitions.  Raises RuntimeError before this object has asked a node."""
+        return self._get("count")
+
+    def number(self, key: str) -> int:
+        """Return the number of the partition that ``key`` belongs to; see :attr:`count`."""
+        return self._call("number", key)
+
+    def owner(self, key: str) -> Owner | None:
+        """Return the owner of the partition of ``key``, None while it has none.
+
+        A watch keeps the answer up to date, so that only the first call asks a node.  Raises
+        NotFound if there are no such partitions.
+        """
+        return self._wait("owner", key)
+
+    def resize(self, count: int) -> None:
+        """Change the number of partitions to a multiple of the present one.
+
+        Of N partitions, p becomes p, p + N, p + 2N and so on, after its owner has stopped its work.
+        """
+        self._wait("resize", count)
+
+    def __enter__(self) -> Self:
+        return self._wait("__aenter__")
+
+    def __exit__(self, kind: Any, *raised: object) -> None:
+        self._wait("__aexit__", kind, *raised)
+
+    def __iter__(self) -> Self:
+        return self._call("__aiter__")
+
+    def __next__(self) -> Partition:
+        return self._wait("__anext__")
+
+    def stop(self) -> None:
+        """End the iteration.  :meth:`run` then stops all work, hands it over, and returns."""
+        self._call("stop")
+
+    def run(self, work: Callable[[Partition], Any], stop_within: float | None = None) -> None:
+        """Run ``work(partition)`` for each partition that this worker owns, until SIGTERM.
+
+        Before a partition moves to another worker, its work is told to stop, and must end.  If that
+        takes longer than ``stop_within`` seconds, this process is killed.  Work that returns or
+        fails is started again after a pause.
+        """
+        self._wait("run", work, stop_within)
+
+
+class BaseClient(Facade, core="uring.client.base.BaseClient"):
+    """A client of a cluster, which uses any node that can serve.
+
+    Calls are repeated, at other nodes too, until ``timeout`` is over.  Then they raise UringError:
+    Unavailable if the call had no effect, OutcomeUnknown if a write may have taken effect.
+    """
+
+    @overload
+    def get(
+        self, key: str, *, stale: bool = False, revision: int = 0, detail: Literal[False] = False
+    ) -> Value | None: ...
+
+    @overload
+    def get(
+        self, key: str, *, stale: bool = False, revision: int = 0, detail: Literal[True]
+    ) -> Item | None: ...
+
+    def get(
+        self, key: str, *, stale: bool = False, revision: int = 0, detail: bool = False
+    ) -> Value | Item | None:
+        """Return the value of ``key``, None if there is none; bytes if the value is not UTF-8.
+
+        With ``detail``, return an :class:`Item`, which also has the revisions and the lease.  With
+        ``stale``, the node answers at once with the newest value that it knows.  With
+        ``revision``, this is the value at that revision; raises Compacted if it is too old.
+        """
+        return self._wait("get", key, stale=stale, revision=revision, detail=detail)
+
+    def put(
+        self,
+        key: str,
+        value: Value,
+        *,
+        revision: int | None = None,
+        absent: bool = False,
+        lease: int = 0,
+    ) -> int:
+        """Store ``value``, a text or bytes, and return its revision.
+
+        Raises PreconditionFailed if the key is not at ``revision``, or exists although it should be
+        ``absent``.  The end of ``lease`` deletes the key.
+        """
+        return self._wait("put", key, value, revision=revision, absent=absent, lease=lease)
+
+    def delete(self, key: str, *, revision: int | None = None) -> Value | None:
+        """Delete ``key``; return the value that it had, None if there was none.
+
+        Raises PreconditionFailed if the key is not at ``revision``.
+        """
+        return self._wait("delete", key, revision=revision)
+
+    def cas(self, key: str, check: Value | None, store: Value) -> Swap:
+        """Store ``store`` if ``key`` has the value ``check`` (None: if it does not exist)."""
+        return self._wait("cas", key, check, store)
+
+    def look(self, key: str, *, stale: bool = False, revision: int = 0) -> Item | None:
+        """Another name for :meth:`get` with ``detail=True``."""
+        return self._wait("look", key, stale=stale, revision=revision)
+
+    def store(
+        self,
+        key: str,
+        value: Value,
+        *,
+        revision: int | None = None,
+        absent: bool = False,
+        lease: int = 0,
+    ) -> int:
+        """Another name for :meth:`put`."""
+        return self._wait("store", key, value, revision=revision, absent=absent, lease=lease)
+
+    def remove(self, key: str, *, revision: int | None = None) -> Value | None:
+        """Another name for :meth:`delete`."""
+        return self._wait("remove", key, revision=revision)
+
+    def page(
+        self, prefix: str = "", cursor: str | None = None, limit: int = 100, revision: int = 0
+    ) -> Page:
+        """Return up to ``limit`` (1 to 1000) keys that begin with ``prefix``, in order.
+
+        With ``revision``, they are those of that revision.
+        """
+        return self._wait("page", prefix, cursor, limit, revision)
+
+    def keys(self, prefix: str = "", *, revision: int = 0) -> Iterator[Item]:
+        """Iterate over all keys that begin with ``prefix``, in order, page by page.
+
+        With ``revision``, all pages show the same state.
+        """
+        return self._iterate("keys", prefix, revision=revision)
+
+    def txn(
+        self,
+        compare: Sequence[Mapping[str, Any]] = (),
+        then: Sequence[Mapping[str, Any]] = (),
+        otherwise: Sequence[Mapping[str, Any]] = (),
+        *,
+        repeatable: bool | None = None,
+    ) -> TxnResult:
+        """Run ``then`` if every comparison holds, else ``otherwise``: see :func:`compare`.
+
+        A transaction is ``repeatable`` if it does no harm when it is carried out twice.  Only data
+        in etcd needs this: our own nodes carry out each one once.
+        """
+        return self._wait("txn", compare, then, otherwise, repeatable=repeatable)
+
+    def grant(self, ttl: float) -> int:
+        """Create a lease of ``ttl`` seconds (from 1) and return its ID."""
+        return self._wait("grant", ttl)
+
+    def keep_alive(self, lease: int) -> float:
+        """Renew ``lease``, and return its TTL in seconds; raises NotFound if it has ended."""
+        return self._wait("keep_alive", lease)
+
+    def revoke(self, lease: int) -> None:
+        """End ``lease`` and delete its keys; raises NotFound if it has ended already."""
+        self._wait("revoke", lease)
+
+    def lease_keys(self, lease: int) -> list[str]:
+        """Return the keys attached to ``lease``; raises NotFound if it has ended."""
+        return self._wait("lease_keys", lease)
+
+    def lease_ttl(self, lease: int) -> float:
+        """Return the TTL of ``lease`` in seconds; raises NotFound if it has ended."""
+        return self._wait("lease_ttl", lease)
+
+    def close(self) -> None:
+        """Stop the work on partitions, and end all watches and connections.
+
+        This waits until other workers can get the partitions, but at most for the time-out.
+        The holders of locks get LockLost.  Others get these locks when the holders have released
+        them, or when the leases have ended.
+        """
+        self._wait("close")
+
+    def batch(
+        self, commands: Sequence[tuple[str, Mapping[str, Any]]], *, stale: bool = False
+    ) -> list[Reply]:
+        """Send up to 1024 commands of keys and values in one request.
+
+        ``commands`` are (name, fields), such as ("Put", {"key": "k", "store": "v"}); names are Get,
+        Put, Delete, Cas.  Returns their replies in the same order; each may be a refusal.  They are
+        no transaction, and are not sent again if their outcome is unknown, unless all are Get.
+        """
+        return self._wait("batch", commands, stale=stale)
+
+    def status(self) -> dict[str, Any]:
+        """Return the status of the node: id, role, term, leader, members ..."""
+        return self._wait("status")
+
+    def timeline(self, last: int = 86400) -> dict[str, Any]:
+        """Return the events that the node has seen in the last seconds."""
+        return self._wait("timeline", last)
+
+    def warnings(self, last: int = 86400) -> dict[str, Any]:
+        """Return the warnings that the node has logged in the last seconds."""
+        return self._wait("warnings", last)
+
+    def findings(self) -> dict[str, Any]:
+        """Return the problems of the cluster that the node knows of."""
+        return self._wait("findings")
+
+    def cluster(self) -> list[dict[str, Any]]:
+        """Return every member with its status, which is about a second old."""
+        return self._wait("cluster")
+
+    def checks(self) -> str:
+        """Return the result of each check of /readyz, one a line; needs no token."""
+        return self._wait("checks")
+
+    def probe_disk(self) -> list[float]:
+        """Return how long some synced writes to the node's disk take now, in milliseconds."""
+        return self._wait("probe_disk")
+
+    def version(self) -> str:
+        return self._wait("version")
+
+    def members(self) -> dict[int, str]:
+        """Return id -> address of every member, as far as this node knows."""
+        return self._wait("members")
+
+    def is_member(self, node_id: int) -> bool:
+        return self._wait("is_member", node_id)
+
+    def add_member(self, node_id: int, address: str | None = None) -> None:
+        """Add a member, and wait until it votes.
+
+        ``address`` is needed if the new node has not connected to the cluster yet.  After
+        StillLearning, the member becomes a voter by itself once it has caught up.
+        """
+        self._wait("add_member", node_id, address)
+
+    def remove_member(self, node_id: int) -> None:
+        self._wait("remove_member", node_id)
+
+    def transfer(self, node_id: int) -> None:
+        """Make ``node_id`` the leader."""
+        self._wait("transfer", node_id)
+
+    def add_token(self, role: str, name: str = "", prefixes: Sequence[str] = ()) -> dict[str, Any]:
+        """Create a token, and return its fields; ``token`` is the secret, which is shown only once.
+
+        ``role`` is read, write or admin.  Raises Conflict if the first token is not an admin's.
+        After OutcomeUnknown, look for the token by its name and remove it: its secret is lost.
+        """
+        return self._wait("add_token", role, name, prefixes)
+
+    def tokens(self) -> list[dict[str, Any]]:
+        """Return all tokens, without their secrets."""
+        return self._wait("tokens")
+
+    def remove_token(self, token_id: str) -> None:
+        """Remove a token; raises NotFound if there is none, Conflict for the last admin's."""
+        self._wait("remove_token", token_id)
+
+    def ring_size(self) -> int | None:
+        """Return the number of vnodes, None while it is not set."""
+        return self._wait("ring_size")
+
+    def set_ring_size(self, size: int, hold: bool | None = None) -> None:
+        """Set the number of vnodes, once; raises Conflict if the ring has another size.
+
+        With ``hold``, the vnodes of a worker that has ended wait for its return.  Otherwise, others
+        get them without their data.  This can be changed later.
+        """
+        self._wait("set_ring_size", size, hold)
+
+    def ring_nodes(self) -> list[RingNode]:
+        return self._wait("ring_nodes")
+
+    def add_ring_node(self, node: str) -> list[RingNode]:
+        """Add a node and return the whole ring; raises PreconditionFailed before it has a size."""
+        return self._wait("add_ring_node", node)
+
+    def remove_ring_node(self, node: str) -> list[RingNode]:
+        """Remove a node and return the others; raises NotFound if the ring has no such node."""
+        return self._wait("remove_ring_node", node)
+
+    def plan_ring(
+        self,
+        add: Sequence[str | dict[str, Any]] = (),
+        remove: Sequence[str] = (),
+        weights: Mapping[str, int] | None = None,
+        zones: Mapping[str, str] | None = None,
+    ) -> dict[str, Any]:
+        """Return the effects of a change of the ring; its "plan" is for :meth:`commit_ring`."""
+        return self._wait("plan_ring", add, remove, weights, zones)
+
+    def commit_ring(self, plan: dict[str, Any]) -> list[RingNode]:
+        """Make exactly the planned change, or raise Conflict; return the whole ring."""
+        return self._wait("commit_ring", plan)
+
+    def ring_vnode(self, vnode: int) -> dict[str, Any]:
+        """Return the owner, target, state and replicas of a vnode."""
+        return self._wait("ring_vnode", vnode)
+
+    def ring_handoffs(self, start: int = 0) -> dict[str, Any]:
+        """Return the limits, the nodes that take part, and the pending hand-offs."""
+        return self._wait("ring_handoffs", start)
+
+    def abandon_ring_node(self, node: str) -> int:
+        """Give the vnodes of a worker that will not be back to others; return their number."""
+        return self._wait("abandon_ring_node", node)
+
+    def all_partitions(self, stale: bool = False) -> list[dict[str, Any]]:
+        """Return all partitions by name, with their workers and the unserved ones."""
+        return self._wait("all_partitions", stale)
+
+    @property
+    def timeout(self) -> float:
+        """The seconds that a call may take."""
+        return self._get("timeout")
+
+    @property
+    def address(self) -> str:
+        """The node that is asked next, as host:port."""
+        return self._get("address")
+
+    def __enter__(self) -> Self:
+        return self._wait("__aenter__")
+
+    def __exit__(self, kind: Any, *raised: object) -> None:
+        self._wait("__aexit__", kind, *raised)
+
+    def backup(self, file: BinaryIO, progress: Callable[[int], None] | None = None) -> None:
+        """Write a backup of the cluster's state to ``file``; ``progress`` gets sizes in bytes.
+
+        After Unavailable, the file is incomplete, and cannot be restored.
+        """
+        self._wait("backup", file, progress)
+
+    def watch(
+        self,
+        channel: str = "kv",
+        *,
+        prefix: str = "",
+        start: int | None = None,
+        snapshot: bool = False,
+    ) -> Watch:
+        """Watch the changes of ``channel`` ("kv", "mring", "uring"), of keys with ``prefix``.
+
+        The first change is that of revision ``start`` (to resume: ``next`` of another watch), or
+        the next one if None.  With ``snapshot``, the present keys come first.  The watch continues
+        at the next endpoint when a connection is lost.
+        """
+        return self._call("watch", channel, prefix=prefix, start=start, snapshot=snapshot)
+
+    def move_on(self) -> None:
+        """Ask the next endpoint from now on."""
+        self._call("move_on")
+
+    def lock(
+        self,
+        name: str,
+        ttl: float = TTL_SECONDS,
+        *,
+        wait: float | None = None,
+        value: Value | None = None,
+        witness: bool = False,
+    ) -> Lock:
+        """Return a turn at the lock ``name``: ``with client.lock("jobs") as lock``.
+
+        If the holder dies, the lock is free after ``ttl`` seconds.  ``wait`` is the longest
+        time to wait for it; None means no limit.  ``value`` is stored in the key, by default the
+        host and the process.  With ``witness``, a small second process releases the lock at once
+        when this one has died, and renews it while this one cannot.  Raises ValueError or TypeError
+        for an invalid argument.
+        """
+        return self._call("lock", name, ttl, wait=wait, value=value, witness=witness)
+
+    def election(self, name: str, ttl: float = TTL_SECONDS, *, witness: bool = False) -> Election:
+        """Return the election ``name``.  The options are those of :meth:`lock`."""
+        return self._call("election", name, ttl, witness=witness)
+
+    def partitions(
+        self,
+        partitions: str,
+        /,
+        count: int | None = None,
+        *,
+        name: str | None = None,
+        grace: float = 30.0,
+        ttl: float = TTL_SECONDS,
+        weight: int = 1,
+        zone: str = "",
+        value: str = "",
+        keep_on: bool = False,
+        silent_for: float | None = None,
+        on_stuck: Literal["kill"] | None = None,
+    ) -> Partitions:
+        """Return the partitions of work with the name ``partitions``, which workers share.
+
+        The first worker determines their ``count``.  After a planned stop, the partitions of a
+        worker with a ``name`` wait ``grace`` seconds for its return.  If its machine fails, others
+        get them after ``ttl`` seconds.  The share of a worker is in proportion to its ``weight``.
+        :meth:`Partitions.owner` returns ``value`` and ``zone`` to other clients.  With
+        ``keep_on``, work continues while no node can be reached.  docs/PARTITIONS.md describes
+        ``silent_for`` and ``on_stuck``.  Raises ValueError or TypeError for an invalid argument.
+        """
+        return self._call(
+            "partitions",
+            partitions,
+            count,
+            name=name,
+            grace=grace,
+            ttl=ttl,
+            weight=weight,
+            zone=zone,
+            value=value,
+            keep_on=keep_on,
+            silent_for=silent_for,
+            on_stuck=on_stuck,
+        )
