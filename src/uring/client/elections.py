@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable
-from contextlib import aclosing
 from typing import TYPE_CHECKING
 
 from attrs import define, evolve, field, frozen
 
 from uring.client.arguments import check_ttl
-from uring.client.followed_keys import follow
+from uring.client.followed_keys import FollowedKeys
 from uring.client.keyspace import Item, Value, put_op
 from uring.client.lock_queue import check_name, is_lock_key, needs_lease, read_queue
 from uring.client.locks import Lock
@@ -66,7 +65,7 @@ class Election:
     async def observe(self) -> AsyncIterator[Leader | None]:
         """Iterate over the leaders and their last proclamations; None without a leader."""
         last: object = ...
-        async with aclosing(follow(self._client, f"{self.name}/")) as changes:
+        async with FollowedKeys(self._client, f"{self.name}/") as changes:
             async for keys, changed in changes:
                 for key in changed:
                     if key in keys and not keys[key].lease and needs_lease(self.name, key):

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Iterable
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Self
 
 from uring.client.keyspace import Item, from_json, parse_item
 from uring.client.watch import Change
@@ -12,31 +12,45 @@ if TYPE_CHECKING:
     from uring.client.base import BaseClient
 
 
-async def follow(
-    client: BaseClient, prefix: str, start: int | None = None
-) -> AsyncGenerator[tuple[dict[str, Item], Iterable[str]], None]:
-    """Yield all keys that begin with ``prefix``, and the names of those that have changed.
+class FollowedKeys:
+    """Iterates over all keys that begin with ``prefix``, and the names of those that have changed::
+
+        async with FollowedKeys(client, "config/") as changes:
+            async for keys, changed in changes:
+                ...
 
     The first result has the present keys, and another one follows each change.  The results share
     one dictionary, until all keys are read again.  With ``start``, only changes from this revision
     on are read, and no older keys.  Events do not name leases, so changed keys have none.
     """
-    keys: dict[str, Item] = {}
-    snapshot: dict[str, Item] = {}
-    changed: dict[str, None] = {}  # unlike a set, it has a fixed order
-    async with client.watch("kv", prefix=prefix, start=start, snapshot=start is None) as watch:
-        async for news in watch:
+
+    def __init__(self, client: BaseClient, prefix: str, start: int | None = None) -> None:
+        self.watch = client.watch("kv", prefix=prefix, start=start, snapshot=start is None)
+        self._keys: dict[str, Item] = {}
+        self._snapshot: dict[str, Item] = {}
+
+    async def __aenter__(self) -> Self:
+        await self.watch.__aenter__()
+        return self
+
+    async def __aexit__(self, *raised: object) -> None:
+        await self.watch.__aexit__(*raised)
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> tuple[dict[str, Item], Iterable[str]]:
+        while True:
+            news = await anext(self.watch)
             if isinstance(news, Change):
-                changed = _apply(keys, news)
-            else:
-                if news.begins:
-                    snapshot = {}
-                snapshot |= {item["key"]: parse_item(item) for item in news.items}
-                if not news.ends:
-                    continue
-                changed = dict.fromkeys((*keys, *snapshot))
-                keys = snapshot
-            yield keys, changed
+                return self._keys, _apply(self._keys, news)
+            if news.begins:
+                self._snapshot = {}
+            self._snapshot |= {item["key"]: parse_item(item) for item in news.items}
+            if news.ends:
+                changed = dict.fromkeys((*self._keys, *self._snapshot))  # a set has no fixed order
+                self._keys = self._snapshot
+                return self._keys, changed
 
 
 def _apply(keys: dict[str, Item], change: Change) -> dict[str, None]:

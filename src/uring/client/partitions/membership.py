@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from contextlib import aclosing, suppress
+from contextlib import suppress
 from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import orjson
 from attrs import define, field
 
-from uring.client.followed_keys import follow
+from uring.client.followed_keys import FollowedKeys
 from uring.client.key_calls import KeyCalls
 from uring.client.keyspace import Item, delete_op, put_op
 from uring.client.lease import RENEWALS, HeldLease
@@ -240,7 +240,7 @@ class Membership:
 
     async def _follow(self, joined: int) -> None:
         prefix = self._key("owners", self._lease.id, "")
-        async with aclosing(follow(self._client, prefix, joined + 1)) as changes:
+        async with FollowedKeys(self._client, prefix, joined + 1) as changes:
             async for keys, changed in changes:
                 for key in changed:
                     item = keys.get(key)
@@ -251,7 +251,7 @@ class Membership:
     async def _follow_own_key(self, joined: int) -> None:
         """Finish when the key of the worker is gone: without it, the worker gets no partitions."""
         key = self._key("workers", self._lease.id)
-        async with aclosing(follow(self._client, key, joined)) as changes:
+        async with FollowedKeys(self._client, key, joined) as changes:
             async for keys, _ in changes:
                 if key not in keys or keys[key].created != joined:
                     break

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from contextlib import aclosing
 from typing import TYPE_CHECKING
 
 import orjson
 from attrs import define, field, frozen
 
-from uring.client.followed_keys import follow
+from uring.client.followed_keys import FollowedKeys
 from uring.client.keyspace import Item
 from uring.client.partitions.counting import key_of, partition_number
 from uring.client.runtime.base import Condition, Task
@@ -91,7 +90,7 @@ class OwnerMap:
         return Owner(number, about["value"], self._keys[key].created, about["name"], about["zone"])
 
     async def _follow(self) -> None:
-        async with aclosing(follow(self._client, key_of(self.name, ""))) as changes:
+        async with FollowedKeys(self._client, key_of(self.name, "")) as changes:
             async for keys, changed in changes:
                 self._keys = keys
                 for key in changed:
