@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Literal, Protocol, Self
 from weakref import WeakKeyDictionary
 
 from uring.client.arguments import check_number, check_text
-from uring.client.configuration import Configuration
+from uring.client.configuration import TIMEOUT_SECONDS, Configuration
 from uring.client.elections import Election
 from uring.client.keyspace import Value
 from uring.client.locks import TTL_SECONDS, Lock
@@ -72,10 +72,14 @@ class BaseClient(RestClient):
     Unavailable if the call had no effect, OutcomeUnknown if a write may have taken effect.
     """
 
+    timeout: float = TIMEOUT_SECONDS
+    """The seconds that a call may take."""
+
     def __init__(self, runtime: Runtime, configuration: Configuration, etcd: Etcd | None) -> None:
         self._runtime, self._configuration, self._etcd = runtime, configuration, etcd
         self._limits = configuration.limits
-        self._token = configuration.token
+        self.timeout, self._token = configuration.timeout, configuration.token
+        self._uses_witness = True
         self._states: dict[Hashable, LoopState] = {}
 
     @property
@@ -105,18 +109,18 @@ class BaseClient(RestClient):
         return RestClient(transport, transport.lease_limits(ttl))
 
     @property
-    def timeout(self) -> float:
-        """The seconds that a call may take."""
-        return self._configuration.timeout
-
-    @property
     def address(self) -> str:
         """The node that is asked next, as host:port."""
         return self._transport.endpoint
 
     @property
     def witness(self) -> Witness | None:
-        """Starts with the first lease that uses it; None if time is only simulated."""
+        """Starts with the first lease that uses it; None if time is only simulated.
+
+        Set it to None to do without a witness.
+        """
+        if not self._uses_witness:
+            return None
         state, given = self._state, self._configuration
         if state.witness is None and self._etcd is not None:
             state.witness = self._etcd.make_witness(self._runtime)
@@ -125,6 +129,10 @@ class BaseClient(RestClient):
 
             state.witness = Witness(self._runtime, state.transport.in_order, given.ca, given.token)
         return state.witness
+
+    @witness.setter
+    def witness(self, witness: None) -> None:
+        self._uses_witness = witness is not None
 
     async def __aenter__(self) -> Self:
         return self
