@@ -17,7 +17,7 @@ ROOT = Path(__file__).parents[2]
 SCRIPT = """
 import asyncio, os, sys
 from uring.client import LockLost, LockTimeout
-from uring.client.asyncio import Client, ReactorInUse
+from uring.client.asyncio import Client
 from uring.errors import NotFound
 
 address, = sys.argv[1:]
@@ -114,15 +114,10 @@ async def first(watch):
     await watch.close()
 
 async def elsewhere():
-    def other_thread():
-        try:
-            asyncio.run(again())
-        except ReactorInUse:
-            return "refused"
-    client = Client(address)
-    refused = await asyncio.to_thread(other_thread)
-    await client.close()
-    assert refused == "refused", refused
+    async with Client(address) as client:
+        await client.put("b", "here")
+        await asyncio.to_thread(asyncio.run, again())
+        assert await asyncio.to_thread(asyncio.run, client.get("b")) == "here"
 
 async def forked():
     async with Client(address):
@@ -138,9 +133,10 @@ async def forked():
         await again()
 
 asyncio.run(everything())
-asyncio.run(again())      # another loop has a reactor of its own
-asyncio.run(forked())     # a forked process, too
-asyncio.run(elsewhere())  # but not while one is in use
+asyncio.run(again())      # another loop
+asyncio.run(forked())     # a forked process
+asyncio.run(elsewhere())  # two loops at a time
+assert "twisted" not in sys.modules
 print("all done")
 """
 

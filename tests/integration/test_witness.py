@@ -135,7 +135,7 @@ class WitnessTests(ProcessTestCase):
         self.client = (await self.formed(1)).clients[0].rest
         first = "first = client.witness._process.pid"
         replaced = "while client.witness._process.pid == first: await asyncio.sleep(0.01)"
-        stuck = "with lock._wrapped._lease.killed_after(0.1): time.sleep(60)"
+        stuck = "with lock._lease.killed_after(0.1): time.sleep(60)"
         print_ = "print(client.witness._process.pid, flush=True)"
         work = "\n            ".join((first, replaced, print_, stuck))
         worker = await self.worker("jobs", 3 * SHORT, work)
