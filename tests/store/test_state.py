@@ -108,7 +108,7 @@ class RestartTests(DirectoryTestCase):
         write(directory.log, run(1, 9))
         gather(directory.state, 4)
         job = directory.state.sync()
-        directory.state._generation += 1
+        directory.state._installations += 1
         job.write()
         job.done()
         self.assertEqual(directory.state.synced_index, 0)

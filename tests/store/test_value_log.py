@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import Any
 
 from tests.store.base import DirectoryTestCase, run, sync, write
-from uring.store import state as state_module
 from uring.store import value_log
+from uring.store import writer as writer_module
 from uring.store.failures import DirectoryError, StoreDamaged
 from uring.store.leveldb import flush
 from uring.store.log import LogFlush
@@ -92,7 +92,7 @@ class ValueLogTests(DirectoryTestCase):
             self.state.write_all()
 
         append(self.state, 1)
-        self.patch(state_module, "flush", flush_early)
+        self.patch(writer_module, "flush", flush_early)
         self.state.sync().write()
         (file,) = (self.path / "db").glob("*.values")
         self.assertEqual(file.stat().st_size, 2000)
@@ -108,7 +108,7 @@ class ValueLogTests(DirectoryTestCase):
             self.state.write_all()
             flush(db)
 
-        self.patch(state_module, "flush", flush_late)
+        self.patch(writer_module, "flush", flush_late)
         self.state.sync().write()
         crashed = self.crash()
         (file,) = (crashed / "db").glob("*.values")
@@ -127,7 +127,7 @@ class ValueLogTests(DirectoryTestCase):
             self.assertEqual((file.size, file.synced), (2000, 2000))
             flush(db)
 
-        self.patch(state_module, "flush", flush_late)
+        self.patch(writer_module, "flush", flush_late)
         self.state.sync().write()
         self.assertEqual(self.indexes(self.state), [1, 2])
 
@@ -151,7 +151,7 @@ class ValueLogTests(DirectoryTestCase):
 
         append(self.state, 1)
         self.patch(LogFlush, "write", write_much)
-        self.patch(state_module, "flush", check)
+        self.patch(writer_module, "flush", check)
         self.state.sync().write()
 
     def test_damaged(self) -> None:

@@ -28,23 +28,41 @@ class RecordCache:
     records: dict[bytes, bytes | None] = field(factory=dict, init=False)
     """The present values; None for keys that do not exist."""
     _absent: list[bytes] = field(factory=list, init=False)
+    """The keys that were added with None."""
     _size: int = field(default=0, init=False)
 
     def update(self, writes: Mapping[bytes, bytes | None]) -> None:
-        """Add records that were committed or read."""
-        records, count = self.records, len(self.records)
-        self._size -= sum(map(len, filter(None, map(records.get, writes))))
-        records.update(writes)
-        added = list(islice(reversed(records), len(records) - count))
-        self._size += size_of(added, writes.values())
-        if not all(writes.values()):
+        """Add records that were committed or read.
+
+        This runs for every put, so the loops over the records are left to built-in functions.
+        """
+        self._store(writes)
+        if not all(writes.values()):  # faster than a search for None
             self._absent += [key for key, value in writes.items() if value is None]
         if len(self._absent) > ABSENT_MAX:
-            self._evict({key for key in self._absent if records.get(key, b"") is None})
-            self._absent.clear()
-        while self._size > self.limit or len(records) > RECORDS_MAX:
-            # Evict in batches, because finding a dictionary's first key is slow after deletions.
-            self._evict(list(islice(records, len(records) // 64 + 1)))
+            self._evict_absent()
+        while self._size > self.limit or len(self.records) > RECORDS_MAX:
+            self._evict_oldest()
+
+    def _store(self, writes: Mapping[bytes, bytes | None]) -> None:
+        """Store records, and keep ``_size`` equal to the size of all records."""
+        replaced_values = map(self.records.get, writes)
+        self._size -= _length_of(replaced_values)
+        count_before = len(self.records)
+        self.records.update(writes)
+        # A dictionary has its new keys at the end.  The other keys are in the size already.
+        new_keys = list(islice(reversed(self.records), len(self.records) - count_before))
+        self._size += size_of(new_keys, writes.values())
+
+    def _evict_absent(self) -> None:
+        """Evict the keys that did not exist, unless they have got a value since."""
+        self._evict({key for key in self._absent if self.records.get(key, b"") is None})
+        self._absent.clear()
+
+    def _evict_oldest(self) -> None:
+        """Evict many records at once: finding a dictionary's first key is slow after deletions."""
+        count = len(self.records) // 64 + 1
+        self._evict(list(islice(self.records, count)))
 
     def _evict(self, keys: Collection[bytes]) -> None:
         self._size -= size_of(keys, map(self.records.pop, keys))
@@ -55,4 +73,8 @@ class RecordCache:
 
 def size_of(keys: Collection[bytes], values: Iterable[bytes | None]) -> int:
     """Return the estimated memory of records in bytes."""
-    return sum(map(len, keys)) + sum(map(len, filter(None, values))) + len(keys) * RECORD_OVERHEAD
+    return sum(map(len, keys)) + _length_of(values) + len(keys) * RECORD_OVERHEAD
+
+
+def _length_of(values: Iterable[bytes | None]) -> int:
+    return sum(map(len, filter(None, values)))

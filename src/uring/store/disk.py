@@ -7,14 +7,18 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any
+from functools import partial
+from typing import TypeVar
 
 from attrs import define, field
 from msgspec import Struct
 from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorFromThreads
 from twisted.python.failure import Failure
 
-Done = Callable[[Any], None]
+T = TypeVar("T")
+_Report = Callable[[], None]
+"""Passes the result of a job to its ``done``."""
 
 
 class Job(Struct, frozen=True):
@@ -23,7 +27,7 @@ class Job(Struct, frozen=True):
     ``write`` raises :exc:`StoreFailed`.
     """
 
-    write: Callable[[], Any]
+    write: Callable[[], object]
     done: Callable[[], None] = lambda: None
 
 
@@ -34,21 +38,24 @@ class DiskThread:
     All methods are for the reactor thread.  ``clock`` returns monotonic seconds.
     """
 
-    _reactor: Any
+    _reactor: IReactorFromThreads
     _name: str = "disk"
     _clock: Callable[[], float] = time.monotonic
     last_duration: float = field(default=0.0, init=False)
     """The duration of the last job in seconds."""
     _started: float | None = field(default=None, init=False)
-    _jobs: queue.SimpleQueue[Any] = field(factory=queue.SimpleQueue, init=False)
-    _results: queue.SimpleQueue[Any] = field(factory=queue.SimpleQueue, init=False)
+    _jobs: queue.SimpleQueue[Callable[[], _Report] | None] = field(
+        factory=queue.SimpleQueue, init=False
+    )
+    """None ends the thread."""
+    _results: queue.SimpleQueue[_Report] = field(factory=queue.SimpleQueue, init=False)
     _is_awaited: bool = field(default=False, init=False)
     pending: int = field(default=0, init=False)
     """The number of submitted jobs whose ``done`` has not been called yet."""
     _thread: threading.Thread | None = field(default=None, init=False)
     _stopped: Deferred[None] | None = field(default=None, init=False)
 
-    def submit(self, fn: Callable[[], Any], done: Done) -> None:
+    def submit(self, fn: Callable[[], T], done: Callable[[T | Failure], None]) -> None:
         """Run ``fn()`` in the thread, then ``done(result or Failure)`` in the reactor thread.
 
         Raises :exc:`RuntimeError` after :meth:`stop`.
@@ -60,7 +67,7 @@ class DiskThread:
             self._thread = threading.Thread(target=self._work, name=self._name, daemon=True)
             self._thread.start()
         self.pending += 1
-        self._jobs.put((fn, done))
+        self._jobs.put(partial(_run, fn, done))
 
     def wait(self, seconds: float) -> None:
         """Wait up to ``seconds`` for the only pending job.  If it finishes, call its ``done``."""
@@ -87,25 +94,28 @@ class DiskThread:
     def _work(self) -> None:
         while (job := self._jobs.get()) is not None:
             started = self._started = self._clock()
-            run, done = job
-            try:
-                result = run()
-            except BaseException:
-                result = Failure()
+            report = job()
             self.last_duration = self._clock() - started
             self._started = None
-            self._results.put((done, result))
+            self._results.put(report)
             if not self._is_awaited:
                 self._reactor.callFromThread(self._finish)
         self._reactor.callFromThread(self._end)
 
     def _finish(self) -> None:
         if not self._results.empty():
-            done, result = self._results.get()
+            report = self._results.get()
             self.pending -= 1
-            done(result)
+            report()
 
     def _end(self) -> None:
         assert self._thread is not None
         self._thread.join()
         self.stop().callback(None)
+
+
+def _run(fn: Callable[[], T], done: Callable[[T | Failure], None]) -> _Report:
+    try:
+        return partial(done, fn())
+    except BaseException:
+        return partial(done, Failure())

@@ -11,7 +11,6 @@ import shutil
 import struct
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 from attrs import define, field, frozen
 
@@ -69,7 +68,7 @@ class SnapshotRejected(Exception):
 class _Tally:
     count: int = 0
     length: int = 0
-    _hash: Any = field(factory=hashlib.sha256, init=False)
+    _hash: hashlib._Hash = field(factory=hashlib.sha256, init=False)
 
     def add(self, record: bytes) -> None:
         self.count += 1
@@ -158,7 +157,8 @@ class SnapshotWriter:
     place: tuple[int, int] = field(default=(0, 0), init=False)
     """The index and the term of the snapshot, known when it is finished."""
     finished: bool = field(default=False, init=False)
-    _db: Any = field(default=None, init=False)
+    _db: LevelDB | None = field(default=None, init=False)
+    """None until the first chunk is written."""
     _tally: _Tally = field(factory=_Tally, init=False)
     _last: bytes = field(default=b"", init=False)
 
@@ -176,11 +176,9 @@ class SnapshotWriter:
             self._last = key
             self._tally.add(record)
             items.append((key, value))
-        with self._health:
-            self._open()
-            with self._db.write_batch(transaction=True) as batch:
-                for key, value in items:
-                    batch.put(key, value)
+        with self._health, self._open().write_batch(transaction=True) as batch:
+            for key, value in items:
+                batch.put(key, value)
 
     def finish(self, expected: SnapshotSummary, meta: SnapshotMeta) -> None:
         """Check the received snapshot, and make it durable.
@@ -188,8 +186,7 @@ class SnapshotWriter:
         Raises :exc:`StoreFailed`, and :exc:`SnapshotRejected` after removing a wrong snapshot.
         """
         with self._health:
-            self._open()
-            covered = load(self._db, COVERED, Covered) or Covered()
+            covered = load(self._open(), COVERED, Covered) or Covered()
             self.place = covered.index, covered.term
         if self._tally.summary() != expected:
             self.abort()
@@ -201,14 +198,15 @@ class SnapshotWriter:
                 f"not of {meta.index} (term {meta.term})"
             )
         with self._health:
-            flush(self._db)
+            flush(self._open())
         self.finished = True
 
     def complete(self, identity: Identity, checkpoint: Checkpoint) -> None:
         """Add the records of this node, so that the database can replace the present one."""
         with self._health:
-            complete(self._db, identity, checkpoint, self.place)
-            self._db.close()
+            db = self._open()
+            complete(db, identity, checkpoint, self.place)
+            db.close()
             sync_directory(self._directory)
 
     def abort(self) -> None:
@@ -218,26 +216,31 @@ class SnapshotWriter:
             shutil.rmtree(self._directory / DATABASE_NEW, ignore_errors=True)
         self.finished = False
 
-    def _open(self) -> None:
+    def _open(self) -> LevelDB:
+        """Return the new database, which the first call creates."""
         if self._db is None:
             path = self._directory / DATABASE_NEW
             if path.exists():
                 shutil.rmtree(path)
             self._db = open_database(path, create=True)
+        return self._db
 
 
 def _split(chunk: bytes) -> list[tuple[bytes, bytes, bytes]]:
     """Return (record, key, value) of every record of a chunk."""
     found = []
-    offset = 0
-    while offset < len(chunk):
-        start = offset + _LENGTHS.size
-        middle = start + int.from_bytes(chunk[offset : offset + 4])
-        end = middle + int.from_bytes(chunk[offset + 4 : start])
+    start = 0
+    while start < len(chunk):
+        key_start = start + _LENGTHS.size
+        if key_start > len(chunk):
+            raise SnapshotRejected("a chunk ends inside a record")
+        key_length, value_length = _LENGTHS.unpack_from(chunk, start)
+        value_start = key_start + key_length
+        end = value_start + value_length
         if end > len(chunk):
             raise SnapshotRejected("a chunk ends inside a record")
-        found.append((chunk[offset:end], chunk[start:middle], chunk[middle:end]))
-        offset = end
+        found.append((chunk[start:end], chunk[key_start:value_start], chunk[value_start:end]))
+        start = end
     return found
 
 

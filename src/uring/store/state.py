@@ -8,22 +8,20 @@ the later entries of the log again.
 from __future__ import annotations
 
 import contextlib
-import threading
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from itertools import filterfalse, islice
+from itertools import filterfalse
 from pathlib import Path
 
-from attrs import define, field
+from attrs import Factory, define, field
 
 from uring.raft.types import ConfState, SnapshotMeta
-from uring.store.cache import RECORD_OVERHEAD, RecordCache, size_of
+from uring.store.cache import RecordCache
 from uring.store.database import Database, iterate_state, range_of
 from uring.store.disk import Job
 from uring.store.failures import Health, StoreDamaged, StoreFailed
-from uring.store.gaps import Gaps
 from uring.store.identity import Identity
-from uring.store.leveldb import LevelDB, end_of_part, flush, open_cursor, open_database, read
+from uring.store.leveldb import LevelDB, read
 from uring.store.log import STORED_BYTES, LogStore
 from uring.store.overlay import Item
 from uring.store.pending import PENDING_BYTES, Generation, Pending
@@ -36,8 +34,8 @@ from uring.store.snapshots import (
     swap_in,
 )
 from uring.store.transaction import StateTransaction
-from uring.store.value_log import open_values
 from uring.store.view import StateView
+from uring.store.writer import DatabaseWriter
 
 DELETED_AT_ONCE = 1000
 """Keys that are deleted in one batch; other writes wait for it."""
@@ -62,18 +60,17 @@ class StateStore:
     """The cluster version; 1 if none is recorded."""
     synced_index: int = field(default=0, init=False)
     """The applied index that is certainly durable.  Invariant: synced_index <= applied_index."""
-    _deleted: bytes = field(default=b"", init=False)
-    """The key up to which :meth:`delete_range` has deleted all appended keys."""
     _is_syncing: bool = field(default=False, init=False)
     """Whether a job of :meth:`sync` is under way."""
-    _generation: int = field(default=0, init=False)
+    _installations: int = field(default=0, init=False)
+    """The number of snapshots that have replaced the state since it was opened."""
     gather_bytes: int = PENDING_BYTES
     """The size of the pending changes above which they are written."""
     _pending: Pending = field(factory=Pending, init=False)
     cache: RecordCache = field(factory=RecordCache, init=False)
-    # LevelDB must not be closed while another thread uses it.  The locks are taken in this order.
-    _flushing: threading.Lock = field(factory=threading.Lock, init=False)
-    _writing: threading.Lock = field(factory=threading.Lock, init=False)
+    _writer: DatabaseWriter = field(
+        default=Factory(lambda self: DatabaseWriter(self.database), takes_self=True), init=False
+    )
 
     @property
     def db(self) -> LevelDB:
@@ -100,6 +97,8 @@ class StateStore:
         self.cache.clear()
         self._pending.clear()
 
+    # -- reading ---------------------------------------------------------------------------------
+
     def get(self, key: bytes) -> bytes | None:
         """Return the value under ``key``, or None.  Raises :exc:`StoreFailed`."""
         self.database.health.check()
@@ -109,11 +108,17 @@ class StateStore:
             return self._read([key])[key]
 
     def get_all(self, keys: Sequence[bytes], for_update: bool = False) -> dict[bytes, bytes | None]:
-        """Return the values under ``keys``, or None where there is none.  Raises StoreFailed."""
+        """Return the values under ``keys``, or None where there is none.
+
+        ``for_update`` says that the keys are about to be written (see :meth:`Database.read_all`).
+        Raises :exc:`StoreFailed`.
+        """
         cached = self.cache.records
         found = {key: cached[key] for key in keys if key in cached}
-        if len(found) < len(keys) and (missing := [key for key in keys if key not in found]):
-            found |= self._read(missing, for_update)
+        if len(found) < len(keys):
+            missing = [key for key in keys if key not in found]
+            if missing:  # otherwise, only some keys were repeated
+                found |= self._read(missing, for_update)
         return found
 
     def _read(self, keys: list[bytes], for_update: bool = False) -> dict[bytes, bytes | None]:
@@ -154,14 +159,16 @@ class StateStore:
         """The index, the term and the membership of the present state."""
         return SnapshotMeta(self.applied_index, self.applied_term, self.conf_state)
 
+    # -- writing ---------------------------------------------------------------------------------
+
     def begin(self) -> StateTransaction:
         """Begin a transaction.  Only one can be open, as they are not isolated from each other."""
         self.health.check()
-        return StateTransaction(self, self._generation)
+        return StateTransaction(self, self._installations)
 
     def apply(self, transaction: StateTransaction, index: int, term: int) -> None:
         """Add the changes of a transaction; only :meth:`StateTransaction.commit` calls this."""
-        if transaction.generation != self._generation:
+        if transaction.installations != self._installations:
             raise RuntimeError("a snapshot was installed since the transaction began")
         if index < self.applied_index:
             raise ValueError(f"applied index falls from {self.applied_index} to {index}")
@@ -196,7 +203,7 @@ class StateStore:
         generations = self._seal()
         for generation in generations:
             generation.has_job = True
-        return Job(partial(self._write_each, generations), self._forget_written)
+        return Job(partial(self._writer.write, generations), self._forget_written)
 
     def _seal(self) -> list[Generation]:
         """End the present generation, and return all that LevelDB may lack."""
@@ -223,24 +230,9 @@ class StateStore:
 
         def write() -> None:
             written.write()
-            # An installation waits for the first lock, and reads for neither.
-            with self._flushing, self.health:
-                while self._delete_some(start, end):
-                    pass
-                self._deleted = end
+            self._writer.delete(start, end, DELETED_AT_ONCE)
 
         return Job(write, written.done)
-
-    def _delete_some(self, start: bytes, end: bytes) -> bool:
-        """Delete the first keys of a range, and tell whether there were any."""
-        with self._writing:
-            with open_cursor(self.db) as cursor:
-                found = self.database.gaps.walk(cursor, DATA + start, DATA + end)
-                keys = [key[len(DATA) :] for key in islice(found, DELETED_AT_ONCE)]
-            if keys:
-                self.database.values.store({}, len(keys) * RECORD_OVERHEAD)
-                self.database.write(dict.fromkeys(keys))
-        return bool(keys)
 
     def merge(self) -> Iterator[Job]:
         """Yield jobs that release the space of deleted keys; each must end before the next one."""
@@ -248,32 +240,10 @@ class StateStore:
 
         def write() -> None:
             nonlocal start
-            with self._flushing, self.health:
-                stop = end_of_part(self.db, start, DATA_END)
-                self._flush(lambda db: db.compact_range(start=start, stop=stop))
-            start = stop
+            start = self._writer.merge(start)
 
         while start < DATA_END:
             yield Job(write)
-
-    def _write_each(self, generations: list[Generation]) -> None:
-        for generation in generations:
-            self._write(generation)
-
-    def _write(self, generation: Generation) -> None:
-        """Write ``generation`` in any thread, unless it was written already."""
-        with self._writing:
-            if generation.written:
-                return
-            with self.health:
-                covered = encode(COVERED, generation.covered)
-                size = size_of(generation.writes, generation.writes.values()) + len(covered)
-                appended = self.database.values.store(generation.appended, size)
-                self.database.write(generation.writes | dict(appended), covered)
-            with self.database.gate:
-                generation.written = True
-                while generation.on_written:
-                    generation.on_written.pop()()
 
     def _forget_written(self) -> None:
         with self.database.gate:  # an installation clears the pending changes in another thread
@@ -296,19 +266,20 @@ class StateStore:
             raise ValueError(f"the state stands at {self.applied_index}")
         written, log = self.write(), self.log.flush(boundary, stored)
         self._is_syncing = True
-        index, generation = self.applied_index, self._generation
+        index, installations = self.applied_index, self._installations
+
+        def is_current() -> bool:
+            """A job of the state before a snapshot says nothing about the state after it."""
+            return installations == self._installations
 
         def write() -> None:
             written.write()
-            with self._flushing, self.health:
-                if generation == self._generation:
-                    self._flush(log.write)
+            self._writer.flush(log.write, only_if=is_current)
 
         def done() -> None:
             self._is_syncing = False
             written.done()
-            # A job of the state before a snapshot says nothing about the state after it.
-            if generation == self._generation:
+            if is_current():
                 self.synced_index = max(self.synced_index, index)
                 log.done()
 
@@ -316,25 +287,9 @@ class StateStore:
 
     def store_identity(self, identity: Identity) -> None:
         """Store the identity of the data directory durably.  Raises :exc:`StoreFailed`."""
-        with self._flushing, self.health:
-            self._flush(lambda db: db.put(IDENTITY, encode(IDENTITY, identity)))
+        self._writer.flush(lambda db: db.put(IDENTITY, encode(IDENTITY, identity)))
 
-    def _flush(self, write: Callable[[LevelDB], None]) -> None:
-        """Sync the value log, call ``write``, then flush the database."""
-        values = self.database.values
-        values.sync()  # most values, so that few are written between the next steps
-        # LevelDB may begin a flush by itself during the first step, and new values after it.
-        for step in (write, flush):
-            with self._writing:
-                values.begin_flush()
-            values.sync()
-            step(self.db)
-        with self._writing, self.database.gate:
-            removed = values.end_flush(self._deleted)
-        for file in removed:
-            file.path.unlink()
-
-    # -- snapshots -------------------------------------------------------------------------------
+    # -- views and snapshots ---------------------------------------------------------------------
 
     def snapshot_reader(self, skipped: tuple[bytes, bytes] = (b"", b"")) -> SnapshotReader:
         """Return a reader of the present state, which must be closed after use.
@@ -363,7 +318,7 @@ class StateStore:
     def _writer_for_view(self) -> Callable[[], None]:
         """Return a function that writes the changes that are pending now, in any thread."""
         self._forget_written()
-        return partial(self._write_each, self._seal())
+        return partial(self._writer.write, self._seal())
 
     def _hold(self, view: StateView) -> None:
         """Let ``view`` keep the content of LevelDB as soon as that has all sealed generations."""
@@ -397,23 +352,16 @@ class StateStore:
 
     def _install(self) -> None:
         """Swap the directories in a disk thread; reads wait for some 20 ms."""
-        self.database.wait_for_seek()
-        with self._exclusively(), self.health:
-            self._generation += 1
-            self.db.close()
+        self.health.check()
+        with self._writer.closed(), self.health:
+            self._installations += 1
             swap_in(self._directory)
-            path = self._directory / DATABASE
-            self.database.db, self.database.gaps = open_database(path), Gaps()
-            self.database.values, self._deleted = open_values(path, self.db), b""
+            self._writer.reopen(self._directory / DATABASE)
             self.load()
         with self.health:
             remove_leftovers(self._directory)
 
-    @contextlib.contextmanager
-    def _exclusively(self) -> Iterator[None]:
-        """Wait until no other thread uses LevelDB, and keep them out."""
-        with self._flushing, self._writing, self.database.view_gate, self.database.gate:
-            yield
+    # -- closing ---------------------------------------------------------------------------------
 
     def flush_before_close(self) -> None:
         """Flush the present state, so that the next start has fewer entries to apply again."""
@@ -426,7 +374,5 @@ class StateStore:
     def close(self) -> None:
         """Flush the present state, and close the database, which no thread may use any more."""
         self.flush_before_close()
-        self.database.wait_for_seek()
-        with self._exclusively():
-            self.db.close()
+        with self._writer.closed():
             self.database.values.files = ()  # closes them, unless a view still needs them

@@ -27,7 +27,8 @@ class StateTransaction:
     """The changes of a transaction.  Only its own reads see them before :meth:`commit`."""
 
     _store: Store
-    generation: int
+    installations: int
+    """The number of snapshots that the store had installed when this transaction began."""
     writes: dict[bytes, bytes | None] = field(factory=dict, init=False)
     appended: dict[bytes, bytes] = field(factory=dict, init=False)
     # The new membership, addresses of the members, and cluster version; None for no change.
@@ -43,9 +44,12 @@ class StateTransaction:
 
     def get_all(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
         """Return the values under ``keys``, or None where there is none.  Raises StoreFailed."""
-        found = self._store.get_all(keys, for_update=bool(self.writes))
+        # Queries use transactions, too, but write nothing.  A log entry has written its session
+        # before it reads the old values of its puts.
+        is_update = bool(self.writes)
+        found = self._store.get_all(keys, for_update=is_update)
         for key in found.keys() & self.writes.keys():
-            found[key] = self.writes[key]
+            found[key] = self.writes[key]  # the own writes take precedence
         return found
 
     def put(self, key: bytes, value: bytes) -> None:
