@@ -32,6 +32,18 @@ class WriteTests(SynchronousTestCase):
         bench.reader.run_all()
         self.assertFalse(state.is_behind)
 
+    def test_size_of_the_log(self):
+        """A limit for the bytes of the log leads to a flush before the journal is half full."""
+        for limit, is_flushed in ((JOURNAL_BYTES, False), (len(VALUE), True)):
+            bench = make_bench(self.mktemp(), log_bytes_max=limit)
+            self.addCleanup(bench.close)
+            bench.settle()
+            bench.submit(put("k", VALUE))
+            bench.settle()
+            state = bench.directory.state
+            self.assertEqual(state.synced_index == state.applied_index, is_flushed)
+            self.assertGreater(bench.directory.log.kept_bytes, len(VALUE))
+
 
 class ThrottleTests(SynchronousTestCase):
     def setUp(self) -> None:

@@ -48,6 +48,7 @@ class Compaction:
         entries = state.applied_index - state.synced_index
         if (
             entries >= context.settings.log_entries_max
+            or (entries > 0 and log.journal.used >= context.settings.log_bytes_max)
             or log.journal.is_half_full
             or state.database.values.wants_flush
         ):
