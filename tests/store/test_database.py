@@ -41,6 +41,14 @@ class OldValueTests(DirectoryTestCase):
         db, keys = self.state.db, sorted(b"\x02" + key for key in wanted)
         self.assertEqual(list(seek_all(db, keys)), [read(db, key) for key in keys])
 
+    def test_large_values(self) -> None:
+        """Keys are left out, instead of reading many large values at once."""
+        self.patch(database, "READ_BYTES", 250)
+        self.patch(database, "SEEK_SECONDS", None)
+        commit(self.state, 1, dict.fromkeys(KEYS[:10], bytes(100)))
+        for read_all in (self.old_values, self.state.get_all):
+            self.assertEqual(read_all(KEYS[:10]), dict.fromkeys(KEYS[:3], bytes(100)))
+
     def test_no_merge(self) -> None:
         """Reading old values does not make LevelDB merge its tables."""
         self.patch(database, "SEEK_SECONDS", None)

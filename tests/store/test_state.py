@@ -10,6 +10,7 @@ from unittest import mock
 
 from tests.store.base import DirectoryTestCase, commit, gather, merge, run, sync, write
 from uring.raft.types import ConfState, HardState, SnapshotMeta
+from uring.store import database as database_module
 from uring.store import state as state_module
 from uring.store.directory import DataDirectory, open_directory
 from uring.store.failures import DirectoryError
@@ -47,7 +48,7 @@ class TransactionTests(DirectoryTestCase):
         transaction.get_all([b"a", b"b", b"c"])
         transaction.put(b"a", b"9")
         transaction.delete(b"b")
-        with mock.patch.object(state_module, "read", side_effect=AssertionError):
+        with mock.patch.object(database_module, "read", side_effect=AssertionError):
             self.assertEqual(
                 [transaction.get(key) for key in (b"a", b"b", b"c")], [b"9", None, None]
             )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager, suppress
 from time import monotonic, thread_time
@@ -22,6 +22,8 @@ SEEK_KEYS, SEEK_SECONDS = 4, 0.1
 """The minimum number of keys for which an iterator is used, and the iterator's time-out."""
 KEY_SECONDS = 75e-6
 """The time limit per key.  If an iterator exceeds it, iterators pause for 20 times the excess."""
+READ_BYTES = 8 * MIB
+"""The size of the values at which a read of several keys ends."""
 UNLIMITED = b"\xff" * 8192
 """Greater than all keys of the replicated state, which have little more than 4096 bytes."""
 _CHUNK, _CHUNK_BYTES = 256, MIB
@@ -109,6 +111,8 @@ class Database:
     def read_all(self, keys: list[bytes], for_update: bool) -> list[bytes | None]:
         """Return the values at ascending ``keys``.  The caller must hold the gate.
 
+        The result is shorter if it reaches :data:`READ_BYTES`.
+
         Many calls of ``get`` make LevelDB merge its tables, again and again if keys are also
         written.  An iterator avoids this, but can take seconds to skip deleted keys.
         """
@@ -116,11 +120,11 @@ class Database:
             self._next_seek = math.inf
             with suppress(TimeoutError):
                 return self._thread.submit(self._seek, keys).result(SEEK_SECONDS)
-        return [read(self.db, key) for key in keys]
+        return _limited(read(self.db, key) for key in keys)
 
     def _seek(self, keys: list[bytes]) -> list[bytes | None]:
         expected = thread_time() + len(keys) * KEY_SECONDS
-        values = list(seek_all(self.db, keys))
+        values = _limited(seek_all(self.db, keys))
         self._next_seek = monotonic() + 20 * (thread_time() - expected)
         return values
 
@@ -133,6 +137,18 @@ class Database:
         """Return the approximate size of the tables from ``start`` up to ``stop``."""
         with self.gate:
             return self.db.approximate_size(start, stop)
+
+
+def _limited(values: Iterable[bytes | None]) -> list[bytes | None]:
+    """Return the first values, until they have :data:`READ_BYTES` together."""
+    found, size = [], 0
+    for value in values:
+        found.append(value)
+        if value:
+            size += len(value)
+            if size >= READ_BYTES:
+                break
+    return found
 
 
 def range_of(prefix: bytes, start: bytes, stop: bytes) -> tuple[bytes, bytes]:

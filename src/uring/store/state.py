@@ -110,6 +110,7 @@ class StateStore:
     def get_all(self, keys: Sequence[bytes], for_update: bool = False) -> dict[bytes, bytes | None]:
         """Return the values under ``keys``, or None where there is none.
 
+        After several MiB were read from the disk, the remaining keys are left out.
         ``for_update`` says that the keys are about to be written (see :meth:`Database.read_all`).
         Raises :exc:`StoreFailed`.
         """
@@ -130,7 +131,7 @@ class StateStore:
             # Neighbours are in the same block, and near to each other in the memtable.
             missing = sorted(filterfalse(found.__contains__, keys))
             values = self.database.read_all([DATA + key for key in missing], for_update)
-            found.update(zip(missing, values, strict=True))
+            found.update(zip(missing, values, strict=False))
             self.cache.update(found)
         return found
 

@@ -43,7 +43,7 @@ class StateTransaction:
         return self.writes[key] if key in self.writes else self._store.get(key)
 
     def get_all(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
-        """Return the values under ``keys``, or None where there is none.  Raises StoreFailed."""
+        """See :meth:`uring.store.state.StateStore.get_all`."""
         # Queries use transactions, too, but write nothing.  A log entry has written its session
         # before it reads the old values of its puts.
         is_update = bool(self.writes)
