@@ -83,7 +83,6 @@ class Compaction:
 
     def is_throttled(self) -> bool:
         """Tell whether the next write of the log must wait.  Ask again at every turn."""
-        self.flush_if_nearly_full()
         if self._throttled is None:
             return False
         journal, now = self.context.directory.log.journal, self.context.clock.seconds()
