@@ -64,6 +64,11 @@ class Server:
     def endpoint(self) -> str:
         return f"{HOST}:{self.port}"
 
+    @property
+    def address(self) -> str:
+        """The address of a node of uring for its own API, and for other nodes."""
+        return self.command[5].partition("=")[2]
+
     def start(self) -> None:
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(self.command, stdout=log, stderr=log)
@@ -108,11 +113,10 @@ def _uring(directory: Path, count: int) -> list[Server]:
 
 def _join(servers: list[Server]) -> None:
     """Add all other nodes to the cluster that the first one has founded."""
-    first = servers[0].command[5].partition("=")[2]
+    first = servers[0].address
     for number, server in enumerate(servers[1:], 2):
-        address = server.command[5].partition("=")[2]
         uring = [sys.executable, "-m", "uring", "--endpoints", first]
-        subprocess.run([*uring, "members", "add", str(number), address], check=True)
+        subprocess.run([*uring, "members", "add", str(number), server.address], check=True)
 
 
 def _etcd(directory: Path, count: int) -> list[Server]:

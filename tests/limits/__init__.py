@@ -1,0 +1,1 @@
+"""The largest legal states and requests on three real nodes: ``tox -e limits``."""

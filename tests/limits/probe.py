@@ -1,0 +1,48 @@
+"""A client that writes, reads and lists one key all the time, and notes its longest wait."""
+
+from __future__ import annotations
+
+import multiprocessing
+import time
+from contextlib import contextmanager
+from http.client import HTTPConnection
+
+PAUSE_SECONDS = 0.01
+SECONDS_MAX = 3600
+REQUESTS = (
+    ("PUT", "/kv/probe", b"1"),
+    ("GET", "/kv/probe", None),
+    ("GET", "/kv?prefix=probe&limit=500", None),
+)
+
+
+def _probe(address, longest, failures):
+    connection, end = HTTPConnection(address, timeout=60), time.monotonic() + SECONDS_MAX
+    while time.monotonic() < end:
+        for request in REQUESTS:
+            began = time.monotonic()
+            connection.request(*request)
+            response = connection.getresponse()
+            response.read()
+            failures.value += response.status >= 300
+            longest.value = max(longest.value, time.monotonic() - began)
+        time.sleep(PAUSE_SECONDS)
+
+
+@contextmanager
+def probing(address):
+    """Yield the longest wait in seconds, and the number of errors, as shared values.
+
+    The client has a process of its own, so that the test's own work does not delay it.
+    """
+    longest = multiprocessing.Value("d", 0.0, lock=False)
+    failures = multiprocessing.Value("i", 0, lock=False)
+    process = multiprocessing.Process(target=_probe, args=(address, longest, failures), daemon=True)
+    process.start()
+    try:
+        yield longest, failures
+        time.sleep(0.5)  # the other nodes, and the disk, may still be at work
+        failures.value += not process.is_alive()
+    finally:
+        process.kill()
+        process.join()
