@@ -83,7 +83,8 @@ class SizeTests(EtcdTestCase):
         async def pause(clock, seconds):
             pauses.append(seconds)
 
-        self.patch(large_responses, "PIECE_KEYS", 3)
+        self.patch(large_responses, "TURN_PARTS", 3)
+        self.patch(large_responses, "PIECE_BYTES", 30)
         self.patch(large_responses, "deferLater", pause)
         self.assertEqual(await client.call("KV/Txn", request, m.TxnResponse), whole[0])
-        self.assertEqual((await self.ask("kv/txn", as_json), len(pauses)), (whole[1], 8))
+        self.assertEqual((await self.ask("kv/txn", as_json), len(pauses)), (whole[1], 12))

@@ -8,7 +8,7 @@ from itertools import repeat
 from typing import Annotated, Any, ClassVar, Literal, TypeAlias, TypeVar, get_args, get_origin
 
 import msgspec
-from attrs import Factory, define, frozen
+from attrs import define, frozen
 from msgspec import Meta, Struct
 
 Unsigned: TypeAlias = Annotated[int, Meta(ge=0)]
@@ -54,8 +54,6 @@ class LongList:
 
     _items: Sequence[Any]
     _convert: Callable[[Any], Any]
-    pieces: list[bytes] = Factory(list)
-    """All elements in the encoding of the whole message, if they were encoded in advance."""
 
     def __iter__(self) -> Iterator[Any]:
         return map(self._convert, self._items)
@@ -77,7 +75,7 @@ class _Kind:
 
 
 @frozen
-class _Field:
+class Field:
     name: str
     place: int
     kind: _Kind
@@ -87,7 +85,7 @@ class _Field:
 
 
 @lru_cache(maxsize=4096)  # most numbers occur again and again, such as the ID of the cluster
-def _encode_number(tag: bytes, number: int) -> bytes:
+def encode_number(tag: bytes, number: int) -> bytes:
     number &= _UINT64_MASK
     parts = bytearray(tag)
     while number >= 128:
@@ -98,7 +96,7 @@ def _encode_number(tag: bytes, number: int) -> bytes:
 
 
 def _encode_bytes(tag: bytes, data: bytes) -> bytes:
-    return _encode_number(tag, len(data)) + data
+    return encode_number(tag, len(data)) + data
 
 
 def _same(value: Any) -> Any:
@@ -110,10 +108,10 @@ def _signed(number: int) -> int:
 
 
 _KINDS: dict[Any, _Kind] = {
-    int: _Kind(VARINT, _encode_number, _signed, str),
-    Unsigned: _Kind(VARINT, _encode_number, int, str),
-    Unsigned32: _Kind(VARINT, _encode_number, lambda value: value & 0xFFFFFFFF, _same),
-    bool: _Kind(VARINT, _encode_number, bool, _same),
+    int: _Kind(VARINT, encode_number, _signed, str),
+    Unsigned: _Kind(VARINT, encode_number, int, str),
+    Unsigned32: _Kind(VARINT, encode_number, lambda value: value & 0xFFFFFFFF, _same),
+    bool: _Kind(VARINT, encode_number, bool, _same),
     bytes: _Kind(BYTES, _encode_bytes, bytes, _same),
     str: _Kind(BYTES, lambda tag, text: _encode_bytes(tag, text.encode()), bytes.decode, _same),
 }
@@ -129,7 +127,7 @@ def _kind(shape: Any) -> _Kind:
             return names[value] if type(value) is int and 0 <= value < len(names) else value
 
         def encode_name(tag: bytes, name: str) -> bytes:
-            return _encode_number(tag, names.index(name))
+            return encode_number(tag, names.index(name))
 
         return _Kind(VARINT, encode_name, names.__getitem__, _same, name)
     return _Kind(
@@ -143,7 +141,7 @@ def _kind(shape: Any) -> _Kind:
 
 
 @cache
-def _fields(shape: type[Message]) -> dict[int, _Field]:
+def fields_of(shape: type[Message]) -> dict[int, Field]:
     """Return the fields of a message by their tags."""
     found = {}
     for place, field in enumerate(msgspec.structs.fields(shape)):
@@ -152,8 +150,8 @@ def _fields(shape: type[Message]) -> dict[int, _Field]:
         is_message = field.default is None
         kind = _kind(get_args(field.type)[0] if is_repeated or is_message else field.type)
         tag = number << 3 | kind.wire
-        encode = partial(kind.encode, _encode_number(b"", tag))
-        found[tag] = _Field(field.name, place, kind, encode, field.default, is_repeated)
+        encode = partial(kind.encode, encode_number(b"", tag))
+        found[tag] = Field(field.name, place, kind, encode, field.default, is_repeated)
     return found
 
 
@@ -162,21 +160,14 @@ def _fields(shape: type[Message]) -> dict[int, _Field]:
 
 def encode(message: Message) -> bytes:
     parts: list[bytes] = []
-    for field in _fields(type(message)).values():
+    for field in fields_of(type(message)).values():
         value = getattr(message, field.name)
         if value != field.default:
-            if not field.is_repeated:
-                parts.append(field.encode(value))
-            elif type(value) is LongList and value.pieces:
-                parts += value.pieces
-            else:
+            if field.is_repeated:
                 parts.extend(map(field.encode, value))
+            else:
+                parts.append(field.encode(value))
     return b"".join(parts)
-
-
-def encode_piece(shape: type[Message], name: str, items: Sequence[Any]) -> bytes:
-    """Return some elements of a repeated field, for :attr:`LongList.pieces`."""
-    return b"".join(map(_json_names(shape)[name].encode, items))
 
 
 def decode_request(shape: type[M], data: bytes, position: int) -> M:
@@ -192,7 +183,7 @@ def decode(shape: type[M], data: bytes, position: int = 0, steps: Iterator[None]
 
     Unknown fields are ignored, as newer clients may send them.  Each field takes one of ``steps``.
     """
-    fields, values = _fields(shape), [*shape.__struct_defaults__]
+    fields, values = fields_of(shape), [*shape.__struct_defaults__]
     lists: dict[int, list[Any]] = {}
     try:
         while position < len(data):
@@ -230,7 +221,7 @@ def decode(shape: type[M], data: bytes, position: int = 0, steps: Iterator[None]
 
 def _add_repeated(
     lists: dict[int, list[Any]],
-    fields: dict[int, _Field],
+    fields: dict[int, Field],
     tag: int,
     content: Any,
     steps: Iterator[None],
@@ -268,21 +259,12 @@ def _read_varint(data: bytes, position: int) -> tuple[int, int]:
 
 def _to_builtins(message: Message) -> dict[str, Any]:
     found = {}
-    for field in _fields(type(message)).values():
+    for field in fields_of(type(message)).values():
         value = getattr(message, field.name)
         if value != field.default:
-            if not field.is_repeated:
-                found[field.name] = field.kind.to_json(value)
-            elif type(value) is LongList and value.pieces:
-                found[field.name] = list(map(msgspec.Raw, value.pieces))
-            else:
-                found[field.name] = [*map(field.kind.to_json, value)]
+            to_json = field.kind.to_json
+            found[field.name] = [*map(to_json, value)] if field.is_repeated else to_json(value)
     return found
-
-
-def piece_to_json(shape: type[Message], name: str, items: Sequence[Any]) -> bytes:
-    """Return some elements of a repeated field with commas, for :attr:`LongList.pieces`."""
-    return msgspec.json.encode([*map(_json_names(shape)[name].kind.to_json, items)])[1:-1]
 
 
 def to_json(message: Message) -> bytes:
@@ -290,10 +272,10 @@ def to_json(message: Message) -> bytes:
 
 
 @cache
-def _json_names(shape: type[Message]) -> dict[str, _Field]:
+def _json_names(shape: type[Message]) -> dict[str, Field]:
     """Return the fields by their names in JSON, which clients may also send in camel case."""
     found = {}
-    for field in _fields(shape).values():
+    for field in fields_of(shape).values():
         first, *others = field.name.split("_")
         found[field.name] = found[first + "".join(map(str.title, others))] = field
     return found

@@ -10,15 +10,16 @@ from urllib.parse import quote
 
 from hpack.hpack import encode_integer
 from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
 from uring.api.etcd.auth import Login
 from uring.api.etcd.calls import open_stream, receive, respond
-from uring.api.etcd.encoding import decode_request, encode, encode_piece
+from uring.api.etcd.encoding import decode_request, encode
 from uring.api.etcd.errors import TOO_LARGE, TOO_MANY_REQUESTS, Code, EtcdError, translate
 from uring.api.etcd.http2_stream import Connection, Stream
 from uring.api.etcd.kv import SingleCommand
-from uring.api.etcd.large_responses import encode_keys
+from uring.api.etcd.large_responses import encode_in_pieces, is_large
 from uring.api.etcd.messages import RangeResponse, Response, TxnResponse
 from uring.api.etcd.methods import BY_NAME, unsupported
 from uring.api.etcd.streams import Receiver
@@ -229,13 +230,28 @@ class GrpcCall(Stream):
             response = await respond(
                 self._login, self._token, self._method, request, self._is_waiting
             )
-            await encode_keys(response, encode_piece, self._login.authenticator.clock)
+            pieces = await self._encode(response)
             if _is_read(response):  # others have taken effect
                 self._check_unsent()
         except EtcdError as error:
             self.end(error)
         else:
-            self._send(response, b"" if self._method.is_stream else _OK)
+            await self._send_pieces(pieces, b"" if self._method.is_stream else _OK)
+
+    async def _encode(self, response: Response) -> list[bytes]:
+        if not is_large(response):
+            return [encode(response)]
+        return await encode_in_pieces(response, self._login.authenticator.clock, as_json=False)
+
+    async def _send_pieces(self, pieces: list[bytes], trailers: bytes) -> None:
+        headers, self._headers = self._headers, b""
+        pieces[0] = b"\0%b%b" % (sum(map(len, pieces)).to_bytes(4), pieces[0])
+        for piece in pieces[:-1]:
+            self.write(headers, piece)
+            headers = b""
+            if not (self.full or self.is_ended):  # otherwise it only joins a queue
+                await deferLater(self._login.authenticator.clock, 0)
+        self.write(headers, pieces[-1], trailers)
 
     def _check_unsent(self) -> None:
         """Raise an error if the client reads too slowly.  One large response is always allowed."""

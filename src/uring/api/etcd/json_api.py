@@ -13,13 +13,14 @@ from zope.interface import implementer
 
 from uring.api.etcd.auth import Login
 from uring.api.etcd.calls import open_stream, receive, respond
-from uring.api.etcd.encoding import piece_to_json, request_from_json, to_json
+from uring.api.etcd.encoding import request_from_json, to_json
 from uring.api.etcd.errors import HTTP_STATUS, EtcdError, translate
-from uring.api.etcd.large_responses import encode_keys
+from uring.api.etcd.large_responses import encode_in_pieces, is_large
 from uring.api.etcd.maintenance import VERSION
 from uring.api.etcd.messages import Response
 from uring.api.etcd.methods import BY_PATH, unsupported
 from uring.api.etcd.streams import Receiver
+from uring.api.http.large_bodies import send_pieces
 from uring.api.http.request import UringRequest
 from uring.api.schema import replies
 from uring.errors import UringError
@@ -84,7 +85,13 @@ class JsonRequest(UringRequest):
             return
         responding = respond(login, token, method, request, lambda waited: self.channel is not None)
         message = await (self._run(responding) if method.waits else responding)
-        await encode_keys(message, piece_to_json, login.authenticator.clock)
+        if is_large(message):
+            pieces = await encode_in_pieces(message, login.authenticator.clock, as_json=True)
+            if len(pieces) > 1:
+                send_pieces(self, replies.JSON, pieces, login.authenticator.clock)
+            else:
+                self.answer(replies.Response(200, *pieces))
+            return
         response = to_json(message)
         if method.is_stream:
             response = b'{"result":%b}\n' % response

@@ -50,6 +50,8 @@ ALL_KEYS_END = after(CLIENT)
 SYSTEM_KEYS = b"\0uring/"
 """Stands for the keys of uring itself.  Clients can use only those of rings, and only with the role
 admin: ``uring copy`` copies them."""
+SHORT_LIST = 2
+"""Responses with longer lists are encoded in pieces: see uring.api.etcd.large_responses."""
 _RINGS = SYSTEM_KEYS + b"ring/"
 _OPERATORS: dict[str, commands.Operator] = {
     "EQUAL": "=",
@@ -89,8 +91,9 @@ class SingleCommand:
         return self.response(engine, request, result)
 
     def is_plain(self, request: Any) -> bool:
-        """Tell whether the command can be submitted as it is."""
-        return not request.key.startswith(SYSTEM_KEYS)
+        """Tell whether the command can be submitted as it is, and has a small response."""
+        is_large = request.prev_kv and getattr(request, "range_end", b"")
+        return not (is_large or request.key.startswith(SYSTEM_KEYS))
 
     def response(self, engine: Engine, request: Any, result: Any) -> Response:
         return self._response(result, request, header(engine, result.revision))
@@ -305,8 +308,8 @@ def to_kv(item: Record) -> KeyValue:
 
 
 def _to_kvs(items: tuple[Record, ...]) -> Any:
-    """Return the value of a field with keys; see :mod:`uring.api.etcd.large_responses`."""
-    return LongList(items, to_kv) if len(items) > 1 else tuple(map(to_kv, items))
+    """Return the value of a field with keys."""
+    return LongList(items, to_kv) if len(items) > SHORT_LIST else tuple(map(to_kv, items))
 
 
 def check_size(result: commands.RangeResult, query: commands.Range) -> None:
@@ -346,7 +349,10 @@ def _txn_response(
 ) -> TxnResponse:
     ops = request.success if result.succeeded else request.failure
     sent = txn.then if result.succeeded else txn.otherwise
-    responses = tuple(map(_op_response, result.results, ops, sent))
+    parts = LongList(
+        list(zip(result.results, ops, sent, strict=True)), lambda each: _op_response(*each)
+    )
+    responses: Any = parts if len(ops) > SHORT_LIST else tuple(parts)
     return TxnResponse(header, result.succeeded, responses)
 
 

@@ -1,52 +1,124 @@
-"""Encoding the keys of a large response in pieces, between which other clients are served."""
+"""Encoding a large response in pieces, between which other clients are served.
+
+The pieces are never joined, because copying 64 MiB once takes as long as a thousand small requests.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from typing import Any
+from collections.abc import Generator, Iterator
+from typing import Any, TypeAlias
 
+import msgspec
+from attrs import define, field
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from uring.api.etcd.encoding import LongList, Message
-from uring.api.etcd.messages import DeleteRangeResponse, RangeResponse, TxnResponse
+from uring.api.etcd.encoding import (
+    Field,
+    LongList,
+    Message,
+    encode_number,
+    fields_of,
+)
+from uring.api.etcd.messages import DeleteRangeResponse, RangeResponse, ResponseOp, TxnResponse
 
-PIECE_KEYS = 1000
-PIECE_BYTES = 2 << 20
-"""Encoding a piece takes some 5 ms."""
+PIECE_BYTES = 128 << 10
+"""Smaller parts are joined up to this size, which Twisted sends in one iteration of the reactor."""
+TURN_PARTS = 1000
+TURN_BYTES = 2 << 20
+"""Encoding this much takes some 10 ms."""
 
-
-async def encode_keys(
-    response: Message,
-    encode: Callable[[type[Message], str, Sequence[Any]], bytes],
-    clock: IReactorTime,
-) -> None:
-    """Encode the lists of keys in ``response``, so that encoding the whole is quick afterwards.
-
-    ``encode`` gets the type of a message, the name of its field, and some elements.
-    """
-    keys = size = 0
-    for shape, name, found in _lists(response):
-        piece = []
-        for item in found:
-            piece.append(item)
-            keys += 1
-            size += len(item.key) + len(item.value)
-            if keys >= PIECE_KEYS or size >= PIECE_BYTES:
-                found.pieces.append(encode(shape, name, piece))
-                piece, keys, size = [], 0, 0
-                await deferLater(clock, 0)
-        if piece:
-            found.pieces.append(encode(shape, name, piece))
+_WITH_LISTS = (RangeResponse, DeleteRangeResponse, TxnResponse, ResponseOp)
+_Steps: TypeAlias = Generator[int, None, None]
+"""Work that yields the size of each part that it has encoded."""
 
 
-def _lists(response: Message | None) -> Iterator[tuple[type[Message], str, LongList]]:
-    if isinstance(response, TxnResponse):
-        for part in response.responses:
-            yield from _lists(
-                part.response_range or part.response_delete_range or part.response_txn
-            )
-    elif isinstance(response, RangeResponse) and isinstance(response.kvs, LongList):
-        yield RangeResponse, "kvs", response.kvs
-    elif isinstance(response, DeleteRangeResponse) and isinstance(response.prev_kvs, LongList):
-        yield DeleteRangeResponse, "prev_kvs", response.prev_kvs
+def is_large(message: object) -> bool:
+    """Tell whether a response has a list that may be long."""
+    if isinstance(message, TxnResponse):
+        return isinstance(message.responses, LongList) or any(map(is_large, message.responses))
+    if isinstance(message, ResponseOp):
+        return is_large(
+            message.response_range or message.response_delete_range or message.response_txn
+        )
+    if isinstance(message, DeleteRangeResponse):
+        return isinstance(message.prev_kvs, LongList)
+    return isinstance(message, RangeResponse) and isinstance(message.kvs, LongList)
+
+
+async def encode_in_pieces(message: Message, clock: IReactorTime, as_json: bool) -> list[bytes]:
+    """Return ``message`` as Protocol Buffers or as JSON."""
+    output, parts, size = _Output(), 0, 0
+    for added in (_write_json if as_json else _write_protobuf)(message, output):
+        parts, size = parts + 1, size + added
+        if parts >= TURN_PARTS or size >= TURN_BYTES:
+            parts = size = 0
+            await deferLater(clock, 0)
+    return output.pieces()
+
+
+@define
+class _Output:
+    size: int = 0
+    _pieces: list[bytes] = field(factory=list)
+    _parts: list[bytes] = field(factory=list)
+    _joined: int = 0
+    """The size of the pieces."""
+
+    def write(self, data: bytes) -> None:
+        self._parts.append(data)
+        self.size += len(data)
+        if self.size - self._joined >= PIECE_BYTES:
+            self.pieces()
+
+    def extend(self, other: _Output) -> None:
+        if other._pieces:
+            self._pieces = self.pieces() + other.pieces()
+            self._joined = self.size = self.size + other.size
+        else:
+            self.write(b"".join(other._parts))
+
+    def pieces(self) -> list[bytes]:
+        if self._parts:
+            self._pieces.append(b"".join(self._parts))
+            self._parts, self._joined = [], self.size
+        return self._pieces
+
+
+def _values(message: Message) -> Iterator[tuple[int, Field, Any]]:
+    """Yield the tags, fields and values that are sent."""
+    for tag, each in fields_of(type(message)).items():
+        value = getattr(message, each.name)
+        if value != each.default:
+            yield tag, each, value
+
+
+def _write_protobuf(message: Message, output: _Output) -> _Steps:
+    for tag, each, value in _values(message):
+        for item in value if each.is_repeated else (value,):
+            if isinstance(item, _WITH_LISTS) and is_large(item):
+                inner = _Output()
+                yield from _write_protobuf(item, inner)
+                output.write(encode_number(encode_number(b"", tag), inner.size))
+                output.extend(inner)
+            else:
+                output.write(data := each.encode(item))
+                yield len(data)
+
+
+def _write_json(message: Message, output: _Output) -> _Steps:
+    output.write(b"{")
+    for place, (_, each, value) in enumerate(_values(message)):
+        output.write(
+            b'%b"%b":%b' % (b"," * bool(place), each.name.encode(), b"[" * each.is_repeated)
+        )
+        for number, item in enumerate(value if each.is_repeated else (value,)):
+            if number:
+                output.write(b",")
+            if isinstance(item, _WITH_LISTS) and is_large(item):
+                yield from _write_json(item, output)
+            else:
+                output.write(data := msgspec.json.encode(each.kind.to_json(item)))
+                yield len(data)
+        output.write(b"]" * each.is_repeated)
+    output.write(b"}")
