@@ -68,6 +68,12 @@ class TransactionTests(KeyspaceTestCase):
         halves = DeleteRange(b"k0", b"k5"), DeleteRange(b"k5", b"l")
         self.assert_refused(Txn((), halves), "conflict")
 
+    def test_changes(self):
+        self.patch(txn, "TXN_CHANGES_MAX", 2)
+        self.assert_refused(
+            Txn((), (Put(A, b""), Txn((), (Put(B, b""), DeleteRange(C))))), "too_large"
+        )
+
     def test_names_count(self):
         self.patch(txn, "DELETED_BYTES_MAX", 3000)
         self.apply(Put(A + bytes(4000), b""))

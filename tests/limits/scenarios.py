@@ -13,7 +13,7 @@ from http.client import HTTPConnection
 from attrs import define
 
 from tests.etcd_clients.servers import Server, locate, until
-from uring.keyspace.limits import DELETED_KEYS_MAX, LEASE_KEYS_MAX, TXN_PARTS_MAX
+from uring.keyspace.limits import DELETED_KEYS_MAX, LEASE_KEYS_MAX, TXN_CHANGES_MAX
 
 MIB = 1 << 20
 PATIENCE_SECONDS = 300
@@ -116,7 +116,7 @@ def reads(node):
 
 
 def many_keys(node):
-    puts = [{"request_put": {"key": b64(f"many/{n}")}} for n in range(TXN_PARTS_MAX - 64)]
+    puts = [{"request_put": {"key": b64(f"many/{n}")}} for n in range(TXN_CHANGES_MAX)]
     yield "the most puts", lambda: node.etcd("kv/txn", {"success": nested(puts)})
     node.fill("few/", DELETED_KEYS_MAX, 3000)
     deletion = prefix("few/", prev_kv=True)

@@ -20,6 +20,8 @@ TXN_PARTS_MAX = 8192
 # The budget of a transaction that changes keys, for all its parts together.  Using it up takes
 # about 0.1 s, and nothing else is applied meanwhile.  The sizes are round numbers for the values,
 # and one MiB more for the names and revisions.
+TXN_CHANGES_MAX = 4096
+"""Its puts and deletes.  etcd allows as many in two levels."""
 TXN_KEYS_MAX = 20_000
 """Keys that the ranges of its comparisons and operations visit, deleted ones included."""
 DELETED_KEYS_MAX = 10_000

@@ -32,6 +32,7 @@ from uring.keyspace.limits import (
     DELETED_BYTES_MAX,
     DELETED_KEYS_MAX,
     RANGE_BYTES_MAX,
+    TXN_CHANGES_MAX,
     TXN_KEYS_MAX,
     TXN_PARTS_MAX,
 )
@@ -39,6 +40,8 @@ from uring.keyspace.records import KeyValue
 from uring.keyspace.state import Transaction
 
 NOTHING_TO_KEEP = "the key does not exist, so that it has no value or lease to keep"
+PREFETCHED_OPERATIONS = 16
+"""The old values of a longer list are read together first, which the store does faster."""
 
 
 class Conflict(Exception):
@@ -104,6 +107,7 @@ class Run:
     """The same transaction, for reading."""
     batch: Batch
     label: str
+    _changes: int = field(default=0, init=False)
     _deleted: int = field(default=0, init=False)
     _replaced: int = field(default=0, init=False)
     """The size of the old keys and values, which the history stores in one record."""
@@ -114,7 +118,10 @@ class Run:
         batch = self.batch
         succeeded, before = next(outcomes), len(batch.events)
         results: list[OpResult] = []
-        for op in txn.then if succeeded else txn.otherwise:
+        ops = txn.then if succeeded else txn.otherwise
+        if len(ops) > PREFETCHED_OPERATIONS:
+            self.transaction.get_all([op.key for op in ops if type(op) is Put])
+        for op in ops:
             if type(op) is Put:
                 results.append(self.put(op))
             elif type(op) is DeleteRange:
@@ -129,6 +136,7 @@ class Run:
         return keys.read(self.state, op, revision)
 
     def put(self, op: Put) -> PutResult:
+        self._count_change()
         old = self.transaction.get(op.key)
         if old is not None:
             size = len(op.key) + len(old)
@@ -142,6 +150,7 @@ class Run:
         return keys.put(self.transaction, op, self.batch, self.label)
 
     def delete(self, op: DeleteRange) -> DeleteResult:
+        self._count_change()
         found = []
         for name, record in keys.iterate(self.state, op.key, op.end):
             self._deleted += 1
@@ -152,6 +161,13 @@ class Run:
             self._count_replaced(len(name) + len(record))
             found.append(KeyValue(name, record))
         return keys.delete_all(self.transaction, found, self.batch, self.label)
+
+    def _count_change(self) -> None:
+        self._changes += 1
+        if self._changes > TXN_CHANGES_MAX:
+            raise OverBudget(
+                f"this has more than {TXN_CHANGES_MAX} puts and deletes; do it in parts"
+            )
 
     def _count_replaced(self, size: int) -> None:
         self.state.exempt(size)
