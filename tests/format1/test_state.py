@@ -16,14 +16,14 @@ HISTORIES = Path(os.environ.get("FORMAT1_HISTORIES", Path(__file__).with_name("h
 
 
 class Records(dict):
-    """The part of a LevelDB database that the conversion uses."""
+    """The records of the new database, in memory."""
 
     put = dict.__setitem__
 
     def delete(self, key):
         self.pop(key, None)
 
-    def iterator(self, prefix, include_value):
+    def keys_with(self, prefix):
         return sorted(key for key in self if key.startswith(prefix))
 
 

@@ -7,16 +7,39 @@ later commands change them there.  Leases stay in memory until :meth:`Keyspace.s
 from __future__ import annotations
 
 import struct
-from typing import Any
 
-from attrs import astuple, define, field
+from attrs import astuple, define, field, frozen
 
+from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT, KeyValue, make_record, new_record
+from uring.store.leveldb import LevelDB, open_cursor, read, walk
+from uring.store.records import DATA
 
 _LEASES_MAX = 100_000
 _TTL_MS = range(1000, 30 * 24 * 3600 * 1000 + 1)
 _LEASED = 1 << 63
 _PAIR, _TRIPLE = struct.Struct(">QQ"), struct.Struct(">QQQ")
+
+
+@frozen
+class Records:
+    """The replicated records of the new database."""
+
+    _db: LevelDB
+
+    def get(self, key: bytes) -> bytes | None:
+        return read(self._db, DATA + key)
+
+    def put(self, key: bytes, value: bytes) -> None:
+        self._db.put(DATA + key, value)
+
+    def delete(self, key: bytes) -> None:
+        with self._db.write_batch() as batch:
+            batch.delete(DATA + key)
+
+    def keys_with(self, prefix: bytes) -> list[bytes]:
+        with open_cursor(self._db) as cursor:
+            return [key[len(DATA) :] for key in walk(cursor, DATA + prefix, DATA + after(prefix))]
 
 
 @define
@@ -28,8 +51,7 @@ class Lease:
 
 @define
 class Keyspace:
-    records: Any
-    """The replicated records of the new database: a ``PrefixedDB`` of plyvel."""
+    records: Records
     revision: int = 0
     """In format 1, each change of a key or of the ring has its own revision."""
     leases: dict[int, Lease] = field(factory=dict)
@@ -109,7 +131,7 @@ class Keyspace:
 
     def delete_keys_of(self, lease: int) -> None:
         prefix = _attached(lease, b"")
-        for key in list(self.records.iterator(prefix=prefix, include_value=False)):
+        for key in self.records.keys_with(prefix):
             self.delete(key[len(prefix) :])
 
 

@@ -27,7 +27,7 @@ from uring.raft.types import ConfChangeKind, Entry, EntryKind
 from uring.store.binding import plyvel
 from uring.store.failures import StoreDamaged
 from uring.store.identity import Identity
-from uring.store.leveldb import read
+from uring.store.leveldb import LevelDB, Readable, open_cursor, read, walk
 from uring.store.manifest import find_torn_record
 
 LOG, STATE, STATE_NEW, STATE_OLD = "log", "state", "state.new", "state.old"
@@ -48,7 +48,7 @@ class _ChangeContext(Struct, array_like=True):
 class OldDirectory:
     """The contents of a directory, as the old program would see them at its next start."""
 
-    def __init__(self, log: Any, state: Any) -> None:
+    def __init__(self, log: Readable, state: Readable) -> None:
         self._log, self._state = log, state
         for db in (log, state):
             if _fields(db, b"\x00format", ">I") != (1,):
@@ -64,7 +64,8 @@ class OldDirectory:
         self._is_log_replaced = self._check_applied()
         self.members = _decode_members(_protected(state, b"\x01members") or b"")
         """The members at the end of the log."""
-        self.last_index, self.last_term = self._applied
+        self.last_index: int = self._applied[0]
+        self.last_term: int = self._applied[1]
         for entry in self.entries():
             self.last_index, self.last_term = entry.index, entry.term
             if entry.kind is not EntryKind.NORMAL and entry.data:
@@ -133,34 +134,43 @@ def _find_state(path: Path, copies: Path) -> Path:
     return path / (STATE_OLD if (path / STATE_OLD).exists() else STATE)
 
 
-def _open_copy(database: Path, copies: Path) -> closing[Any]:
+def _open_copy(database: Path, copies: Path) -> closing[LevelDB]:
     if not (database / "CURRENT").is_file():
         raise StoreDamaged(f"the database {database.name} is missing")
     copy = copies / database.name
     if not copy.exists():
-        copy.mkdir()
-        for file in filter(Path.is_file, database.iterdir()):
-            _copy_file(file, copy / file.name)
+        _copy_database(database, copy)
     # LevelDB takes a damaged length for the end of the file, and would drop acknowledged entries.
     for file in copy.glob("*.log") if database.name == LOG else ():
         find_torn_record(file)
     return closing(plyvel.DB(str(copy), paranoid_checks=True, compression=None))
 
 
-def _copy_file(file: Path, copy: Path) -> None:
-    if file.suffix == ".ldb":  # LevelDB never writes to an existing table
-        with suppress(OSError):  # not every file system has hard links
-            os.link(file, copy)
-            return
-    shutil.copyfile(file, copy)
+def _copy_database(database: Path, copy: Path) -> None:
+    """Copy the files, or link them if LevelDB will certainly not write to them.
+
+    It numbers its files in one sequence.  A table with a higher number than the write-ahead logs
+    may be an unfinished one, whose number is used again.
+    """
+    copy.mkdir()
+    files = [file for file in database.iterdir() if file.is_file()]
+    numbers = {file: int(file.stem) for file in files if file.stem.isdecimal()}
+    first_log = min((n for file, n in numbers.items() if file.suffix == ".log"), default=0)
+    for file in files:
+        if numbers.get(file, first_log) < first_log:
+            with suppress(OSError):  # not every file system has hard links
+                os.link(file, copy / file.name)
+                continue
+        shutil.copyfile(file, copy / file.name)
 
 
-def _iterate(db: Any, start: bytes) -> Iterator[tuple[bytes, bytes]]:
-    with db.iterator(start=start, stop=_END, verify_checksums=True, fill_cache=False) as items:
-        yield from items
+def _iterate(db: Readable, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+    with open_cursor(db, fill_cache=False) as cursor:
+        for key in walk(cursor, start, _END):
+            yield key, cursor.value()
 
 
-def _protected(db: Any, key: bytes) -> bytes | None:
+def _protected(db: Readable, key: bytes) -> bytes | None:
     """Return the content of a record that begins with the CRC-32 of its key and its content."""
     value = read(db, key)
     if value is None:
@@ -170,7 +180,7 @@ def _protected(db: Any, key: bytes) -> bytes | None:
     return value[4:]
 
 
-def _fields(db: Any, key: bytes, layout: str) -> Any:
+def _fields(db: Readable, key: bytes, layout: str) -> Any:
     """Return the fields of a protected record, None if it does not exist."""
     content = _protected(db, key)
     if content is None:

@@ -16,22 +16,23 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Any
+from typing import cast
 
 import msgspec
 
 from uring.format1 import commands, ring, ring_changes, writes
-from uring.format1.keyspace import Keyspace
+from uring.format1.keyspace import Keyspace, Records
 from uring.format1.ring_changes import RingChanges
 from uring.format1.tokens import Tokens
 from uring.keyspace.sessions import is_first_time
+from uring.keyspace.state import Transaction
 from uring.raft.types import Entry, EntryKind, HardState
 from uring.store.directory import JOURNAL
 from uring.store.failures import StoreDamaged
 from uring.store.identity import Identity
 from uring.store.journal import create_file
 from uring.store.leveldb import open_database, sync_directory
-from uring.store.records import COVERED, DATA, Checkpoint, Covered, encode
+from uring.store.records import COVERED, Checkpoint, Covered, encode
 from uring.store.snapshots import DATABASE, complete
 
 
@@ -55,7 +56,7 @@ def write_directory(
     path.mkdir()
     db = open_database(path / DATABASE, create=True)
     try:
-        state = State(db.prefixed_db(DATA), records)
+        state = State(Records(db), records)
         for entry in entries:
             if entry.kind is EntryKind.NORMAL and entry.data:
                 state.apply(entry)
@@ -71,9 +72,9 @@ def write_directory(
 
 
 class State:
-    """The replicated state of format 1, on its way into ``target`` (see :class:`Keyspace`)."""
+    """The replicated state of format 1, on its way into ``target``."""
 
-    def __init__(self, target: Any, records: Iterable[tuple[bytes, bytes]]) -> None:
+    def __init__(self, target: Records, records: Iterable[tuple[bytes, bytes]]) -> None:
         self._keyspace = Keyspace(target)
         self._idempotency_keys = writes.IdempotencyKeys(self._keyspace)
         self._tokens = Tokens(self._keyspace)
@@ -107,7 +108,8 @@ class State:
         except (msgspec.MsgspecError, UnicodeDecodeError) as error:
             raise UnknownEntry(f"log entry {entry.index} cannot be converted ({error})") from error
         identity = (batch.proposer, batch.incarnation, batch.sequence)
-        if is_first_time(self._keyspace.records, *identity, batch.floor):
+        records = cast(Transaction, self._keyspace.records)  # it needs only get and put
+        if is_first_time(records, *identity, batch.floor):
             for command in batch.commands:
                 self._apply(command)
 

@@ -10,7 +10,7 @@ import zlib
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Any, BinaryIO
+from typing import BinaryIO
 
 from attrs import define, evolve, field
 
@@ -21,7 +21,7 @@ from uring.store.disk import Job
 from uring.store.failures import DirectoryError, Health, StoreDamaged, StoreFailed
 from uring.store.identity import ID_BYTES, Identity
 from uring.store.journal import JOURNAL_BYTES, PAGE, Journal, JournalFile, create_file, title
-from uring.store.leveldb import open_database, sync_directory
+from uring.store.leveldb import LevelDB, open_database, sync_directory
 from uring.store.log import WINDOW_BYTES, LogStore
 from uring.store.records import CHECKPOINT, FORMAT, FORMAT_VERSION, IDENTITY, Checkpoint, load
 from uring.store.snapshots import (
@@ -186,7 +186,7 @@ def _check_format(directory: Path, version: int | None) -> None:
         )
 
 
-def _check_identity(directory: Path, db: Any, node_id: int) -> Identity:
+def _check_identity(directory: Path, db: LevelDB, node_id: int) -> Identity:
     identity = load(db, IDENTITY, Identity)
     if identity is None:
         raise StoreDamaged("the identity record is missing")

@@ -18,6 +18,8 @@ from uring.node.backup.backup_file import MAGIC, Manifest, Summary, block, padde
 from uring.node.context import Context
 
 CHUNK_BYTES = 256 * 1024
+PIECE_BYTES = 1 << 20
+"""One record can have many MiB, but clients of etcd's API accept only messages of 4 MB."""
 BACKUPS_MAX = 2
 """Backups that may run at once: each keeps old values on the disk."""
 PATIENCE_SECONDS = 60.0
@@ -71,8 +73,9 @@ class Backup:
         position: bytes | None = b""
         while position is not None:
             chunk, position = self._reader.read(position, CHUNK_BYTES)
-            if chunk:
-                yield hashed(block(chunk))
+            data = block(chunk) if chunk else b""
+            for start in range(0, len(data), PIECE_BYTES):
+                yield hashed(data[start : start + PIECE_BYTES])
         found = self._reader.summary()
         summary = msgspec.json.encode(Summary(found.count, found.length, found.digest.hex()))
         end = hashed(block(b"") + block(padded(summary, size)))
