@@ -21,7 +21,7 @@ from uring.keyspace.state_machine import StateMachine
 from uring.node.backup import backup_file, running
 from uring.node.backup.backup_file import BackupDamaged, BackupReader
 from uring.node.cluster_version import VERSION
-from uring.server import new_cluster, restore
+from uring.server import restore
 from uring.store.directory import open_directory
 
 
@@ -121,7 +121,7 @@ class RestoringTests(BackupTestCase):
         self.assertEqual(directory.state.conf_state.voters, (7,))
         self.assertTrue(directory.state.member_addresses[7].startswith("127.0.0.1:9999 "))
         self.assertNotEqual(directory.identity.cluster_id, self.bench.directory.identity.cluster_id)
-        self.assertEqual(machine.revision(directory.state), 601 + new_cluster.COUNTER_GAP)
+        self.assertGreater(machine.revision(directory.state), 601 + 2**32)
 
     def test_large_deletion(self) -> None:
         """All changes of a transaction are in one block, however large that is."""

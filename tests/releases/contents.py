@@ -4,7 +4,6 @@ import json
 from urllib.request import ProxyHandler, Request, build_opener
 
 TIMEOUT_SECONDS = 60
-HANDOFF_FIELDS = ("vnode", "owner", "target", "state", "began")
 
 
 def request(address, token, method, path, body=None, headers=None):
@@ -30,6 +29,8 @@ def contents(address, token):
 
     page, handoffs = get("/kv?limit=1000"), get("/mring/handoff?count=1000")
     leases = {item.get("lease") for item in page["items"]} - {None, 0}
+    unfinished = handoffs["handoffs"]
+    transfers = [each for each in unfinished if each["state"] == "transferring"]
     return {
         "revision": page["revision"],
         "keys": [only(i, "key", "value", "created", "revision", "lease") for i in page["items"]],
@@ -38,7 +39,8 @@ def contents(address, token):
             get("/mring/node?format=ranges"), "revision", "size", "strategy", "replicas", "nodes"
         ),
         "workers": [only(each, "node", "address", "alive") for each in handoffs["nodes"]],
-        "handoffs": [only(each, *HANDOFF_FIELDS) for each in handoffs["handoffs"]],
+        "handoffs": [only(each, "vnode", "owner", "target") for each in unfinished],
+        "transfers": [only(h, "vnode", "owner", "target", "began") for h in transfers],
         "limits": handoffs.get("limits"),
         "tokens": sorted(get("/tokens"), key=lambda each: each["id"]),
     }

@@ -29,8 +29,8 @@ from tempfile import TemporaryDirectory
 from websockets.sync.client import connect
 
 from tests.releases.contents import call, contents, request
+from tests.releases.fixture import FIXTURES
 
-FIXTURES = Path(__file__).with_name("fixtures")
 FIRST_PORT = 18181
 TTL_SECONDS = 3600
 COMPACTING = ("--snapshot-entries=10", "--trailing-entries=2")
@@ -113,6 +113,8 @@ class Writer:
         for number in range(30):
             self.send("PUT", f"/kv/key%2F{number % 20}", f"välue {number}".encode())
         self.send("PUT", "/kv/binary", bytes(range(256)))
+        session = self.send("POST", "/lease", {"ttl": TTL_SECONDS // 2})["id"]
+        self.send("PUT", f"/kv/session?lease={session}", b"alice")
         self.released = self.lock("jobs")
         self.lock("jobs")
         self.add_token("read", name="monitor", prefixes=["key/"])

@@ -1,0 +1,268 @@
+"""Real nodes serve everything that a release has written, and nothing else."""
+
+import contextlib
+import json
+import sys
+from functools import partial
+from urllib.error import HTTPError
+
+from twisted.internet.utils import getProcessOutputAndValue
+from websockets.sync.client import connect
+
+from tests.integration.base import CommandTestCase, free_ports
+from tests.releases.contents import TIMEOUT_SECONDS, call, contents, request
+from tests.releases.fixture import FORMAT_1, FORMAT_2, files, recorded, unpack
+from tests.selection import slow
+from uring.cli import exit_codes
+
+
+class DataTestCase(CommandTestCase):
+    def unpack(self, commit, name, node_id=1):
+        return unpack(commit, name, self.directory / f"raft-leveldb-{node_id}")
+
+    async def serve(self, commit, name="single", node_id=1, port=None):
+        """Start a node, and return it when it serves."""
+        self.recorded = recorded(commit, name)
+        server = self.server(node_id, port or free_ports(1)[0], [])
+        server.start()
+        self.address = server.address
+        await self.ready(server.address)
+        return server
+
+    async def ready(self, address):
+        await self.until(partial(self.succeeds, address, "/kv?limit=1"))
+
+    async def succeeds(self, address, path):
+        with contextlib.suppress(OSError):
+            return request(address, self.recorded["tokens"]["admin"], "GET", path)
+
+    def send(self, *arguments, token="admin", **options):
+        return call(self.address, self.recorded["tokens"][token], *arguments, **options)
+
+    def refusal(self, *arguments, **options):
+        with self.assertRaises(HTTPError, partial(self.send, *arguments, **options)) as error:
+            return error.code
+
+    def assertWhole(self, address=None, apart_from=()):
+        expected = dict(self.recorded["contents"])
+        found = contents(address or self.address, self.recorded["tokens"]["admin"])
+        self.assertGreaterEqual(found["revision"], expected.pop("revision"))
+        # The address of a worker is now kept only as long as its lease.
+        expected["workers"] = [
+            w if w["alive"] else w | {"address": ""} for w in expected["workers"]
+        ]
+        for name, part in expected.items():
+            if part is not None and name not in apart_from:
+                self.assertEqual(found[name], part, name)
+        return found
+
+    def assertUsable(self):
+        """Tokens have their permissions, counters go on, and a lease takes its keys along."""
+        old = self.recorded["contents"]
+        self.assertEqual(self.send("GET", "/kv/key%2F8", token="read")["value"], "swapped")
+        self.assertEqual(self.refusal("GET", "/kv/once", token="read"), 403)
+        written = self.send("PUT", "/kv/new", b"", token="write")
+        self.assertGreater(written["revision"], old["revision"])
+        lease = self.send("POST", "/lease", {"ttl": 60})["id"]
+        self.assertGreater(lease, max(each["id"] for each in old["leases"]))
+        for item in self.send("GET", "/kv?prefix=jobs/")["items"]:
+            self.send("DELETE", f"/lease/{item['lease']}")
+        self.assertEqual(self.send("GET", "/kv?prefix=jobs/")["items"], [])
+        self.assertEqual(len(self.send("POST", "/mring/node", {"node": "w4"})), 3)
+
+    def websocket(self, message):
+        headers = {"Authorization": f"Bearer {self.recorded['tokens']['admin']}"}
+        socket = connect(f"ws://{self.address}/uring", additional_headers=headers)
+        self.addCleanup(socket.close)
+        socket.send(json.dumps(message))
+        return lambda: json.loads(socket.recv(TIMEOUT_SECONDS))
+
+
+class DirectoryTests(DataTestCase):
+    async def check(self, commit, name):
+        self.unpack(commit, name)
+        server = await self.serve(commit)
+        self.assertWhole()
+        await server.die()
+        await self.serve(commit)
+        self.assertWhole()
+        self.assertUsable()
+
+    async def test_format_1_after_power_cut(self):
+        await self.check(FORMAT_1, "power-cut")
+
+    @slow
+    async def test_format_1_stopped(self):
+        await self.check(FORMAT_1, "stopped")
+
+    @slow
+    async def test_format_1_killed(self):
+        await self.check(FORMAT_1, "killed")
+
+    @slow
+    async def test_format_2_stopped(self):
+        await self.check(FORMAT_2, "stopped")
+
+    @slow
+    async def test_format_2_killed(self):
+        await self.check(FORMAT_2, "killed")
+
+    @slow
+    async def test_clients_continue(self):
+        """A watch, a hand-off and a repeated request go on where they were with format 1."""
+        self.unpack(FORMAT_1, "killed")
+        await self.serve(FORMAT_1)
+        old = self.recorded["contents"]
+
+        missed = self.websocket({"Subscribe": {"rid": 1, "channel": "kv", "from": old["revision"]}})
+        self.assertEqual([*missed(), *missed()], ["Subscribed", "Compacted"])
+        subscribe = {"rid": 1, "channel": "kv", "from": old["revision"] + 1}
+        current = self.websocket({"Subscribe": subscribe})
+        self.assertIn("Subscribed", current())
+        self.send("PUT", "/kv/new", b"")
+        self.assertEqual(current()["Msg"]["msg"]["Put"]["key"], "new")
+
+        (begun,) = old["transfers"]
+        fields = {"vnode": begun["vnode"], "began": begun["began"]}
+        finish = {"rid": 1, "lease": self.recorded["workers"][begun["owner"]], **fields}
+        reply = self.websocket({"As": {"protocol": "MRing", "cmd": {"FinishHandoff": finish}}})()
+        self.assertEqual((reply["code"], reply["data"]["owner"]), (200, begun["target"]))
+
+        repeated = {"Idempotency-Key": "request-1"}
+        self.assertEqual(self.refusal("PUT", "/kv/once", b"first", headers=repeated), 504)
+        self.assertEqual(self.send("GET", "/kv/once")["value"], "second")
+
+    @slow
+    async def test_format_2_cluster(self):
+        """The members have kept the addresses of make_fixtures.py, and find each other again."""
+        self.recorded, ports = recorded(FORMAT_2, "cluster"), free_ports(3)
+        addresses = [f"127.0.0.1:{port}" for port in ports]
+        for node_id, port in enumerate(ports, 1):
+            self.unpack(FORMAT_2, f"member-{node_id}", node_id)
+            peers = [each for each in addresses if each != addresses[node_id - 1]]
+            self.server(node_id, port, peers).start()
+        for address in addresses:
+            await self.ready(address)
+            self.assertWhole(address)
+
+    @slow
+    async def test_format_1_cluster(self):
+        """The procedure of docs/UPGRADING.md."""
+        ends = {}
+        for node_id in (1, 2, 3):
+            path = self.unpack(FORMAT_1, f"member-{node_id}", node_id)
+            before = files(path)
+            words = (await self.uring("recover", "--id", str(node_id), code=2)).split()
+            ends[node_id] = int(words[11].rstrip(".")), int(words[8])
+            self.assertEqual(files(path), before)
+        self.assertLess(ends[3], ends[2])
+        self.assertEqual(ends[1], ends[2])
+        ports = dict(enumerate(free_ports(3), 1))
+        await self.uring("recover", "--id", "2", "--advertise", f"127.0.0.1:{ports[2]}", "--yes")
+        await self.serve(FORMAT_1, "cluster", 2, ports[2])
+        for node_id in (1, 3):
+            path = self.directory / f"raft-leveldb-{node_id}"
+            path.rename(path.with_suffix(".old"))
+            server = self.server(node_id, ports[node_id], [self.address])
+            server.start()
+            await self.until(partial(self.succeeds, server.address, "/livez"))
+            self.send("POST", f"/node/{node_id}", {"address": server.address})
+            await self.ready(server.address)
+            found = self.assertWhole(server.address)
+        self.assertGreater(found["revision"], 1 << 32)
+        self.assertUsable()
+
+
+class BackupTests(DataTestCase):
+    async def restore(self, backup, port=1, code=0):
+        words = ("--id", "1", "--advertise", f"127.0.0.1:{port}")
+        await self.uring("restore", str(backup), *words, code=code)
+
+    async def check(self, commit):
+        backup, (port,) = unpack(commit, "backup", self.directory / "backup"), free_ports(1)
+        self.assertIn("complete", await self.uring("restore", "--check", str(backup)))
+        await self.restore(backup, port)
+        await self.serve(commit, port=port)
+        # A restore gives the keys of locks to new leases, so that no former holder gets them back.
+        found, old = self.assertWhole(apart_from=["keys", "leases"]), self.recorded["contents"]
+        self.assertEqual([k["key"] for k in found["keys"]], [k["key"] for k in old["keys"]])
+        for item, before in zip(found["keys"], old["keys"], strict=True):
+            if before["value"] == "holder":
+                self.assertGreater(item["created"], old["revision"])
+            else:
+                self.assertEqual(item, before)
+        (session,) = (each for each in old["leases"] if each["keys"] == ["session"])
+        self.assertIn(session, found["leases"])
+        self.assertUsable()
+
+    @slow
+    async def test_format_1(self):
+        await self.check(FORMAT_1)
+
+    @slow
+    async def test_format_2(self):
+        await self.check(FORMAT_2)
+
+    @slow
+    async def test_damaged(self):
+        backup = unpack(FORMAT_1, "backup", self.directory / "backup")
+        backup.write_bytes(backup.read_bytes().replace(b"swapped", b"swopped"))
+        await self.restore(backup, code=exit_codes.FAILED)
+        self.assertEqual(list(self.directory.iterdir()), [backup])
+
+
+@slow
+class CommandTests(DataTestCase):
+    def options(self, node_id):
+        return ["-e", f"127.0.0.1:{free_ports(1)[0]}", "-i", str(node_id)]
+
+    async def python(self, *words):
+        out, err, code = await getProcessOutputAndValue(
+            sys.executable, words, env=None, path=str(self.directory)
+        )
+        return code, (out + err).decode()
+
+    async def test_check_config_and_doctor(self):
+        for node_id, name in ((1, "killed"), (2, "member-2")):
+            path, is_refused = self.unpack(FORMAT_1, name, node_id), node_id == 2
+            before, options = files(path), self.options(node_id)
+            code, text = await self.python("-m", "twisted", "uring", *options, "--check-config")
+            self.assertEqual((code, "uring recover --id 2" in text), (is_refused, is_refused), text)
+            text = await self.uring("doctor", "twistd", "-n", "uring", *options, code=8)
+            self.assertEqual("uring recover --id 2" in " ".join(text.split()), is_refused, text)
+            self.assertNotIn("has no data", text)
+            self.assertEqual(files(path), before)
+
+    async def test_member_does_not_start(self):
+        path = self.unpack(FORMAT_1, "member-2", 2)
+        before = files(path)
+        code, text = await self.python("-m", "twisted", "uring", *self.options(2))
+        self.assertEqual(code, 1)
+        self.assertIn("uring recover --id 2", text)
+        self.assertNotIn("Traceback", text)
+        self.assertEqual(files(path), before)
+
+    async def test_lost_admin_token(self):
+        self.unpack(FORMAT_1, "stopped")
+        code, text = await self.python("-m", "uring", "recover", "--id", "1", "--admin-token")
+        self.assertEqual(code, 0, text)
+        await self.serve(FORMAT_1)
+        self.recorded["tokens"]["admin"] = text.split()[0]
+        await self.ready(self.address)
+        self.assertWhole(apart_from=["tokens"])
+
+
+class ImportTests(DataTestCase):
+    async def test_normal_start(self):
+        """Only data of format 1 makes a node import the conversion."""
+        self.unpack(FORMAT_2, "stopped")
+        program = (
+            "import sys; from uring.testing import running_node\n"
+            "with running_node('--data-dir=raft-leveldb-1'):\n"
+            "    import uring.server.plugin, uring.server.process\n"
+            "    print([name for name in sys.modules if name.startswith('uring.format1')])"
+        )
+        found = await getProcessOutputAndValue(
+            sys.executable, ["-c", program], env=None, path=str(self.directory)
+        )
+        self.assertEqual((found[0], found[2]), (b"[]\n", 0), found[1])
