@@ -5,6 +5,7 @@ from __future__ import annotations
 from contrib import RaftClient
 from tests.integration.base import ProcessTestCase
 from tests.schema.runs import EACH, PATIENT, WITH_CONDITIONS, Run, with_conditions, with_tokens
+from tests.support.patience import TEST_SECONDS
 from uring.api.rest.resource import openapi
 
 SEED = 20_261_125
@@ -14,6 +15,8 @@ OTHERS = "^/(?!watch)"
 
 class SchemaTests(ProcessTestCase):
     """What somebody from outside would do with the document."""
+
+    timeout = 3 * TEST_SECONDS  # schemathesis needs a minute of processor time for a test
 
     async def clean(self, name: str, run: Run) -> None:
         """Nothing is found."""
