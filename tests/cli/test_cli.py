@@ -20,6 +20,7 @@ from uring.cli.main import main
 from uring.cli.ring import ranges
 from uring.cli.settings import Settings, Stop
 from uring.client import discovery
+from uring.client.blocking import BlockingTransport
 from uring.client.errors import ProtocolError
 from uring.client.rest import RestClient
 from uring.errors import (
@@ -160,6 +161,19 @@ class OptionTests(SynchronousTestCase):
         self.assertEqual(self.settings("-o", "table", "--patience", "2", "get", "k"), expected)
         env = {"URING_OUTPUT": "table", "URING_PATIENCE": "2"}
         self.assertEqual(self.settings("get", "k", env=env), expected)
+
+    def test_patience(self) -> None:
+        """With --patience, --timeout is the time for one attempt, not for all of them."""
+        attempts = []
+
+        async def send(transport, request, endpoint, limit):
+            attempts.append(limit)
+            raise Unavailable("no leader")
+
+        self.patch(BlockingTransport, "_send", send)
+        words = ["-e", "a:1,b:1", "--timeout=30", "--patience=0", "get", "k"]
+        self.assertEqual(CliRunner().invoke(main, words).exit_code, exit_codes.UNAVAILABLE)
+        self.assertEqual([round(limit) for limit in attempts], [30, 30])
 
     def test_version_variable(self) -> None:
         """A variable of the user's own does not turn commands into ``uring --version``."""

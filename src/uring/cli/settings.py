@@ -8,6 +8,7 @@ from __future__ import annotations
 import copy
 import os
 import sys
+import warnings
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -119,6 +120,16 @@ class Settings:
         """Return a client for Twisted, for all nodes or for these, with at most this timeout."""
         from uring.client import Client
 
+        if self.patience is not None and retry and timeout == float("inf"):
+            with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+                return Client(
+                    *(nodes or self.nodes),
+                    timeout=self.timeout,
+                    patience=self.patience,
+                    repeat=True,
+                    ca=self.ca,
+                    token=self.token,
+                )
         return Client(
             *(nodes or self.nodes),
             timeout=min(self.timeout, timeout),
@@ -131,15 +142,19 @@ class Settings:
     def blocking_client(self, *nodes: str) -> RestClient:
         """Return a client without Twisted, for all nodes, or for these without retries."""
         from uring.client.blocking import BlockingTransport
+        from uring.client.configuration import patient_limits
         from uring.client.rest import RestClient
         from uring.client.transport import Limits
 
         retry, nodes = not nodes, nodes or self.nodes
         limits = Limits(self.timeout, None, retry, wait_for_ready=False)
+        if self.patience is not None and retry:
+            limits = patient_limits(self.timeout, self.patience, True, len(nodes))
         transport = BlockingTransport(nodes, limits, self.ca, self.token)
         if sys.stderr.isatty():
             transport.on_wait = lambda: click.echo(
-                f"No node can answer.  Trying again for {self.timeout:g} s ...", err=True
+                f"No node can answer.  Trying again for {self.patience or self.timeout:g} s ...",
+                err=True,
             )
         return RestClient(transport)
 
