@@ -1,0 +1,108 @@
+"""Everything that a release has offered still exists."""
+
+import inspect
+import warnings
+from functools import reduce
+from importlib import import_module
+from inspect import Parameter
+from pathlib import Path
+
+import treq
+from twisted.trial.unittest import SynchronousTestCase, TestCase
+
+from tests.compat import surface
+from uring.server.limit_options import AllLimits
+from uring.testing import start_node
+
+RELEASES = sorted(Path(__file__).with_name("releases").glob("*.txt"))
+
+
+def recorded(*kinds):
+    """Return the lines of these kinds from all releases."""
+    lines = {line for path in RELEASES for line in path.read_text().splitlines()}
+    found = {line for line in lines if line.split()[0] in kinds}
+    assert found, kinds
+    return found
+
+
+def call_problem(function, old, is_method=False):
+    """Return why a call that fits the ``old`` signature would now fail, or mean something else."""
+    words = [word for word in old.strip("()").split(", ") if word]
+    end = next((place for place, word in enumerate(words) if word[0] == "*"), len(words))
+    positional = [word.rstrip("=") for word in words[:end] if word != "_"]
+    named = [word.rstrip("=") for word in words if word[0] not in "*_"]
+    required = [word for word in words if word.isidentifier() and word != "_"]
+    signature = inspect.signature(function)
+    first = [None] * (is_method + words.count("_"))
+    try:
+        signature.bind(*first, **dict.fromkeys(named))
+        signature.bind(*first, **dict.fromkeys(required))
+        if any(word[0] == "*" and word != "*" for word in words):
+            signature.bind_partial(*[None] * 20)
+        bound = signature.bind_partial(*first, *positional)
+    except TypeError as error:
+        return str(error)
+    if all(each.kind is not Parameter.VAR_POSITIONAL for each in signature.parameters.values()):
+        moved = [value for name, value in bound.arguments.items() if value not in (None, name)]
+        return f"{moved} have another position" if moved else None
+    return None
+
+
+def python_problem(line):
+    """Return why a line such as ``python uring.client:Lock.put(key, value)`` no longer holds."""
+    line, _, base = line.removeprefix("python ").partition(" < ")
+    title, bracket, parameters = line.partition("(")
+    module, _, path = title.partition(":")
+    try:
+        value = reduce(getattr, filter(None, path.split(".")), import_module(module))
+    except (ImportError, AttributeError) as error:
+        return str(error)
+    if base and base not in [each.__name__ for each in value.__mro__]:
+        return "it has other base classes"
+    return call_problem(value, parameters, is_method="." in path) if bracket else None
+
+
+class SurfaceTests(TestCase):
+    timeout = 60
+
+    def test_python(self):
+        with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+            problems = {line: python_problem(line) for line in sorted(recorded("python"))}
+        self.assertEqual([f"{line}: {why}" for line, why in problems.items() if why], [])
+
+    def test_commands_routes_and_messages(self):
+        old = recorded("command", "variable", "exit", "option", "route", "message", "error")
+        self.assertEqual(sorted(old - surface.static_surface()), [])
+
+    def test_limits(self):
+        with warnings.catch_warnings(action="ignore", category=FutureWarning):
+            AllLimits.of({line.split()[1]: "1" for line in recorded("limit")})
+
+    async def test_metrics(self):
+        node = await start_node()
+        self.addCleanup(node.stop)
+        response = await treq.get(f"http://{node.endpoint}/metrics", persistent=False)
+        present = set(surface.metrics(await response.text()))
+        self.assertEqual(sorted(recorded("metric") - present), [])
+
+
+class CheckerTests(SynchronousTestCase):
+    """The checks of Python's names find what would break a program."""
+
+    def test_compatible_signatures(self):
+        for function in (lambda key, ttl=1, new=2, *, wait=3: 0, lambda *args, **kwargs: 0):
+            self.assertIsNone(call_problem(function, "(key, ttl=, *, wait=)"))
+
+    def test_incompatible_signatures(self):
+        for function in (
+            lambda key, ttl=1: 0,
+            lambda name, ttl=1, *, wait=3: 0,
+            lambda key, wait=3, ttl=1: 0,
+            lambda key, *, ttl=1, wait=3: 0,
+            lambda key, ttl, *, wait=3: 0,
+        ):
+            self.assertIsNotNone(call_problem(function, "(key, ttl=, *, wait=)"))
+
+    def test_missing_names(self):
+        for line in ("uring.gone", "uring.errors:Gone", "uring.errors:NotFound < Conflict"):
+            self.assertIsNotNone(python_problem(f"python {line}"), line)
