@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import re
 import shutil
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -12,14 +14,17 @@ from urllib.parse import unquote
 
 import click
 from twisted.internet import reactor as installed_reactor
+from twisted.internet.threads import deferToThread
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import SkipTest, SynchronousTestCase, TestCase
 from twisted.web.resource import Resource
 from twisted.web.server import Site
 
 from tests.integration import tutorial
+from tests.selection import slow
 from uring.cli.main import main
 from uring.server.options import Options
+from uring.testing import start_node
 
 ROOT = Path(__file__).parents[1]
 reactor: Any = installed_reactor
@@ -113,6 +118,31 @@ class DocumentTests(SynchronousTestCase):
                     if name not in known:
                         wrong.append(f"{path.name}: --{name}")
         self.assertEqual(wrong, [])
+
+
+class ReadmeTests(TestCase):
+    timeout = 90
+
+    @slow
+    async def test_program(self) -> None:
+        """The program in the README works on all partitions."""
+        node = await start_node()
+        self.addCleanup(node.stop)
+        text = re.search(r"```python\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)[1]
+        program = re.sub(r"127\.0\.0\.1:\d+", node.endpoint, text)
+        process = subprocess.Popen([sys.executable, "-uc", program], stdout=subprocess.PIPE)
+
+        def read_partitions() -> set[int]:
+            found: set[int] = set()
+            with process:
+                while len(found) < 64 and (line := process.stdout.readline()):
+                    found.update(map(int, re.findall(rb"partition (\d+)", line)))
+                process.terminate()
+                process.stdout.read()
+            return found
+
+        self.addCleanup(process.kill)
+        self.assertEqual(await deferToThread(read_partitions), set(range(64)))
 
 
 class BackupTests(TestCase):
