@@ -1,0 +1,48 @@
+"""The previous release in an environment of its own, and nodes that run either program."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import venv
+from pathlib import Path
+
+from contrib import ROOT, Cluster, UringServer
+
+RELEASE = "7958a1a"
+CURRENT = Path(sys.executable)
+
+
+def install_release(directory):
+    """Install the release from git, unless this was done before, and return its interpreter."""
+    python, installed = directory / "bin" / "python", directory / "installed"
+    if not installed.exists():
+        print(f"installing {RELEASE} in {directory}", flush=True)
+        venv.create(directory, clear=True, symlinks=True, with_pip=True)
+        source = f"git+{ROOT.as_uri()}@{RELEASE}"
+        subprocess.run([python, "-I", "-m", "pip", "install", "--quiet", source], check=True)
+        installed.touch()
+    return python
+
+
+class Node(UringServer):
+    """A node that is started with the interpreter ``python``, and the uring installed there."""
+
+    python = CURRENT
+
+    def command(self):
+        words = super().command()
+        # -I ignores PYTHONPATH, which leads to this checkout.
+        return words if self.python == CURRENT else [str(self.python), "-I", *words[1:]]
+
+
+class MixedCluster(Cluster):
+    """A cluster whose servers are :class:`Node`."""
+
+    def __init__(self, *arguments, **options):
+        super().__init__(*arguments, **options)
+        names = ("peers", "bootstrap", "data_dir", "log_file", "options")
+        self.servers = [
+            Node(each.node_id, each.port, **{name: getattr(each, name) for name in names})
+            for each in self.servers
+        ]

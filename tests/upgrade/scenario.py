@@ -1,0 +1,248 @@
+"""The steps of the upgrade: two nodes forward, both back, and then all three forward."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from collections import Counter
+from contextlib import closing
+from pathlib import Path
+
+from twisted.internet.task import deferLater
+
+from tests.upgrade import checks, participant
+from tests.upgrade.participant import END, PARTITIONS, PREFIX, SHARED_LOCK
+from tests.upgrade.programs import CURRENT, MixedCluster
+from uring.client import Client
+from uring.errors import UringError
+from uring.keyspace.state_machine import StateMachine
+from uring.node.cluster_version import VERSION
+from uring.store.directory import open_directory
+
+PATIENCE_SECONDS = 120
+KINDS = ("written", "seen", "owned")
+"""The kinds of notes that show progress."""
+STEP_WRITES = 50
+"""The writes that each participant must complete in each state of the cluster."""
+
+
+class Stuck(Exception):
+    """A step cannot be completed."""
+
+
+def digest_of(node):
+    """Return a hash of the replicated state of a stopped node."""
+    with closing(open_directory(node.data_dir, node.node_id)) as directory:
+        return StateMachine().digest(directory.state).hex()
+
+
+class Upgrade:
+    def __init__(self, reactor, directory, release, options):
+        self.reactor, self.directory, self.release = reactor, directory, release
+        self.cluster = MixedCluster.on_free_ports(3, directory, options=options, reactor=reactor)
+        self.nodes = {node.node_id: node for node in self.cluster.servers}
+        self.endpoints = [node.address for node in self.cluster.servers]
+        self.client = Client(*self.endpoints, reactor=reactor, timeout=30)
+        self.processes, self.notes = {}, []
+        self.ended_nodes = []
+
+    async def run(self):
+        """Return figures, and what is wrong."""
+        old, new = self.release, CURRENT
+        try:
+            await self.start()
+            await self.replace(1, new)
+            await self.replace(2, new)
+            await self.replace(1, old)
+            await self.replace(2, old, "KILL")  # the release replays the journal of the new program
+            await self.replace(2, new, "KILL")  # and the other way round
+            await self.replace(1, new)
+            await self.replace(3, new, version=VERSION)
+            await self.refuse_release(2)
+            wrong = await self.finish()
+        except Stuck as problem:
+            wrong = [str(problem)]
+        finally:
+            await self.stop()
+        return self.figures(), wrong
+
+    # -- steps -----------------------------------------------------------------------------------
+
+    async def start(self):
+        for node in self.nodes.values():
+            node.python = self.release
+            node.on_exit = lambda node, code: self.ended_nodes.append(node)
+        await self.cluster.start()
+        await self.cluster.join()
+        for name, python in (("old", self.release), ("new", CURRENT)):
+            self.start_participant(name, python)
+        await self.progress()
+        if len({notes.of["program"][0][0] for notes in self.notes}) != len(self.notes):
+            raise Stuck("the participants run the same program")
+
+    def start_participant(self, name, python):
+        path = self.directory / f"{name}.notes"
+        path.touch()
+        environment = dict(os.environ)
+        if python != CURRENT:
+            environment.pop("PYTHONPATH", None)
+        with (self.directory / f"{name}.log").open("wb") as log:
+            self.processes[name] = subprocess.Popen(
+                [python, "-P", Path(participant.__file__), name, path, *self.endpoints],
+                env=environment,
+                stdin=subprocess.PIPE,
+                stdout=log,
+                stderr=log,
+            )
+        self.notes.append(checks.Notes(name, path))
+
+    async def replace(self, node_id, python, signal_name="TERM", version=1):
+        """Restart a node with another program when it has missed writes, and let it lead."""
+        node = self.nodes[node_id]
+        program = "this checkout" if python == CURRENT else "the release"
+        print(f"node {node_id}: SIG{signal_name}, then {program}", flush=True)
+        await node.stop(PATIENCE_SECONDS, signal_name=signal_name)
+        await self.progress()
+        node.python = python
+        node.start()
+
+        async def leads():
+            await self.client.transfer(node_id)
+            return (await self.status(node_id))["leader"] == node_id
+
+        async def has_version():
+            return {(await self.status(each))["feature_level"] for each in self.nodes} == {version}
+
+        await self.until(f"node {node_id} does not lead", leads)
+        await self.progress()
+        await self.until(f"the cluster version is not {version}", has_version)
+
+    async def refuse_release(self, node_id):
+        """After the cluster version was raised, the release must neither start nor do harm."""
+        node, on_exit = self.nodes[node_id], self.nodes[node_id].on_exit
+        await node.stop(PATIENCE_SECONDS)
+        node.python, node.on_exit = self.release, None
+        node.start()
+
+        async def has_ended():
+            return not node.running
+
+        await self.until("the release runs with the new cluster version", has_ended)
+        if "start the newer uring" not in node.output():
+            raise Stuck(f"the release does not say why it has ended:\n{node.output()}")
+        node.on_exit = on_exit
+        await self.replace(node_id, CURRENT, version=VERSION)
+
+    async def finish(self):
+        """End the participants and the nodes, and return what is wrong."""
+        end = await self.client.store(END, "")
+
+        async def have_ended():
+            return all(process.poll() is not None for process in self.processes.values())
+
+        await self.until("the participants do not end", have_ended)
+        stored = {item.key: (item.value, item.revision) async for item in self.client.keys(PREFIX)}
+        notes = [each.read() for each in self.notes]
+        return [
+            *checks.lost_writes(notes, stored),
+            *checks.wrong_watches(notes, stored, end),
+            *checks.lost_locks(notes),
+            *checks.two_owners(notes),
+            *await self.different_states(),
+        ]
+
+    async def different_states(self):
+        """Both programs must have applied each entry with the same result."""
+
+        async def is_quiet():
+            if (await self.client.page("leased/", limit=1)).items:
+                return False
+            before = await self.applied()
+            await deferLater(self.reactor, 4)  # longer than the last leases
+            return len(before | await self.applied()) == 1
+
+        await self.until("the nodes do not come to rest", is_quiet)
+        await self.cluster.stop(PATIENCE_SECONDS)
+        digests = {each: digest_of(node) for each, node in self.nodes.items()}
+        return [] if len(set(digests.values())) == 1 else [f"the states differ: {digests}"]
+
+    async def stop(self):
+        for process in self.processes.values():
+            process.kill()
+            process.communicate()
+        await self.client.close()
+        await self.cluster.stop()
+
+    # -- waiting ---------------------------------------------------------------------------------
+
+    async def status(self, node_id):
+        return await self.cluster.clients[node_id - 1].status()
+
+    async def applied(self):
+        return {(await self.status(each))["applied_index"] for each in self.nodes}
+
+    async def progress(self):
+        """Wait until each participant has written, watched, locked and worked."""
+        began = [{kind: len(each.read().of[kind]) for kind in KINDS} for each in self.notes]
+        lacking = []
+
+        async def has_progressed():
+            lacking.clear()
+            numbers = set()
+            for notes, counts in zip(self.notes, began, strict=True):
+                new = {kind: notes.read().of[kind][counts[kind] :] for kind in KINDS}
+                owned = {number for number, *_ in new["owned"]}
+                numbers |= owned
+                done = {
+                    "writes": len(new["written"]) >= STEP_WRITES,
+                    "changes": len(new["seen"]) >= STEP_WRITES,
+                    "lock": SHARED_LOCK in owned,
+                    "partition": owned - {SHARED_LOCK},
+                }
+                lacking.extend(f"{notes.name}: {what}" for what in done if not done[what])
+            lacking.extend(f"partition {each}" for each in set(range(PARTITIONS)) - numbers)
+            return not lacking
+
+        try:
+            await self.until("the participants make no progress", has_progressed)
+        except Stuck as problem:
+            raise Stuck(f"{problem}; missing: {', '.join(lacking)}") from None
+
+    async def until(self, otherwise, condition):
+        """Wait until ``condition`` is true.  Raises Stuck with the text ``otherwise``."""
+        end, error = self.reactor.seconds() + PATIENCE_SECONDS, ""
+        while self.reactor.seconds() < end:
+            self.check_processes()
+            try:
+                if await condition():
+                    return self.check_processes()
+            except UringError as problem:
+                error = f" ({problem})"
+            await deferLater(self.reactor, 0.25)
+        raise Stuck(otherwise + error)
+
+    def check_processes(self):
+        for node in self.ended_nodes:
+            raise Stuck(f"node {node.node_id} has ended:\n{node.output()}")
+        for name, process in self.processes.items():
+            if process.poll():
+                log = (self.directory / f"{name}.log").read_text()
+                raise Stuck(f"the participant {name} has ended:\n{log[-3000:]}")
+
+    def figures(self):
+        found = []
+        for notes in self.notes:
+            counts = {kind: len(notes.read().of[kind]) for kind in ("written", "seen", "failed")}
+            found.append(
+                "{name} client: {written} writes, {seen} changes, {failed} failed calls".format(
+                    name=notes.name, **counts
+                )
+            )
+        moves = Counter(
+            "the lock" if number == SHARED_LOCK else "partitions"
+            for number, before, after in checks.owners(self.notes).changes()
+            if before.worker != after.worker
+        )
+        found += [f"{what} passed between the clients {moves[what]} times" for what in moves]
+        logs = "".join(path.read_text() for path in self.directory.glob("node-*.log"))
+        return [*found, f"{logs.count('snapshot installed')} snapshots were installed"]
