@@ -16,6 +16,7 @@ from tests.support.gateway import copy_of
 from tests.support.memory_state import MemoryState
 from uring.auth.permissions import ADMIN, needed
 from uring.keyspace import history, keys
+from uring.keyspace.changes import Change, decode
 from uring.keyspace.commands import Compact, CompactResult, Put, Range, Refused, Txn
 
 A, B = b"ka", b"kb"
@@ -31,6 +32,19 @@ class HistoryTestCase(KeyspaceTestCase):
 
     def records(self) -> int:
         return len([*self.state.iterate(b"c")])
+
+
+class LargeRecordTests(HistoryTestCase):
+    def test_same_bytes(self):
+        """Large records are encoded in another way, with the same result."""
+        for count in (1, 15, 16, 192, 70_000):
+            changes = [Change(5, b"k", b"new", b"old")] * count
+            states = MemoryState(), MemoryState()
+            for state, limit in zip(states, (1, 1 << 30), strict=True):
+                with patch.object(history, "RECORD_BYTES", limit):
+                    (record,) = history.append(state, 5, 7, changes)
+                self.assertEqual(decode(record.changes), changes)
+            self.assertEqual(states[0], states[1])
 
 
 class OldRevisionTests(HistoryTestCase):

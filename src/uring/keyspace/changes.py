@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 from collections.abc import Sequence
 from typing import TypeAlias
 
@@ -55,6 +56,7 @@ Event: TypeAlias = Change | FailedTxn
 
 _ENCODER = msgspec.msgpack.Encoder()
 _DECODER = msgspec.msgpack.Decoder(list[Change])
+_NIL = _ENCODER.encode(None)
 
 
 def encode(changes: Sequence[Change]) -> bytes:
@@ -62,7 +64,17 @@ def encode(changes: Sequence[Change]) -> bytes:
     return _ENCODER.encode(changes)
 
 
-def decode(data: bytes) -> list[Change]:
+def encode_after(head: bytes, changes: Sequence[Change]) -> bytes:
+    """Return ``head + encode(changes)``, in half the time and memory if the changes are large."""
+    array_header = _ENCODER.encode([None] * len(changes)).removesuffix(_NIL * len(changes))
+    buffer = io.BytesIO()
+    buffer.write(head + array_header)
+    for change in changes:
+        buffer.write(_ENCODER.encode(change))
+    return buffer.getvalue()  # this is no copy
+
+
+def decode(data: bytes | memoryview) -> list[Change]:
     """Return the changes that :func:`encode` was given.  Raises :exc:`ValueError`."""
     try:
         return _DECODER.decode(data)

@@ -17,7 +17,7 @@ from operator import attrgetter, itemgetter
 from attrs import frozen
 from msgspec import Struct
 
-from uring.keyspace.changes import Change, Event, decode, encode
+from uring.keyspace.changes import Change, Event, decode, encode, encode_after
 from uring.keyspace.commands import Compact, CompactResult, Range, Refused
 from uring.keyspace.state import Readable, Transaction
 
@@ -34,7 +34,7 @@ class Record(Struct, frozen=True, gc=False):
 
     first: int
     last: int
-    changes: bytes
+    changes: bytes | memoryview
 
 
 def present(state: Readable) -> tuple[int, int]:
@@ -75,10 +75,8 @@ def append(
 
     ``size`` is that of all earlier records.
     """
-    records = _split([event for event in events if type(event) is Change])
-    for record in records:
-        transaction.append(_key(record.last), size.to_bytes(_U64_BYTES) + record.changes)
-        size += len(record.changes)
+    records: list[Record] = []
+    size = _store(transaction, [event for event in events if type(event) is Change], size, records)
     _set_present(transaction, revision, size)
     return records
 
@@ -87,17 +85,27 @@ def _set_present(transaction: Transaction, revision: int, size: int) -> None:
     transaction.put(PRESENT, revision.to_bytes(_U64_BYTES) + size.to_bytes(_U64_BYTES))
 
 
-def _split(changes: list[Change]) -> list[Record]:
+def _store(
+    transaction: Transaction, changes: list[Change], size: int, records: list[Record]
+) -> int:
+    """Store ``changes`` in records, add these to ``records``, and return the new size."""
     first, last = changes[0].revision, changes[-1].revision
-    if first == last:
-        return [Record(first, last, encode(changes))]
+    head = size.to_bytes(_U64_BYTES)
     # Large values are counted first, so that they are not encoded again for each split.
     if sum([len(each.new) + len(each.old) for each in changes]) <= RECORD_BYTES:
         data = encode(changes)
-        if len(data) <= RECORD_BYTES:
-            return [Record(first, last, data)]
+        if first == last or len(data) <= RECORD_BYTES:
+            transaction.append(_key(last), head + data)
+            records.append(Record(first, last, data))
+            return size + len(data)
+    elif first == last:  # this can have 32 MiB, so it is not copied
+        value = encode_after(head, changes)
+        transaction.append(_key(last), value)
+        records.append(Record(first, last, memoryview(value)[_U64_BYTES:]))
+        return size + len(value) - _U64_BYTES
     middle = bisect_right(changes, (first + last) // 2, key=attrgetter("revision"))
-    return [*_split(changes[:middle]), *_split(changes[middle:])]
+    size = _store(transaction, changes[:middle], size, records)
+    return _store(transaction, changes[middle:], size, records)
 
 
 def skip_revisions(transaction: Transaction, by: int) -> None:
