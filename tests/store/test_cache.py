@@ -20,6 +20,13 @@ class RecordCacheTests(SynchronousTestCase):
         recent.clear()
         self.assertEqual(recent.records, {})
 
+    def test_many_keys_deleted_at_once(self) -> None:
+        """None of them stays, with or without its old value."""
+        cache = RecordCache()
+        cache.update({b"0": b"old", b"1": None})
+        cache.update({**{b"%d" % number: None for number in range(ABSENT_MAX + 1)}, b"k": b"v"})
+        self.assertEqual(cache.records, {b"k": b"v"})
+
     def test_full(self) -> None:
         """A full cache evicts its oldest records."""
         cache = RecordCache(3 * (RECORD_OVERHEAD + 1))

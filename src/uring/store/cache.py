@@ -36,9 +36,14 @@ class RecordCache:
 
         This runs for every put, so the loops over the records are left to built-in functions.
         """
-        self._store(writes)
         if not all(writes.values()):  # faster than a search for None
-            self._absent += [key for key, value in writes.items() if value is None]
+            absent = [key for key, value in writes.items() if value is None]
+            if len(absent) <= ABSENT_MAX:
+                self._absent += absent
+            else:  # they would be evicted at once
+                self._evict([key for key in absent if key in self.records])
+                writes = {key: value for key, value in writes.items() if value is not None}
+        self._store(writes)
         if len(self._absent) > ABSENT_MAX:
             self._evict_absent()
         while self._size > self.limit or len(self.records) > RECORDS_MAX:
