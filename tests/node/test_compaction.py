@@ -23,7 +23,7 @@ class WriteTests(SynchronousTestCase):
         self.addCleanup(bench.close)
         bench.settle()
         state = bench.directory.state
-        state.gather_bytes = 1000
+        state.gather_bytes = 100
         bench.node.compaction.flush()
         bench.submit(put("k", VALUE))
         bench.clock.advance(0)

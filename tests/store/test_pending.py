@@ -144,10 +144,21 @@ class PendingTests(DirectoryTestCase):
         gather(self.state, 1, {b"a": bytes(1000)})
         self.state.write()
         self.assertFalse(self.state.is_behind)
-        gather(self.state, 2, {b"b": bytes(5000)})
+        gather(self.state, 2, {b"b": bytes(9000)})
         self.assertEqual((self.state.is_behind, stored(self.state)), (True, {}))
         gather(self.state, 3, {b"c": b""})
         self.assertEqual((self.state.is_behind, len(stored(self.state))), (False, 3))
+
+    def test_small_commits_during_a_large_write(self) -> None:
+        """They neither wait for it nor help, but a second large commit is the limit."""
+        self.state.gather_bytes = 1000
+        gather(self.state, 1, {b"a": bytes(16_000)})
+        self.state.write()
+        gather(self.state, 2, {b"b": bytes(1000)})
+        self.assertEqual((self.state.is_behind, stored(self.state)), (False, {}))
+        gather(self.state, 3, {b"c": bytes(16_000)})
+        self.state.write()
+        self.assertEqual((self.state.is_behind, stored(self.state)), (True, {}))
 
     def test_replaced_again_and_again(self) -> None:
         """Few records that change often are written, too: the log must not grow for ever."""

@@ -39,8 +39,9 @@ from uring.store.writer import DatabaseWriter
 
 DELETED_AT_ONCE = 1000
 """Keys that are deleted in one batch; other writes wait for it."""
-BEHIND = 4
-"""The size of the pending changes from which commits should wait, in full generations."""
+LARGE, PENDING_MAX = 8, 24
+"""The limits for the changes that no thread is writing, and for all pending changes, as multiples
+of ``gather_bytes``.  The second one has room for the largest entry, and for small ones after it."""
 
 
 @define(eq=False)
@@ -185,14 +186,19 @@ class StateStore:
             self.level = transaction.level
         # The thread that writes is too slow, so this one helps.  It would take too long with large
         # changes, which are written here only if the caller has not waited for them.
-        is_full = self._pending.has_job and self._pending.current.size >= self.gather_bytes
-        if is_full and (was_behind or not self.is_behind):
+        pending = self._pending
+        is_full = pending.has_job and pending.current.size >= self.gather_bytes
+        if is_full and (was_behind or pending.size < LARGE * self.gather_bytes):
             self.write_all()
 
     @property
     def is_behind(self) -> bool:
-        """Whether so much is pending that the next commit should wait for :meth:`write`."""
-        return self._pending.size >= BEHIND * self.gather_bytes
+        """Whether so much is pending that the next commit should wait for :meth:`write`.
+
+        Small commits can continue while a thread writes one large commit.
+        """
+        pending, unit = self._pending, self.gather_bytes
+        return pending.current.size >= LARGE * unit or pending.size >= PENDING_MAX * unit
 
     @property
     def wants_write(self) -> bool:
