@@ -148,6 +148,16 @@ class LeaseTests(KeyspaceTestCase):
         self.assertEqual([self.one(Expire(1, 99)).is_ending for _ in "bc"], [True, False])
         self.assertEqual((self.names(Range(*ALL)), leases.list_all(self.state, 0, 9)), ([], []))
 
+    def test_many_chosen_ids(self):
+        """A free ID is found in few steps, or by the next request."""
+        self.apply(*(Grant(5000, 101 + number) for number in range(100)))
+        self.assertEqual(self.one(Grant(5000)).id, 1118)
+        self.patch(leases, "ID_STEPS", (1,))
+        self.apply(Grant(5000, 1121), Grant(5000, 1122))
+        self.assertEqual(
+            (self.one(Grant(5000)).code, self.one(Grant(5000)).id), ("overloaded", 1123)
+        )
+
     def test_revoke_within(self):
         self.assertEqual(self.one(RevokeWithin(1, (A, B))).code, "forbidden")
         self.assertEqual(self.names(Range(*ALL)), [A, B, C])

@@ -251,6 +251,12 @@ class Version1Tests(LeaderTestCase):
         self.assertEqual(self.bench.directory.log.last_index(), index)
         self.assertEqual(len(self.do(DeleteRange(b"k", b"l"))[0].previous), 2)
 
+    def test_large_result_with_an_idempotency_key(self):
+        self.do(put("a", "x" * (1 << 20)))
+        heavy = Txn((), (put("c", "1"), *[get("a")] * 5))
+        self.assertIsInstance(self.do(Once("key", heavy))[0], TooLarge)
+        self.assertTrue(self.do(heavy)[0].succeeded)
+
     def test_entries_for_older_programs(self):
         self.do(Grant(60_000), RevokeWithin(1, (b"k",)))
         log = self.bench.directory.log

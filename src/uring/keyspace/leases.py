@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
-from itertools import islice
+from itertools import islice, repeat
 from operator import attrgetter
 
 from uring.keyspace.budget import Work
@@ -45,6 +45,8 @@ _PAIR = struct.Struct(">QQ")
 _TRIPLE = struct.Struct(">QQQ")
 _ID = struct.Struct(">Q")
 _ID_END = 1 << 63
+ID_STEPS = (1,) * 16 + (1000,) * 128
+"""How the search for a free ID proceeds, if clients have chosen up to 100,000 of the next ones."""
 OTHER_KEYS = "the lease has keys that this token does not have access to"
 GRANTS = 1 << 31
 """Renewals are counted from a multiple of this number, which differs between leases with one ID."""
@@ -168,7 +170,8 @@ def add_to_count(transaction: Transaction, lease: int, change: int) -> None:
 # -- life ------------------------------------------------------------------------------------------
 
 
-def grant(transaction: Transaction, command: Grant) -> Lease | Refused:
+def grant(transaction: Transaction, command: Grant, version: int = 2) -> Lease | Refused:
+    """Create a lease by the rules of the cluster ``version``."""
     if not LEASE_TTL_MS_MIN <= command.ttl_ms <= LEASE_TTL_MS_MAX:
         return Refused(
             "bad_request",
@@ -189,8 +192,15 @@ def grant(transaction: Transaction, command: Grant) -> Lease | Refused:
         # A late Expire of an earlier lease with this ID must not end the new one.
         renewals = last % GRANTS * GRANTS
     else:
+        steps = repeat(1) if version == 1 else iter(ID_STEPS)
         while _read(transaction, last):
-            last += 1
+            step = next(steps, 0)
+            if not step:
+                transaction.put(_COUNTERS, _PAIR.pack(last, count))
+                return Refused(
+                    "overloaded", "clients have chosen the next IDs of leases; try again"
+                )
+            last += step
         lease = last
     transaction.put(_COUNTERS, _PAIR.pack(last, count + 1))
     transaction.put(_record(lease), _TRIPLE.pack(command.ttl_ms, renewals, 0))

@@ -298,16 +298,15 @@ def _once(transaction: Transaction, command: Once, batch: Batch) -> Result:
     return idempotency.apply(transaction, command, batch, run)
 
 
-def _leased(change: Callable[[Transaction, Any], Lease | Refused]) -> Callable[..., Result]:
-    """Return a function that applies ``change`` and notes the lease for the leader's clock."""
-
-    def apply(transaction: Transaction, command: Any, batch: Batch) -> Result:
-        result = change(transaction, command)
-        if isinstance(result, Lease) and result.alive:
-            batch.leases.append(result)
-        return result
-
-    return apply
+def _renew(transaction: Transaction, command: Grant | KeepAlive, batch: Batch) -> Result:
+    """Grant or renew a lease, and note it for the leader's clock."""
+    if isinstance(command, Grant):
+        result = leases.grant(transaction, command, batch.version)
+    else:
+        result = leases.keep_alive(transaction, command)
+    if isinstance(result, Lease) and result.alive:
+        batch.leases.append(result)
+    return result
 
 
 def _end_lease(transaction: Transaction, command: Revoke | Expire, batch: Batch) -> Result:
@@ -376,8 +375,8 @@ _COMMANDS: dict[type, Callable[[Transaction, Any, Batch], Result]] = {
     DeleteRange: _change,
     Txn: _change,
     Once: _once,
-    Grant: _leased(leases.grant),
-    KeepAlive: _leased(leases.keep_alive),
+    Grant: _renew,
+    KeepAlive: _renew,
     Revoke: _end_lease,
     RevokeWithin: _end_lease,
     Expire: _end_lease,

@@ -10,6 +10,7 @@ from attrs import define, field
 
 from uring.errors import Conflict, Overloaded, TooLarge, Unavailable, UringError
 from uring.keyspace.commands import Command, DeleteRange, Once, Txn
+from uring.keyspace.limits import ONCE_RESULT_BYTES_MAX
 from uring.node.context import Context
 from uring.store.failures import StoreFailed
 
@@ -35,12 +36,18 @@ class BudgetCheck:
         context, machine = self.context, self.context.state_machine
         if self._steps > STEPS_EACH_TICK or context.installing:
             return Overloaded("this node has too many transactions to check; try again")
-        before = machine.work.steps
+        before, size = machine.work.steps, machine.work.size
         try:
             refused = machine.excess(context.directory.state.begin(), change)
         except StoreFailed as problem:  # the node stops with its next write
             return Unavailable(f"the state could not be read: {problem}")
         self._steps += machine.work.steps - before
-        if refused is None:
-            return None
-        return (Conflict if refused.code == Conflict.code else TooLarge)(refused.reason)
+        if refused is not None:
+            return (Conflict if refused.code == Conflict.code else TooLarge)(refused.reason)
+        if isinstance(command, Once) and machine.work.size - size > ONCE_RESULT_BYTES_MAX:
+            # The result would be stored as one record, and displace those of other clients.
+            return TooLarge(
+                "until all members are upgraded, a request with an idempotency key can read or "
+                f"replace only {ONCE_RESULT_BYTES_MAX >> 20} MiB; do it in parts"
+            )
+        return None

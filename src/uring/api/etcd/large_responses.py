@@ -20,7 +20,13 @@ from uring.api.etcd.encoding import (
     encode_number,
     fields_of,
 )
-from uring.api.etcd.messages import DeleteRangeResponse, RangeResponse, ResponseOp, TxnResponse
+from uring.api.etcd.messages import (
+    DeleteRangeResponse,
+    LeaseLeasesResponse,
+    RangeResponse,
+    ResponseOp,
+    TxnResponse,
+)
 
 PIECE_BYTES = 128 << 10
 """Smaller parts are joined up to this size, which Twisted sends in one iteration of the reactor."""
@@ -43,6 +49,8 @@ def is_large(message: object) -> bool:
         )
     if isinstance(message, DeleteRangeResponse):
         return isinstance(message.prev_kvs, LongList)
+    if isinstance(message, LeaseLeasesResponse):
+        return isinstance(message.leases, LongList)
     return isinstance(message, RangeResponse) and isinstance(message.kvs, LongList)
 
 

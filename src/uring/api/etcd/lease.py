@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from uring.api.etcd import errors
+from uring.api.etcd.encoding import LongList
 from uring.api.etcd.headers import header
 from uring.api.etcd.messages import (
     Empty,
@@ -65,10 +68,11 @@ async def time_to_live(engine: Engine, request: LeaseTimeToLiveRequest) -> Lease
 
 
 async def leases(engine: Engine, request: Empty) -> LeaseLeasesResponse:
-    found, last = list[LeaseStatus](), 0
+    found, last = list[int](), 0
     while True:
         (page,) = await read(engine, GetLeases(last, LEASES_SHOWN))
-        found += [LeaseStatus(holder.lease.id) for holder in page.items]
+        found += [holder.lease.id for holder in page.items]
         if not page.last:
-            return LeaseLeasesResponse(header(engine), tuple(found))
+            listed: Any = LongList(found, LeaseStatus) if found else ()
+            return LeaseLeasesResponse(header(engine), listed)
         last = page.last
