@@ -1,0 +1,49 @@
+"""The accounts, in the SQLite database that the variable LEDGER names.
+
+A deposit reads the balance, calls a bank, and stores the new balance.  No transaction of the
+database spans that call, so two deposits to one account must not run at the same time.
+"""
+
+from __future__ import annotations
+
+import os
+import sqlite3
+import time
+from contextlib import closing
+
+PATH = os.environ.get("LEDGER", "ledger.db")
+TABLE = """
+CREATE TABLE IF NOT EXISTS entries (
+    account TEXT, token INTEGER, amount INTEGER, balance INTEGER, PRIMARY KEY (account, token)
+)
+"""
+BALANCE = "SELECT balance FROM entries WHERE account = ? ORDER BY token DESC LIMIT 1"
+# The lock's token rejects a process that was paused, and continues after another one got the lock.
+ADD = """
+INSERT INTO entries SELECT :account, :token, :amount, :balance
+    WHERE NOT EXISTS (SELECT 1 FROM entries WHERE account = :account AND token >= :token)
+"""
+
+
+class Outdated(Exception):
+    """A later holder of the lock has changed the account; nothing was stored."""
+
+
+def _connect() -> closing[sqlite3.Connection]:
+    return closing(sqlite3.connect(PATH, timeout=60, isolation_level=None))
+
+
+def create() -> None:
+    with _connect() as database:
+        database.execute(TABLE)
+
+
+def deposit(account: str, amount: int, token: int) -> int:
+    """Add ``amount`` to the account, and return its balance.  The caller must hold its lock."""
+    with _connect() as database:
+        (balance,) = database.execute(BALANCE, (account,)).fetchone() or (0,)
+        time.sleep(0.005)  # stands for the call to the bank
+        entry = {"account": account, "token": token, "amount": amount, "balance": balance + amount}
+        if not database.execute(ADD, entry).rowcount:
+            raise Outdated(f"the account {account} has a newer token than {token}")
+    return balance + amount

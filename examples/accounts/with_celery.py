@@ -1,0 +1,28 @@
+"""The accounts as a Celery task, for the pools prefork and threads.
+
+    celery --app examples.accounts.with_celery worker --concurrency 4
+    celery --app examples.accounts.with_celery call deposit --args '["savings", 5]'
+
+The queue is in SQLite, so that the example needs no other server.  Set CELERY_BROKER_URL and
+CELERY_RESULT_BACKEND for a real one.
+"""
+
+from __future__ import annotations
+
+from celery import Celery
+from uring.client.sync import Client
+
+from examples.accounts import ledger
+from uring.client import LockTimeout
+
+app = Celery(
+    broker=f"sqla+sqlite:///{ledger.PATH}.queue", backend=f"db+sqlite:///{ledger.PATH}.results"
+)
+client = Client()
+ledger.create()
+
+
+@app.task(name="deposit", autoretry_for=(LockTimeout,), retry_backoff=True)
+def deposit(account: str, amount: int) -> int:
+    with client.lock(f"accounts/{account}", wait=20) as lock:
+        return ledger.deposit(account, amount, lock.token)

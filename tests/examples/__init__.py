@@ -1,0 +1,1 @@
+"""The programs of examples/accounts under their real servers, while nodes are killed."""

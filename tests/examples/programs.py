@@ -1,0 +1,88 @@
+"""How each example is started, and how it is asked for a deposit."""
+
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+from contextlib import contextmanager, suppress
+
+from bench.cluster import fetch
+from contrib import ROOT, SOURCE
+from contrib.cluster import free_ports
+
+REQUEST_SECONDS = 120
+STOP_SECONDS = 60
+_FLASK = "gunicorn --preload --workers 2 --bind 127.0.0.1:{port} examples.accounts.with_flask:app"
+_CELERY = "celery --app examples.accounts.with_celery worker --prefetch-multiplier 16"
+COMMANDS = {
+    "flask-threads": f"{_FLASK} --threads 8",
+    "flask-gevent": f"{_FLASK} --worker-class gevent",
+    "fastapi": "uvicorn --workers 2 --port {port} examples.accounts.with_fastapi:app",
+    "celery-prefork": f"{_CELERY} --concurrency 4",
+    "celery-threads": f"{_CELERY} --concurrency 8 --pool threads",
+}
+
+
+class WebServer:
+    def __init__(self, port):
+        self._port = port
+
+    def is_ready(self):
+        socket.create_connection(("127.0.0.1", self._port), 5).close()
+        return True
+
+    def deposit(self, account, amount):
+        path = f"/accounts/{account}/deposits/{amount}"
+        return json.loads(fetch(self._port, "POST", path, timeout=REQUEST_SECONDS))["balance"]
+
+
+class CeleryWorker:
+    def __init__(self, ledger):
+        from celery import Celery
+
+        self._app = Celery(
+            broker=f"sqla+sqlite:///{ledger}.queue", backend=f"db+sqlite:///{ledger}.results"
+        )
+        # Two processes must not create the tables at the same time.
+        self._app.AsyncResult("none").ready()
+        with self._app.connection() as connection:
+            connection.default_channel.queue_declare("celery")
+
+    def is_ready(self):
+        return True  # tasks wait in the queue
+
+    def deposit(self, account, amount):
+        task = self._app.send_task("deposit", (account, amount))
+        return task.get(REQUEST_SECONDS, interval=0.1)
+
+
+@contextmanager
+def running(name, endpoints, ledger, log):
+    """Start an example, and yield its client.  At the end, it must stop on SIGTERM."""
+    (port,) = free_ports(1)
+    program = CeleryWorker(ledger) if name.startswith("celery") else WebServer(port)
+    environment = {
+        **{name: value for name, value in os.environ.items() if not name.startswith("CELERY_")},
+        "URING_ENDPOINTS": ",".join(endpoints),
+        "LEDGER": str(ledger),
+        "PYTHONPATH": f"{SOURCE}{os.pathsep}{ROOT}",
+    }
+    with log.open("wb") as output:
+        process = subprocess.Popen(
+            [sys.executable, "-m", *COMMANDS[name].format(port=port).split()],
+            env=environment,
+            cwd=ledger.parent,
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
+        )
+    try:
+        yield program
+        process.terminate()
+        process.wait(STOP_SECONDS)
+    finally:
+        with suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
