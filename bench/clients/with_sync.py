@@ -1,8 +1,7 @@
 """uring's blocking class."""
 
-from uring.client.sync import Client
-
 from bench.clients.base import LOCK, LOCK_TTL, VALUE, WithThreads
+from uring.client.sync import Client
 
 
 class Driver(WithThreads):

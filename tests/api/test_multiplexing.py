@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.gateway import FakeGateway
 from tests.support.http import SiteTestCase, WebSocketClient, masked
 from uring.api.client_limits import Limits
+from uring.api.schema import replies
 from uring.api.websocket.session import Session
 from uring.keyspace.commands import Grant, Put
 
@@ -136,20 +137,30 @@ class WatchTests(PeerTestCase):
         self.assertIn("Subscribed", peer.take()[0])
 
 
+class ListTests(PeerTestCase):
+    def test_replies_that_cannot_fit_are_not_encoded(self):
+        self.gateway.submit([Put(b"kk", b"\xff" * 3000)], list)
+        peer, encoded, encode = Peer(self.gateway, batch_answer_bytes=200_000), [], replies.reply
+        self.patch(replies, "reply", lambda *given: encoded.append(given) or encode(*given))
+        gets = [{"Get": {"rid": 1, "key": key}} for key in "k" * 300]
+        peer.session.received(orjson.dumps(gets))
+        self.assertEqual([each["code"] for each in peer.sent[0]], [200] * 49 + [413] * 251)
+        self.assertLess(len(encoded), 100)
+
+
 class PacingTests(PeerTestCase):
-    def test_a_renewal_overtakes_large_reads(self):
-        self.gateway.submit([Put(b"kk", bytes(300_000).replace(b"\0", b"v")), Grant(5000)], list)
-        self.peer.room = 1
-        gets = [orjson.dumps({"Get": {"rid": rid, "key": "k"}}) for rid in range(40)]
-        self.peer.session.received(*gets)
+    def test_a_renewal_overtakes_reads(self):
+        self.gateway.submit([Put(b"kk", b"v"), Grant(5000)], list)
+        self.peer.room = 0
+        for rid in range(40):
+            self.peer.send("Get", rid=rid, key="k")
         self.peer.send("KeepAlive", rid=99, lease=1)
-        self.assertEqual([each["rid"] for each in self.peer.take()], [0, 99])
-        rids = []
-        while self.peer.room <= 0:
-            self.peer.room = 3
+        self.assertEqual([each["rid"] for each in self.peer.take()], [99])
+        for first in range(0, 40, 10):
+            self.peer.room = 10
             self.peer.session.resume()
-            rids += [each["rid"] for each in self.peer.take() if len(each["data"]) == 300_000]
-        self.assertEqual((rids, self.peer.session.in_flight), (list(range(1, 40)), 0))
+            self.assertEqual([each["rid"] - first for each in self.peer.take()], list(range(10)))
+        self.assertEqual(self.peer.session.in_flight, 0)
 
 
 class SocketTests(SiteTestCase):
@@ -185,3 +196,28 @@ class SocketTests(SiteTestCase):
         while self.gateway.applied == applied:
             await deferLater(self.reactor, 0.01)
         self.assertIsNotNone(protocol.session)
+
+    async def test_many_large_reads(self):
+        """They exceed the backlog many times, but the client gets them all."""
+        socket = await self.multiplexed()
+        self.gateway.submit([Put(b"kk", b"v" * 100_000)], list)
+        socket.raw.write(masked(b'{"Get":{"rid":1,"key":"k"}}') * 100)
+        await socket.raw.until(lambda received: len(received) > 100 * 100_000)
+        self.assertEqual([len(each["data"]) for each in await socket.receive(100)], [100_000] * 100)
+
+    async def test_large_transaction(self):
+        """Its result is the same if it is sent in pieces, and no other reply gets between them."""
+        self.gateway.submit([Put(b"kk", b"\xff" * 200_000)], list)
+        txn = {"then": [{"Get": {"key": key}} for key in "kmk"]}
+        expected = (await self.request("POST", "/txn", txn)).json()
+        self.patch(replies, "PIECES_BYTES", 1000)
+        self.assertEqual((await self.request("POST", "/txn", txn)).json(), expected)
+        socket = await self.multiplexed()
+        socket.send({"Txn": {"rid": 1, **txn}})
+        await socket.raw.until(lambda received: socket.frames)
+        socket.send({"Version": {"rid": 2}})
+        await socket.receive()
+        kinds, payloads = zip(*socket.frames, strict=True)
+        self.assertEqual(kinds, (0x01, *[0] * 5, 0x80, 0x81))
+        reply = orjson.loads(b"".join(payloads[:-1]))
+        self.assertEqual(reply, {"rid": 1, "code": 200, "data": expected})

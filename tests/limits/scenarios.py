@@ -132,6 +132,8 @@ def large_values(node):
     yield "write and read 64 MiB", lambda: node.etcd("kv/txn", {"success": ops})
     gets = [{"Get": {"key": f"large/{n % 64:07}"}} for n in range(1024)]
     yield "1024 gets of 1 MiB", lambda: node.commands(gets)
+    txn = {"then": gets[:60]}
+    yield "a transaction of 60 gets of 1 MiB", lambda: node.post(node.server.address, "/txn", txn)
     half = {"key": b64("large/"), "range_end": b64("large/0000032")}
     yield "delete 32 MiB", lambda: node.etcd("kv/deleterange", half)
     node.fill("large/", 128, MIB)

@@ -6,8 +6,10 @@ from typing import Any
 
 from attrs import define
 from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
 from twisted.web.http import Request
 
+from uring.api.http.large_bodies import send_pieces
 from uring.api.rest.conditional import parse_conditions
 from uring.api.rest.parameters import ReadParameters, parse_id, parse_query
 from uring.api.rest.routes import Routes, as_json, body, respond, sized
@@ -66,7 +68,7 @@ class KeyspaceRoutes(Routes):
         return answer
 
     @app.route("/txn", methods=["POST"])
-    async def transact(self, request: Request) -> bytes:
+    async def transact(self, request: Any) -> bytes | None:
         conditions = parse_conditions(request.requestHeaders)
         if conditions.comparison:
             raise BadRequest(
@@ -75,7 +77,16 @@ class KeyspaceRoutes(Routes):
             )
         txn = body(request, kv.TxnBody)
         (result,) = await write(self.gateway, repeatable(txn.request(), conditions.idempotency_key))
-        return respond(request, txn.outcome(result))
+        if txn.size(result) <= replies.PIECES_BYTES:
+            return respond(request, txn.outcome(result))
+        clock, pieces = request.channel.site.clock, []
+        for piece in txn.pieces(result):
+            pieces.append(piece)
+            await deferLater(clock, 0)
+        finished = request.notifyFinish()
+        send_pieces(request, replies.JSON, pieces, clock)
+        await finished
+        return None
 
     @app.route("/lease", methods=["POST"])
     async def grant(self, request: Request) -> bytes:

@@ -58,6 +58,10 @@ class Write(Arguments, frozen=True):
         """Return the outcome for a ``result`` that is no error."""
         raise NotImplementedError
 
+    def size(self, result: Any) -> int:
+        """Return the size of the values in the outcome, without the work of building it."""
+        return 0
+
 
 class Read(Arguments, frozen=True):
     """Arguments of one query."""
@@ -72,6 +76,10 @@ class Read(Arguments, frozen=True):
     def to_json(self, result: Any) -> Any:
         """Return the ``result`` for the client; None stands for 404."""
         raise NotImplementedError
+
+    def size(self, result: Any) -> int:
+        """See Write."""
+        return 0
 
     def outcome(self, result: Any) -> Outcome:
         data = self.to_json(result)

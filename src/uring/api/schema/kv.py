@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from base64 import b64decode, urlsafe_b64encode
 from binascii import Error as Base64Error
+from collections.abc import Iterator
 from typing import Annotated, Any, Literal, TypeAlias
 
 from msgspec import UNSET, Meta, UnsetType
@@ -26,18 +27,22 @@ from uring.api.schema.arguments import (
     Write,
 )
 from uring.api.schema.conditions import EXISTS, Condition, conditional, failure, repeatable
-from uring.api.schema.values import key_name, key_to_json, text_or_bytes
+from uring.api.schema.values import dumps, key_name, key_to_json, text_or_bytes
 from uring.errors import BadRequest, Conflict, NotFound
 from uring.keyspace import commands
 from uring.keyspace.commands import CAS, Compare, DeleteRange, Op, Range
 from uring.keyspace.keys import after
 from uring.keyspace.limits import KEY_BYTES_MAX, TXN_OPERATIONS_MAX
-from uring.keyspace.records import CLIENT, KeyValue
+from uring.keyspace.records import CLIENT, KeyValue, value_start
 
 
 def previous_value(item: KeyValue | None) -> str | bytes | None:
     """Return the value of a key before a change."""
     return None if item is None else text_or_bytes(item.value)
+
+
+def _size(item: KeyValue | None) -> int:
+    return 0 if item is None else len(item.record) - value_start(item.record)
 
 
 class Base64(Arguments, frozen=True):
@@ -60,6 +65,9 @@ class Get(Read, frozen=True):
 
     def is_stale(self) -> bool:
         return self.consistency == "stale"
+
+    def size(self, result: commands.RangeResult) -> int:
+        return _size(found(result))
 
     def to_json(self, result: commands.RangeResult) -> Any:
         return text_or_bytes(result.items[0].value) if result.items else None
@@ -92,6 +100,11 @@ class KeyChange(Write, frozen=True, kw_only=True):
         error, revision = failure(found(result.results[0]))
         return error.status, revision, error
 
+    def size(self, result: Any) -> int:
+        if isinstance(result, commands.TxnResult):
+            return _size(found(result.results[0])) if result.succeeded else 0
+        return _size(found(result))
+
 
 class Put(KeyChange, frozen=True):
     key: Key
@@ -106,6 +119,9 @@ class Put(KeyChange, frozen=True):
         if self.returns == "revision":
             return 201, result.revision, None
         return 201, previous_value(result.previous), None
+
+    def size(self, result: Any) -> int:
+        return super().size(result) if self.returns == "old" else 0
 
 
 class Delete(KeyChange, frozen=True):
@@ -146,6 +162,9 @@ class Cas(Write, frozen=True):
             return 201, "set", None
         return 409, previous_value(found(done)), Conflict("the key has another value")
 
+    def size(self, result: commands.TxnResult) -> int:
+        return 0 if result.succeeded else _size(found(result.results[0]))
+
 
 class Look(Get, frozen=True):
     """Read a key with its revisions and lease."""
@@ -181,6 +200,9 @@ class List(Read, frozen=True):
             prefix=len(prefix),
             revision=self.revision,
         )
+
+    def size(self, result: commands.RangeResult) -> int:
+        return sum(map(_size, result.items))
 
     def to_json(self, result: commands.RangeResult) -> dict[str, Any]:
         items = [key_to_json(item) for item in result.items]
@@ -251,6 +273,17 @@ class TxnBody(Write, frozen=True, rename={"otherwise": "else"}):
         results = [key_to_json(found(each)) for each in result.results]
         data = {"succeeded": result.succeeded, "revision": result.revision, "results": results}
         return 200, data, None
+
+    def size(self, result: commands.TxnResult) -> int:
+        return sum([_size(found(each)) for each in result.results])
+
+    def pieces(self, result: commands.TxnResult) -> Iterator[bytes]:
+        """Yield the JSON of the outcome, with at most one key in each piece."""
+        head = {"succeeded": result.succeeded, "revision": result.revision, "results": []}
+        yield dumps(head).removesuffix(b"]}")
+        for place, each in enumerate(result.results):
+            yield b"," * bool(place) + dumps(key_to_json(found(each)))
+        yield b"]}"
 
 
 class Txn(TxnBody, frozen=True):

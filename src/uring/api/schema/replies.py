@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from http import HTTPStatus
 from typing import Any
 
@@ -11,7 +11,8 @@ import orjson
 from attrs import define, field
 from msgspec import Struct
 
-from uring.api.schema.arguments import Outcome
+from uring.api.schema.arguments import Outcome, Read, Write
+from uring.api.schema.kv import TxnBody
 from uring.api.schema.values import dumps
 from uring.auth.tokens import Token
 from uring.errors import (
@@ -31,6 +32,11 @@ TITLES = {
     **{each.value: each.phrase for each in HTTPStatus},
     OutcomeUnknown.status: "Outcome Unknown",
 }
+
+PIECES_BYTES = 4 << 20
+"""The result of a transaction with larger values is encoded in several turns of the reactor."""
+ESCAPE_BYTES = len("\\u0000")
+"""The most that JSON needs for one byte of a value."""
 
 JSON = b"application/json"
 PROBLEM = b"application/problem+json"
@@ -131,6 +137,33 @@ def result_reply(arguments: Any, result: Any) -> bytes:
     return outcome_reply(arguments, outcome)
 
 
+def result_size(arguments: Write | Read, result: Any) -> int:
+    """Return the size of the values in the reply with ``result``."""
+    return 0 if isinstance(result, (UringError, Refused)) else arguments.size(result)
+
+
+class LargeReply(Struct, frozen=True):
+    """A reply that is encoded while its pieces are taken; each tells whether it is the last one."""
+
+    size: int
+    pieces: Iterator[tuple[bytes, bool]]
+
+
+def large_reply(arguments: Any, result: Any) -> LargeReply:
+    """Return the same as :func:`result_reply`, without encoding anything yet."""
+    size = result_size(arguments, result)
+
+    def pieces() -> Iterator[tuple[bytes, bool]]:
+        if isinstance(arguments, TxnBody) and size > PIECES_BYTES:
+            yield reply(getattr(arguments, "rid", 0), 200, None).removesuffix(b"null}"), False
+            yield from ((piece, False) for piece in arguments.pieces(result))
+            yield b"}", True
+        else:
+            yield result_reply(arguments, result), True
+
+    return LargeReply(size, pieces())
+
+
 def outcome_reply(arguments: Any, outcome: Outcome) -> bytes:
     """Return the reply with the status and the data of ``outcome``.
 
@@ -155,11 +188,29 @@ class BatchReply:
     """Whether the replies keep their field ``rid``, the first one."""
     _replies: dict[int, bytes] = field(factory=dict, init=False)
     _size: int = field(default=0, init=False)
+    _wasted: int = field(default=0, init=False)
+    """The size of the replies that were encoded, and did not fit."""
+
+    def put_result(self, position: int, arguments: Write | Read, result: Any) -> None:
+        """Add the reply with a result of the engine, which is not encoded if it cannot fit."""
+        is_read = isinstance(arguments, Read)
+        size = result_size(arguments, result)
+        if self._wasted > self.bytes_max:
+            size *= ESCAPE_BYTES  # from now on, only replies that certainly fit are encoded
+        if self._size + size > self.bytes_max:
+            self._add(position, self._too_large(getattr(arguments, "rid", 0), is_read))
+        else:
+            self.put(position, result_reply(arguments, result), is_read)
 
     def put(self, position: int, reply: bytes, is_read: bool = True) -> None:
         """Add the reply to the command at ``position``, which changed nothing if ``is_read``."""
         if self._size + len(reply) > self.bytes_max:
-            reply = self._too_large(reply, is_read)
+            self._wasted += len(reply)
+            rid = orjson.loads(reply[: reply.index(b",")] + b"}")["rid"]
+            reply = self._too_large(rid, is_read)
+        self._add(position, reply)
+
+    def _add(self, position: int, reply: bytes) -> None:
         if not self.with_rids:
             reply = b"{" + reply.partition(b",")[2]
         self._size += len(reply)
@@ -167,8 +218,7 @@ class BatchReply:
         if len(self._replies) == self.count:
             self.done(b"[%b]" % b",".join([self._replies[n] for n in range(self.count)]))
 
-    def _too_large(self, reply: bytes, is_read: bool) -> bytes:
-        rid = orjson.loads(reply)["rid"]
+    def _too_large(self, rid: int | None, is_read: bool) -> bytes:
         why = f"the answers to a list of commands exceed {self.bytes_max} bytes"
         if is_read:
             return refusal(rid, TooLarge(f"{why}; read fewer keys at a time"))

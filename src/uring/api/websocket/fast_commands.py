@@ -13,11 +13,14 @@ import msgspec
 from msgspec import Meta, Struct
 
 from uring.api.schema.arguments import IdempotencyKey, Number, Value
+from uring.api.schema.messages import PROTOCOLS
 from uring.api.schema.replies import refusal, reply, to_error
 from uring.api.schema.values import text_or_bytes
 from uring.keyspace.commands import Once, Put, PutResult, Range, RangeResult
 from uring.keyspace.limits import KEY_BYTES_MAX
 from uring.keyspace.records import CLIENT, value_start
+
+RECORD_BYTES_MAX = 16 << 10
 
 _ShortKey: TypeAlias = Annotated[str, Meta(min_length=1, max_length=KEY_BYTES_MAX // 4)]
 """A key that is valid even if each of its characters has four bytes."""
@@ -87,8 +90,11 @@ def decode(texts: Sequence[bytes]) -> tuple[bool, list[Any], list[Any]] | None:
     return None
 
 
-def encode(arguments: Sequence[Any], results: Sequence[Any]) -> list[bytes]:
-    """Return the replies with the engine's ``results`` for the requests of :func:`decode`."""
+def encode(arguments: Sequence[Any], results: Sequence[Any]) -> list[bytes] | None:
+    """Return the replies with the engine's ``results`` for the requests of :func:`decode`.
+
+    Return None if a value is large; see :func:`in_full`.
+    """
     replies = []
     for place, given in enumerate(arguments):
         rid, result = given.rid, results[place]
@@ -102,6 +108,19 @@ def encode(arguments: Sequence[Any], results: Sequence[Any]) -> list[bytes]:
         else:
             replies.append(refusal(rid, to_error(result)))
             continue
-        value = None if item is None else text_or_bytes(item.record[value_start(item.record) :])
-        replies.append(reply(rid, code, value))
+        if item is None:
+            replies.append(reply(rid, code, None))
+        elif len(record := item.record) <= RECORD_BYTES_MAX:
+            replies.append(reply(rid, code, text_or_bytes(record[value_start(record) :])))
+        else:
+            return None
     return replies
+
+
+def in_full(arguments: _Get | _Reply) -> Any:
+    """Return arguments with which the code for all commands builds the same reply."""
+    commands = PROTOCOLS["KV"]
+    if isinstance(arguments, _Get):
+        return commands["Get"](rid=arguments.rid, key=arguments.key)
+    returns = "revision" if arguments.has_revision else "old"
+    return commands["Put"](rid=arguments.rid, key="", store="", returns=returns)

@@ -15,7 +15,8 @@ _LENGTH64 = struct.Struct(">Q")
 _HEAD16 = struct.Struct(">BBH")
 _HEAD64 = struct.Struct(">BBQ")
 
-_FINAL_TEXT = 0x81
+_FINAL, _TEXT = 0x80, 0x01
+_FINAL_TEXT = _FINAL | _TEXT
 _MASKED = 0x80
 _MASKED16 = 0x80 | 126
 _MASKED64 = 0x80 | 127
@@ -34,6 +35,14 @@ def text_frames(payloads: Sequence[bytes]) -> bytes:
             parts.append(_HEAD64.pack(_FINAL_TEXT, 127, size))
         parts.append(payload)
     return b"".join(parts)
+
+
+def fragment_head(size: int, is_first: bool, is_last: bool) -> bytes:
+    """Return the header of a frame with a part of a text message (section 5.4)."""
+    kind = (_TEXT if is_first else 0) | (_FINAL if is_last else 0)
+    if size < 126:
+        return bytes((kind, size))
+    return _HEAD16.pack(kind, 126, size) if size < 65536 else _HEAD64.pack(kind, 127, size)
 
 
 def parse_text_frames(

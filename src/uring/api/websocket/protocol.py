@@ -16,6 +16,7 @@ from uring.api.guard import Guard
 from uring.api.http.connection import ABORT_SECONDS
 from uring.api.schema import replies
 from uring.api.websocket.fast_frames import parse_text_frames, text_frames
+from uring.api.websocket.large_replies import LargeReplies
 from uring.api.websocket.session import Session
 from uring.errors import BadRequest, UringError, error_class
 from uring.peers.fair_share import FairShare
@@ -31,6 +32,8 @@ TEXTS = 64
 """The number of messages after which the turn of other clients is checked."""
 PIECE_BYTES = 1024
 """The same in bytes for frames that autobahn parses: about 150 pings."""
+LARGE_BACKLOGS = 4
+"""Large replies may be this many times the backlog: they pile up even if the client reads fast."""
 GOING_AWAY = 1001
 POLICY = 1008
 """Close codes of RFC 6455, section 7.4.1."""
@@ -65,6 +68,13 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
         self._replies: list[bytes] = []
         self._held = 0
         self._flushing = False
+        self._large = LargeReplies(
+            factory.clock,
+            lambda data: write_now(self.transport, data),
+            lambda: self._full or self.state != self.STATE_OPEN,
+            self._continue,
+            lambda: self.dropConnection(abort=True),
+        )
         self.session = Session(
             self._authenticate_handshake(peer),
             factory.limits,
@@ -73,7 +83,9 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
             self._set_busy,
             send_all=self._reply_all,
             send_now=self._reply_now,
-            full=lambda: self._full,
+            send_large=self._reply_large,
+            has_large=lambda: bool(self._large.waiting),
+            full=lambda: self._is_blocked,
             hang_up=self._hang_up,
             authenticate=lambda token: factory.authenticator.authenticate(token, peer).guard,
             is_multiplexed=self.websocket_protocol_in_use == SUBPROTOCOL,
@@ -118,6 +130,7 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
             self.session.close()
             self.session = None
             self._replies.clear()
+            self._large.close()
 
     def onCloseFrame(self, code: Any, reasonRaw: bytes) -> bool | None:
         """Answer a wrong close frame before the connection is dropped."""
@@ -217,9 +230,26 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
 
     # -- out -------------------------------------------------------------------------------------
 
+    @property
+    def _is_blocked(self) -> bool:
+        """Whether small replies must wait."""
+        return self._full or self._large.is_inside_message
+
+    def _reply_large(self, large: Sequence[replies.LargeReply]) -> None:
+        if self.session is None:
+            return
+        if self._large.size > LARGE_BACKLOGS * self.factory.limits.backlog_bytes:
+            self._drop_slow_client()
+        else:
+            self._large.add(large)
+
+    def _drop_slow_client(self) -> None:
+        _log.warn("{peer} does not read its replies and is closed", peer=self.peer)
+        self.dropConnection(abort=True)
+
     def _reply_now(self, replies: Sequence[bytes]) -> None:
         """Send replies at once, unless earlier ones are still queued."""
-        if self._replies or self._full:
+        if self._replies or self._is_blocked:
             self._reply_all(replies)
         elif self.session is not None and self.state == self.STATE_OPEN:
             write_now(self.transport, text_frames(replies))
@@ -230,10 +260,9 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
             return
         self._replies.extend(replies)
         self._held += sum(map(len, replies))
-        if self._full:
+        if self._is_blocked:
             if self._held > self.factory.limits.backlog_bytes:
-                _log.warn("{peer} does not read its replies and is closed", peer=self.peer)
-                self.dropConnection(abort=True)
+                self._drop_slow_client()
             elif self._allowance > 0 and self._held > self.factory.limits.turn_bytes:
                 self._allowance = 0
                 self._regulate()
@@ -245,7 +274,7 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
 
     def _flush(self) -> None:
         self._flushing = False
-        if not self._replies or self._full or self.session is None or self.state != self.STATE_OPEN:
+        if not self._replies or self._is_blocked or self.state != self.STATE_OPEN:
             return
         replies, self._replies, self._held = self._replies, [], 0
         write_now(self.transport, text_frames(replies))
@@ -259,8 +288,13 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
     def resumeProducing(self) -> None:
         self._full = False
         self._regulate()
+        self._large.resume()
+        self._continue()
+
+    def _continue(self) -> None:
+        """Send what has waited for the socket, or for the end of a large reply."""
         self._flush()
-        if self.session is not None:
+        if self.session is not None and not self._is_blocked:
             self.session.resume()
 
     def stopProducing(self) -> None:

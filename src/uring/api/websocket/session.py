@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
+from itertools import starmap
 from typing import Any, TypeAlias
 
 from attrs import define, field
@@ -30,6 +31,8 @@ from uring.errors import BadRequest, UringError
 
 Send: TypeAlias = Callable[[bytes], None]
 SendAll: TypeAlias = Callable[[Sequence[bytes]], None]
+Slot: TypeAlias = tuple[replies.BatchReply, int]
+"""The place of a command's reply in the reply to a list."""
 
 READS_MAX = 16
 """Reads that are answered together: their values are in memory at the same time."""
@@ -58,6 +61,12 @@ class Session:
     """Sends several replies at once."""
     send_now: SendAll | None = field(default=None, kw_only=True)
     """Sends replies without waiting for more, because no other command is in flight."""
+    send_large: Callable[[Sequence[replies.LargeReply]], None] | None = field(
+        default=None, kw_only=True
+    )
+    """Sends replies over several turns of the reactor."""
+    has_large: Callable[[], bool] = field(default=lambda: False, kw_only=True)
+    """Tells whether such replies wait."""
     full: Callable[[], bool] = field(default=lambda: False, kw_only=True)
     """Tells whether the client reads too slowly; see :meth:`resume`."""
     hang_up: Callable[[str], None] = field(default=lambda reason: None, kw_only=True)
@@ -72,7 +81,7 @@ class Session:
     _commands: Commands = field(default=messages.CONTROL, init=False)
     """The commands of the selected protocol."""
     _queued: list[tuple[Write | Read, Any, Any]] = field(factory=list, init=False)
-    """Arguments of the same type, their requests and, in a list, functions for the replies."""
+    """Arguments of the same type, their requests and, in a list, their slots."""
     _reads: PacedReads = field(init=False)
     _is_busy: bool = field(default=False, init=False)
     _closed: bool = field(default=False, init=False)
@@ -81,7 +90,7 @@ class Session:
         self.subscriptions = Subscriptions(
             self.gateway, self.limits, self.send, self.full, self.hang_up
         )
-        self._reads = PacedReads(self.send, self.full)
+        self._reads = PacedReads(lambda: self.full() or self.has_large())
         if self.is_multiplexed:
             self._commands = _KV
 
@@ -119,7 +128,7 @@ class Session:
         """Run each of some commands by itself; ``batch`` gets their replies."""
         self._submit()
         for position, text in enumerate(texts):
-            self._run(text, commands, partial(batch.put, position))
+            self._run(text, commands, (batch, position))
         self._submit()
 
     def _run_list(self, text: bytes) -> None:
@@ -131,23 +140,23 @@ class Session:
             batch = replies.BatchReply(len(texts), self.limits.batch_answer_bytes, self.send)
             self.run_list(texts, self._commands, batch)
 
-    def _run(self, text: bytes | Raw, commands: Commands, send: Any = None) -> None:
-        """Run one command.  In a list, ``send`` takes its reply."""
-        reply = send or self.send
+    def _run(self, text: bytes | Raw, commands: Commands, slot: Slot | None = None) -> None:
+        """Run one command, which has a ``slot`` if it is in a list."""
+        reply = self.send if slot is None else partial(slot[0].put, slot[1])
         try:
             arguments = messages.decode_message(text, commands)
             if isinstance(arguments, (Write, Read)):
-                self._queue(arguments, send)
+                self._queue(arguments, slot)
                 return
             rid: Any = getattr(arguments, "rid", None)
             self._submit()  # commands are carried out in their order
             if isinstance(arguments, messages.As):
-                self._run(arguments.cmd, messages.check_as(arguments), send)
+                self._run(arguments.cmd, messages.check_as(arguments), slot)
             elif isinstance(arguments, Task):
                 self._run_task(arguments, reply)
             elif isinstance(arguments, messages.Version):
                 reply(replies.reply(rid, 200, self.version))
-            elif send is not None:
+            elif slot is not None:
                 raise BadRequest("this command cannot be in a list; send it alone")
             else:
                 self._control(arguments, rid)
@@ -219,21 +228,27 @@ class Session:
         is_read, arguments, requests = found
         step = READS_MAX if is_read else WRITES_MAX
         for start in range(0, len(requests), step):
-            done = partial(self._reply_fast, arguments[start : start + step], is_read)
+            done = partial(self._reply_fast, arguments[start : start + step])
             self._ask(requests[start : start + step], done, is_read)
         return True
 
-    def _reply_fast(self, arguments: Sequence[Any], is_read: bool, results: Sequence[Any]) -> None:
+    def _reply_fast(self, arguments: Sequence[Any], results: Sequence[Any]) -> None:
         self._finished(len(arguments))
-        self._reply(fast_commands.encode(arguments, results), is_read)
-
-    def _reply(self, answers: Sequence[bytes], is_read: bool) -> None:
-        if is_read and self.is_multiplexed and sum(map(len, answers)) > self.limits.turn_bytes:
-            self._reads.send(answers)
-        elif self.send_now and not self.in_flight:
-            self.send_now(answers)
+        answers = fast_commands.encode(arguments, results)
+        if answers is None:
+            self._reply(list(zip(map(fast_commands.in_full, arguments), results, strict=True)))
         else:
-            self._send_all(answers)
+            self._send_soon(answers)
+
+    def _reply(self, results: Sequence[tuple[Any, Any]]) -> None:
+        """Send the replies for some pairs of arguments and result."""
+        if self.send_large and sum(starmap(replies.result_size, results)) > self.limits.turn_bytes:
+            self.send_large(list(starmap(replies.large_reply, results)))
+        else:
+            self._send_soon(list(starmap(replies.result_reply, results)))
+
+    def _send_soon(self, answers: Sequence[bytes]) -> None:
+        (self.send_now if self.send_now and not self.in_flight else self._send_all)(answers)
 
     def _send_all(self, answers: Sequence[bytes]) -> None:
         if self.send_all is not None:
@@ -242,14 +257,14 @@ class Session:
             for answer in answers:
                 self.send(answer)
 
-    def _queue(self, arguments: Any, send: Any) -> None:
+    def _queue(self, arguments: Any, slot: Slot | None) -> None:
         """Let a request wait for others of its kind, until :meth:`_submit`."""
         request = arguments.request()
         is_read = isinstance(arguments, Read)
         is_stale = is_read and arguments.is_stale()
         if is_stale or (self._queued and type(arguments) is not type(self._queued[0][0])):
             self._submit()
-        self._queued.append((arguments, request, send))
+        self._queued.append((arguments, request, slot))
         is_full = len(self._queued) == (READS_MAX if is_read else WRITES_MAX)
         if is_stale or is_full or isinstance(arguments, kv.Txn):
             self._submit(is_stale)
@@ -263,15 +278,12 @@ class Session:
 
         def done(results: Sequence[Any]) -> None:
             self._finished(len(queued))
-            answers = [
-                replies.result_reply(arguments, result)
-                for (arguments, _, _), result in zip(queued, results, strict=True)
-            ]
+            pairs = list(zip(queued, results, strict=True))
             if queued[0][2] is None:
-                self._reply(answers, is_read)
+                self._reply([(arguments, result) for (arguments, _, _), result in pairs])
                 return
-            for (_, _, send), answer in zip(queued, answers, strict=True):
-                send(answer, is_read)
+            for (arguments, _, (batch, position)), result in pairs:
+                batch.put_result(position, arguments, result)
 
         self._ask([request for _, request, _ in queued], done, is_read, is_stale)
 
