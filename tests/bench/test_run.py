@@ -10,6 +10,7 @@ from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import TestCase
 
 from contrib import ROOT, SOURCE
+from tests.selection import slow
 
 
 class RunTests(TestCase):
@@ -37,6 +38,18 @@ class RunTests(TestCase):
         self.assertEqual(code, 0, errors)
         for workload in workloads:
             self.assertRegex(output, rf"\| {workload} \| [0-9.,]+ \|\n")
+
+    @slow
+    async def test_clients(self) -> None:
+        """Each class of the client is measured, with tasks and with several processes."""
+        workloads = ("client-get-1", "client-put-64", "client-lock-8", "client-start")
+        output, errors, code = await self.bench(
+            *workloads, "--no-zookeeper", "--rounds=1", "--seconds=0.2"
+        )
+        self.assertEqual(code, 0, errors)
+        self.assertIn("| asyncio | sync | twisted |", output)
+        for workload in workloads:
+            self.assertRegex(output, rf"\| {workload}( \| [0-9.,]+){{3}} \|")
 
     async def test_unknown(self) -> None:
         """An unknown workload is refused, and the known ones are named."""

@@ -1,0 +1,120 @@
+"""The package uring-client, built and installed into an environment of its own.
+
+Needs pip to reach a package index.
+"""
+
+import os
+import subprocess
+import sys
+import tempfile
+import tomllib
+import venv
+import zipfile
+from functools import cache
+from pathlib import Path
+
+from twisted.internet.threads import deferToThread
+from twisted.trial.unittest import SkipTest, SynchronousTestCase, TestCase
+
+from contrib import ROOT
+from tests.selection import slow
+from tests.test_packaging import NO_INDEX
+from uring.testing import start_node
+
+PROJECT = ROOT / "uring-client"
+PROGRAM = Path(__file__).parent / "program.py"
+FOR_SCHEDULES = ("cronsim", "tzdata")
+_ENVIRONMENT = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
+
+
+def dependencies(project):
+    return tomllib.loads((project / "pyproject.toml").read_text())["project"]["dependencies"]
+
+
+def run(*words):
+    done = subprocess.run(words, env=_ENVIRONMENT, cwd="/", capture_output=True, text=True)
+    if done.returncode and any(sign in done.stderr for sign in NO_INDEX):
+        raise SkipTest(f"pip cannot fetch packages here: {done.stderr.splitlines()[-1]}")
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def pip(*words):
+    return run(sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet", *words)
+
+
+@cache
+def directory():
+    return tempfile.TemporaryDirectory(prefix="uring-client-")
+
+
+@cache
+def wheel(project):
+    place = Path(directory().name, project.name)
+    pip("wheel", "--no-deps", "--wheel-dir", place, project)
+    (found,) = place.glob("*.whl")
+    return found
+
+
+@cache
+def installed():
+    """Return the Python of an environment with nothing but the wheel and its dependencies."""
+    place = Path(directory().name, "environment")
+    venv.create(place)
+    pip("--python", place / "bin" / "python", "install", "--only-binary=:all:", wheel(PROJECT))
+    return place / "bin" / "python"
+
+
+def files(project):
+    with zipfile.ZipFile(wheel(project)) as archive:
+        return {name: archive.read(name) for name in archive.namelist() if "dist-info" not in name}
+
+
+class DependencyTests(SynchronousTestCase):
+    def test_few_and_common_with_the_whole_project(self):
+        needed = dependencies(PROJECT)
+        self.assertEqual(set(needed) - set(dependencies(ROOT)), set())
+        others = [each for each in needed if not each.startswith(FOR_SCHEDULES)]
+        self.assertLessEqual(len(others), 4)
+        self.assertEqual([each for each in dependencies(ROOT) if "uring" in each], [])
+
+
+@slow
+class WheelTests(TestCase):
+    timeout = 600
+
+    def test_files_are_those_of_the_whole_project(self):
+        """Therefore, it does no harm to install both."""
+        small, whole = files(PROJECT), files(ROOT)
+        self.assertEqual([name for name in small if small[name] != whole.get(name)], [])
+        beside = {name for name in small if not name.startswith("uring/client/")}
+        self.assertEqual(beside, {"uring/__init__.py", "uring/errors.py", "uring/py.typed"})
+
+    def test_no_compiler_on_macos_and_windows(self):
+        installed()  # is skipped without an index, while a missing wheel must fail
+        for platform in ("macosx_14_0_arm64", "win_amd64"):
+            options = (
+                f"--platform={platform}",
+                "--only-binary=:all:",
+                f"--dest={directory().name}",
+            )
+            try:
+                pip("download", *options, wheel(PROJECT))
+            except SkipTest as problem:
+                self.fail(problem)
+
+    async def use(self, platform):
+        python = installed()
+        node = await start_node()
+        self.addCleanup(node.stop)
+        output = await deferToThread(run, python, "-I", PROGRAM, platform, node.endpoint)
+        self.assertEqual(output, "done\n")
+
+    def test_linux(self):
+        return self.use("linux")
+
+    def test_macos(self):
+        return self.use("darwin")
+
+    def test_windows(self):
+        return self.use("win32")
