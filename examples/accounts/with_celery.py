@@ -10,10 +10,10 @@ CELERY_RESULT_BACKEND for a real one.
 from __future__ import annotations
 
 from celery import Celery
-from uring.client.sync import Client
 
 from examples.accounts import ledger
 from uring.client import LockTimeout
+from uring.client.sync import Client
 
 app = Celery(
     broker=f"sqla+sqlite:///{ledger.PATH}.queue", backend=f"db+sqlite:///{ledger.PATH}.results"

@@ -10,10 +10,10 @@ One client serves all threads.  It is created before gunicorn forks, and each wo
 from __future__ import annotations
 
 from flask import Flask
-from uring.client.sync import Client
 
 from examples.accounts import ledger
 from uring.client import LockTimeout
+from uring.client.sync import Client
 
 app = Flask(__name__)
 client = Client()

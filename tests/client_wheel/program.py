@@ -61,9 +61,8 @@ def imitate(platform):
 
 
 def use_blocking(endpoint):
-    from uring.client.sync import Client
-
     from uring.client import LockTimeout
+    from uring.client.sync import Client
 
     with Client(endpoint) as client:
         client.put("k", "v")
