@@ -83,6 +83,11 @@ class Watch(Subscription[News]):
         self._state_changed = Condition(self._client._runtime)
         self._feed = Feed(self._received, self._state_changed.notify)
 
+    @property
+    def is_connected(self) -> bool:
+        """Whether a node sends the changes now."""
+        return self._subscribed and self._feed.is_open
+
     def __aiter__(self) -> Self:
         self.start()
         return self

@@ -170,6 +170,8 @@ class Runtime(ABC):
     Cancelled: type[BaseException]
     log: Log
     seconds: Callable[[], float] = staticmethod(monotonic)
+    wall_time: Callable[[], float] = staticmethod(lambda: time.time())
+    """Reads the clock of the machine, which can be wrong, and can jump."""
     has_processes = True
     """False if time is only simulated, so that there can be no witness."""
 

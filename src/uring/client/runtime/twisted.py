@@ -78,6 +78,7 @@ class TwistedRuntime(Runtime):
     def __init__(self, reactor: Any, http: Any = None) -> None:
         self.reactor = reactor
         self.seconds = monotonic_clock(reactor)
+        self.wall_time = reactor.seconds
         self.has_processes = IReactorFDSet.providedBy(reactor)
         self._http = http
 

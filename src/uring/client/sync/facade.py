@@ -79,7 +79,7 @@ class Facade:
         except StopAsyncIteration:
             raise StopIteration from None
         finally:
-            if name == "run":
+            if name.startswith("run"):
                 sigterm.restore()  # only the main thread can do it
 
     def _undo(self) -> Any:

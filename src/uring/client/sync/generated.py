@@ -39,6 +39,11 @@ class Watch(Facade, core="uring.client.watch.Watch"):
         """The revision after the news that were read; a later watch can resume there."""
         return self._get("next")
 
+    @property
+    def is_connected(self) -> bool:
+        """Whether a node sends the changes now."""
+        return self._get("is_connected")
+
     def __enter__(self) -> Self:
         """Start; wait until a node has fixed the first revision, so that it is not a later one."""
         return self._wait("__aenter__")
