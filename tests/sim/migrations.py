@@ -57,6 +57,8 @@ class Migrations:
     def __init__(self, world):
         self.world, self.random = world, world.random("migrations")
         self.workers = []
+        self.fenced_by_time = []
+        """The processes of the workers that stop when they cannot renew their leases."""
         self.running = {}
         """The partitions that are worked on, with their processes."""
         self.begun = []
@@ -128,6 +130,8 @@ class Migrations:
         }
         jobs = process.client.partitions(NAME, COUNT, **options)
         self.workers.append(jobs)
+        if not jobs.keep_on:
+            self.fenced_by_time.append(process)
 
         async def run():
             while jobs in self.workers:
@@ -287,6 +291,8 @@ class Migrations:
     def _recover(self):
         """Recover the leader, whose log has all owners: none of them may be overtaken."""
         host = self.world.leader().host
+        if self.fenced_by_time:  # it learns of the new cluster later than the others
+            self.random.choice(self.fenced_by_time).cut_off(TTL_MAX)
         self._stop_cluster(is_newest=True)
         host.files.begin()
         recover.recover(open_files(host.files, host.id), None)
