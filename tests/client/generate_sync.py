@@ -25,6 +25,11 @@ CLASSES = (
     "uring.client.elections.Election",
     "uring.client.partitions.partition.Partition",
     "uring.client.partitions.shared.Partitions",
+    "uring.client.groups.Member",
+    "uring.client.groups.Group",
+    "uring.client.schedules.schedule.Run",
+    "uring.client.schedules.schedule.Schedule",
+    "uring.client.settings.Settings",
     "uring.client.base.BaseClient",
 )
 """Base classes come before their subclasses."""
@@ -159,6 +164,7 @@ def blocking_class(kind, known) -> str:
         found |= own
     core = f"{kind.__module__}.{kind.__name__}"
     doc = docstring(inspect.getdoc(kind).replace("uring.client.Client", "Client"), " " * 4)
+    doc += "\n    _can_fork = True\n" if getattr(kind, "_can_fork", False) else ""
     return f"class {kind.__name__}({', '.join(bases)}, core={core!r}):\n{doc}" + "".join(
         found.values()
     )

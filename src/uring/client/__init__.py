@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from uring.client.client import Client
     from uring.client.elections import Election, Leader, Leadership
     from uring.client.fencing import LockLost
+    from uring.client.groups import Group, Member
     from uring.client.keyspace import (
         Item,
         Page,
@@ -34,6 +35,9 @@ if TYPE_CHECKING:
     from uring.client.partitions.partition import Partition
     from uring.client.partitions.shared import Partitions
     from uring.client.rest import RingNode
+    from uring.client.schedules.control import PastRun
+    from uring.client.schedules.schedule import Run, Schedule
+    from uring.client.settings import Settings
     from uring.client.subscription import Subscription
     from uring.client.transport import Reply
     from uring.client.watch import Change, Snapshot, Watch
@@ -43,18 +47,24 @@ __all__ = [
     "Change",
     "Client",
     "Election",
+    "Group",
     "Item",
     "Leader",
     "Leadership",
     "Lock",
     "LockLost",
     "LockTimeout",
+    "Member",
     "Owner",
     "Page",
     "Partition",
     "Partitions",
+    "PastRun",
     "Reply",
     "RingNode",
+    "Run",
+    "Schedule",
+    "Settings",
     "Snapshot",
     "Subscription",
     "Swap",
@@ -71,12 +81,16 @@ _MODULES = {
     "client": ("Client",),
     "elections": ("Election", "Leader", "Leadership"),
     "fencing": ("LockLost",),
+    "groups": ("Group", "Member"),
     "keyspace": ("Item", "Page", "Swap", "TxnResult", "compare", "delete_op", "get_op", "put_op"),
     "locks": ("Lock", "LockTimeout"),
     "partitions.owners": ("Owner",),
     "partitions.partition": ("Partition",),
     "partitions.shared": ("Partitions",),
     "rest": ("RingNode",),
+    "schedules.control": ("PastRun",),
+    "schedules.schedule": ("Run", "Schedule"),
+    "settings": ("Settings",),
     "subscription": ("Subscription",),
     "transport": ("Reply",),
     "watch": ("Change", "Snapshot", "Watch"),

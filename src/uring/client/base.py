@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import os
-import socket
+import math
 from collections.abc import Callable, Hashable
 from typing import TYPE_CHECKING, Any, BinaryIO, Literal, Protocol, Self
 from weakref import WeakKeyDictionary
@@ -13,14 +12,22 @@ from uring.client.configuration import TIMEOUT_SECONDS, Configuration
 from uring.client.elections import Election
 from uring.client.keyspace import Value
 from uring.client.locks import TTL_SECONDS, Lock
+from uring.client.recipes import process_name
 from uring.client.rest import RestClient
 from uring.client.runtime.base import Condition, Runtime
 from uring.client.shared_transport import SharedTransport
 from uring.client.watch import Watch
 
 if TYPE_CHECKING:
+    from datetime import timedelta
+    from zoneinfo import ZoneInfo
+
+    from uring.client.groups import Group
     from uring.client.partitions.owners import OwnerMap
     from uring.client.partitions.shared import Partitions
+    from uring.client.schedules.schedule import Schedule
+    from uring.client.schedules.scheduler import Scheduler
+    from uring.client.settings import Settings
     from uring.client.websocket import WebSocketSession
     from uring.client.witness import Witness
 
@@ -60,6 +67,8 @@ class LoopState:
         self.transport = transport
         self.witness: Witness | None = None
         self.owners: dict[str, OwnerMap] = {}
+        self.schedulers: dict[float, Scheduler] = {}
+        """By the TTL of their lease."""
         self.workers: WeakKeyDictionary[Worker, None] = WeakKeyDictionary()
         self.resources: WeakKeyDictionary[Resource, None] = WeakKeyDictionary()
         self._closes_connections = runtime.at_end(transport.close)
@@ -142,7 +151,7 @@ class BaseClient(RestClient):
             await self.close()
 
     async def close(self) -> None:
-        """Stop the work on partitions, and end all watches and connections.
+        """Stop partitions, schedules and elections, and end all watches and connections.
 
         This waits until other workers can get the partitions, but at most for the time-out.
         The holders of locks get LockLost.  Others get these locks when the holders have released
@@ -216,6 +225,8 @@ class BaseClient(RestClient):
         wait: float | None = None,
         value: Value | None = None,
         witness: bool = False,
+        limit: int | None = None,
+        shared: bool = False,
     ) -> Lock:
         """Return a turn at the lock ``name``: ``async with client.lock("jobs") as lock``.
 
@@ -224,14 +235,75 @@ class BaseClient(RestClient):
         host and the process.  With ``witness``, a small second process releases the lock at once
         when this one has died, and renews it while this one cannot.  Raises ValueError or TypeError
         for an invalid argument.
-        """
-        if value is None:
-            value = f"{socket.gethostname()} {os.getpid()}"
-        return Lock(self, name, ttl, wait, value, witness)
 
-    def election(self, name: str, ttl: float = TTL_SECONDS, *, witness: bool = False) -> Election:
-        """Return the election ``name``.  The options are those of :meth:`lock`."""
+        With ``limit``, up to so many can hold the lock.  With ``shared``, any number of readers
+        can, but none beside a holder without it.  Turns always go in the order of arrival.
+        """
+        most = math.inf if shared else 1
+        if limit is not None:
+            most = check_number("limit", limit, 1)
+        value = process_name() if value is None else value
+        return Lock(self, name, ttl, wait, value, witness, most)
+
+    def election(
+        self, name: str, ttl: float = TTL_SECONDS, *, witness: bool | None = None
+    ) -> Election:
+        """Return the election ``name``.  The options are those of :meth:`lock`.
+
+        By default, :meth:`Election.run` uses the witness, and :meth:`Election.campaign` does not.
+        """
         return Election(self, name, ttl, witness)
+
+    def schedule(
+        self,
+        name: str,
+        cron: str | None = None,
+        *,
+        every: float | timedelta | None = None,
+        zone: str | ZoneInfo = "UTC",
+        missed: Literal["all", "last", "none"] = "last",
+        retries: int = 0,
+        ttl: float = TTL_SECONDS,
+    ) -> Schedule:
+        """Return the schedule ``name``, whose job runs in one of the processes that run it.
+
+        It is due at the times of the expression ``cron`` in the time ``zone``, or ``every`` so many
+        seconds.  ``missed`` says which of the times at which nobody could run are run later.  A job
+        that raises is repeated up to ``retries`` times.  If a machine fails, its runs are repeated
+        after ``ttl`` seconds.  Raises ValueError or TypeError for an invalid argument.
+        """
+        from uring.client.schedules.schedule import Schedule
+
+        return Schedule(self, name, cron, every, zone, missed, retries, ttl)
+
+    async def run_schedules(self) -> None:
+        """Do as :meth:`Schedule.run` does, for all schedules that :meth:`Schedule.start` began."""
+        from uring.client.schedules.schedule import Schedule, until_stopped
+
+        schedules = [each for each in self._state.workers if isinstance(each, Schedule)]
+
+        def stop() -> None:
+            for each in schedules:
+                each.stop()
+
+        with self._runtime.stopped_by_sigterm(stop):
+            await until_stopped(self._runtime, schedules)
+
+    def settings(self, prefix: str, *, decode: Callable[[Any], Any] | None = None) -> Settings:
+        """Return the keys with ``prefix`` as a mapping: ``async with client.settings("config/")``.
+
+        ``decode``, such as ``json.loads``, converts each value.  If it raises, the setting keeps
+        its previous value.
+        """
+        from uring.client.settings import Settings
+
+        return Settings(self, prefix, decode)
+
+    def group(self, name: str, ttl: float = TTL_SECONDS, *, witness: bool = True) -> Group:
+        """Return the group ``name``, for service discovery.  The options are those of a lock."""
+        from uring.client.groups import Group
+
+        return Group(self, name, ttl, witness)
 
     def partitions(
         self,

@@ -15,6 +15,7 @@ from uring.client.keyspace import Value, check_value
 from uring.client.lease import HeldLease
 from uring.client.lock_queue import Place, check_name
 from uring.client.runtime.base import Condition, Task
+from uring.client.shared_locks import SharedPlace
 from uring.errors import Conflict, UringError
 
 if TYPE_CHECKING:
@@ -49,6 +50,8 @@ class Lock(FencedKey):
     wait: float | None = field(converter=_check_wait)
     value: Value = field(converter=check_value)
     witness: bool = False
+    limit: float = 1
+    """The greatest number of holders that this one tolerates; infinite for a reader."""
     _lease: HeldLease | None = field(default=None, init=False)
     _place: Place | None = field(default=None, init=False)
     _acquired: bool = field(default=False, init=False)
@@ -184,7 +187,8 @@ class Lock(FencedKey):
         witness = self._client.witness if self.witness else None
         self._lease = HeldLease(self._calls, runtime, self.ttl, self._lose, witness)
         on_gone = partial(self._lose, "its key was removed")
-        self._place = place = Place(self._client, self.name, self._lease, on_gone)
+        about = self._client, self.name, self._lease, on_gone
+        self._place = place = Place(*about) if self.limit == 1 else SharedPlace(*about, self.limit)
         self._guarding = guarding = runtime.start(self._follow(place, former), self._changed.notify)
 
         def is_over() -> bool:

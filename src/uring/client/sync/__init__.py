@@ -18,14 +18,20 @@ from uring.client.locks import LockTimeout
 from uring.client.partitions.owners import Owner
 from uring.client.rest import RingNode
 from uring.client.runtime.threaded import ThreadedRuntime
+from uring.client.schedules.control import PastRun
 from uring.client.sync.facade import Facade, present
 from uring.client.sync.generated import (
     BaseClient,
     Election,
+    Group,
     Leadership,
     Lock,
+    Member,
     Partition,
     Partitions,
+    Run,
+    Schedule,
+    Settings,
     Watch,
 )
 from uring.client.transport import Reply
@@ -35,18 +41,24 @@ __all__ = [
     "Change",
     "Client",
     "Election",
+    "Group",
     "Item",
     "Leader",
     "Leadership",
     "Lock",
     "LockLost",
     "LockTimeout",
+    "Member",
     "Owner",
     "Page",
     "Partition",
     "Partitions",
+    "PastRun",
     "Reply",
     "RingNode",
+    "Run",
+    "Schedule",
+    "Settings",
     "Snapshot",
     "Swap",
     "TxnResult",

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, Sequence, ValuesView
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, BinaryIO, Literal, Self, overload
+from zoneinfo import ZoneInfo
 
 from uring.client.locks import TTL_SECONDS
 from uring.client.sync.facade import Facade
@@ -13,6 +15,7 @@ if TYPE_CHECKING:
     from uring.client.keyspace import Item, Page, Swap, TxnResult, Value
     from uring.client.partitions.owners import Owner
     from uring.client.rest import RingNode
+    from uring.client.schedules.control import PastRun
     from uring.client.transport import Reply
     from uring.client.watch import News
 
@@ -140,6 +143,11 @@ class Lock(Facade, core="uring.client.locks.Lock"):
         return self._get("witness")
 
     @property
+    def limit(self) -> float:
+        """The greatest number of holders that this one tolerates; infinite for a reader."""
+        return self._get("limit")
+
+    @property
     def lease(self) -> int:
         """The lease of the key, to attach other keys that the lock's end deletes; 0 without one."""
         return self._get("lease")
@@ -194,12 +202,26 @@ class Election(Facade, core="uring.client.elections.Election"):
         return self._get("ttl")
 
     @property
-    def witness(self) -> bool:
+    def witness(self) -> bool | None:
         return self._get("witness")
 
     def campaign(self, value: Value, wait: float | None = None) -> Leadership:
         """Return a candidacy: ``with election.campaign("me") as leadership``."""
         return self._call("campaign", value, wait)
+
+    def run(self, lead: Callable[[Leadership], Any], value: Value | None = None) -> None:
+        """Call ``lead(leadership)`` whenever this process is elected, until SIGTERM.
+
+        ``value`` is published, by default the host and the process.  After a loss, ``lead`` is told
+        to stop, and this campaigns again.  SIGTERM and :meth:`stop` also tell it to stop, and
+        resign when it has.  If ``lead`` returns or raises as the leader, this resigns and does the
+        same.  While no node can be reached, this keeps trying.
+        """
+        self._wait("run", lead, value)
+
+    def stop(self) -> None:
+        """Let :meth:`run` resign and return."""
+        self._call("stop")
 
     def leader(self) -> Leader | None:
         """Return the present leader, None if there is none."""
@@ -364,6 +386,230 @@ class Partitions(Facade, core="uring.client.partitions.shared.Partitions"):
         self._wait("run", work, stop_within)
 
 
+class Member(Facade, core="uring.client.groups.Member"):
+    """The membership of this process in a group, by :meth:`Group.join`.
+
+    ``with`` joins and leaves.  If the lease is lost meanwhile, the member joins again.
+    """
+
+    @property
+    def key(self) -> str:
+        """The present key of this member; empty without one."""
+        return self._get("key")
+
+    @property
+    def is_current(self) -> bool:
+        """Whether this process is in the group now, as far as it knows."""
+        return self._get("is_current")
+
+    def __enter__(self) -> Self:
+        return self._wait("__aenter__")
+
+    def __exit__(self, kind: Any, *raised: object) -> None:
+        self._wait("__aexit__", kind, *raised)
+
+    def start(self) -> Self:
+        """Join the group, until :meth:`close`.  Raises UringError."""
+        return self._wait("start")
+
+    def close(self) -> None:
+        """Leave the group.  If no node can be reached, the member is gone when its lease ends."""
+        self._wait("close")
+
+
+class Group(Facade, core="uring.client.groups.Group"):
+    """The group ``name``, made by :meth:`Client.group`."""
+
+    @property
+    def name(self) -> str:
+        return self._get("name")
+
+    def join(self, value: Value) -> Member:
+        """Return a membership: ``with group.join("10.0.0.7:9000")``."""
+        return self._call("join", value)
+
+    def members(self) -> list[Value]:
+        """Return the values of the members, in the order in which they have joined."""
+        return self._wait("members")
+
+    def observe(self) -> Iterator[list[Value]]:
+        """Iterate over the results of :meth:`members`: the present one, and each new one."""
+        return self._iterate("observe")
+
+
+class Run(Facade, core="uring.client.schedules.schedule.Run"):
+    """One attempt to run a job, with ``token``, ``put``, ``txn`` and ``wait_lost`` of a lock."""
+
+    @property
+    def token(self) -> int:
+        """The fencing token, greater than those of all previous attempts and runs."""
+        return self._get("token")
+
+    @property
+    def is_held(self) -> bool:
+        """Whether this is certainly the only run: False before another one can start.
+
+        It can be read from any thread.
+        """
+        return self._get("is_held")
+
+    @property
+    def key(self) -> str:
+        """The key that exists during this attempt."""
+        return self._get("key")
+
+    @property
+    def title(self) -> str:
+        """The name of the run in messages."""
+        return self._get("title")
+
+    @property
+    def fence(self) -> dict[str, Any]:
+        """The comparison that lets a transaction succeed only while the key is held."""
+        return self._get("fence")
+
+    def wait_lost(self, timeout: float | None = None) -> bool:
+        """Wait until the key is lost or released, but for at most ``timeout`` seconds.
+
+        Return True if it is not held any more, so that the work must stop.
+        """
+        return self._wait("wait_lost", timeout)
+
+    def txn(
+        self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
+    ) -> TxnResult:
+        """Run ``then`` if every comparison holds and the key is still held.
+
+        Raises LockLost, without any effect, if the key is not held.  For a transaction with an else
+        branch, use :attr:`fence`.
+        """
+        return self._wait("txn", compare, then)
+
+    def put(self, key: str, value: Value) -> int:
+        """Store ``value``, and return its revision.  Raises LockLost if nothing was stored."""
+        return self._wait("put", key, value)
+
+    @property
+    def name(self) -> str:
+        """The name of the schedule."""
+        return self._get("name")
+
+    @property
+    def due(self) -> datetime:
+        """The time for which the job runs; all attempts of a run have the same one."""
+        return self._get("due")
+
+    @property
+    def attempt(self) -> int:
+        """1 at first, and greater after each failure or interruption."""
+        return self._get("attempt")
+
+
+class Schedule(Facade, core="uring.client.schedules.schedule.Schedule"):
+    """The schedule ``name``, made by :meth:`Client.schedule`."""
+
+    @property
+    def name(self) -> str:
+        return self._get("name")
+
+    def run(self, job: Callable[[Run], Any]) -> None:
+        """Call ``job(run)`` for each run that this process gets, until SIGTERM or :meth:`stop`.
+
+        Both wait for a job that is running.  A cancellation or Ctrl-C tells it to stop, and
+        another process repeats the run.  While no node can be reached, this keeps trying.
+        """
+        self._wait("run", job)
+
+    def start(self, job: Callable[[Run], Any]) -> None:
+        """Do as :meth:`run` does, in the background, until :meth:`stop` or ``client.close()``."""
+        self._call("start", job)
+
+    def stop(self) -> None:
+        """Start no more runs in this process."""
+        self._call("stop")
+
+    def history(self) -> list[PastRun]:
+        """Return the last 20 attempts that have ended, the newest first.  Raises NotFound."""
+        return self._wait("history")
+
+    def pause(self) -> None:
+        """Let no process start a run until :meth:`resume`.  Raises NotFound."""
+        self._wait("pause")
+
+    def resume(self) -> None:
+        """End a pause, whose due times are skipped.  Raises NotFound."""
+        self._wait("resume")
+
+    def trigger(self) -> None:
+        """Let one of the processes start an additional run, also in a pause.  Raises NotFound."""
+        self._wait("trigger")
+
+
+class Settings(Facade, Mapping[str, Any], core="uring.client.settings.Settings"):
+    """The keys with a prefix, by :meth:`Client.settings`; names lack the prefix.
+
+    ``with`` reads them, and follows their changes.  Reading a value never asks a node.
+    """
+
+    _can_fork = True
+
+    def __getitem__(self, name: str) -> Any:
+        return self._call("__getitem__", name)
+
+    def __iter__(self) -> Iterator[str]:
+        return self._call("__iter__")
+
+    def __len__(self) -> int:
+        return self._call("__len__")
+
+    def keys(self) -> KeysView[str]:
+        """Return the names of a :meth:`snapshot`."""
+        return self._call("keys")
+
+    def values(self) -> ValuesView[Any]:
+        """Return the values of a :meth:`snapshot`."""
+        return self._call("values")
+
+    def items(self) -> ItemsView[str, Any]:
+        """Return the names and values of a :meth:`snapshot`."""
+        return self._call("items")
+
+    def snapshot(self) -> Mapping[str, Any]:
+        """Return all values of one revision, as a mapping that never changes."""
+        return self._call("snapshot")
+
+    @property
+    def revision(self) -> int:
+        """The revision of the values."""
+        return self._get("revision")
+
+    @property
+    def is_current(self) -> bool:
+        """Whether a node sends the changes now.  Otherwise, the values are the last known ones."""
+        return self._get("is_current")
+
+    def changes(self) -> Iterator[set[str]]:
+        """Iterate over the sets of names that have changed, until the settings are closed.
+
+        A slow reader gets the names of several transactions together.
+        """
+        return self._iterate("changes")
+
+    def __enter__(self) -> Self:
+        return self._wait("__aenter__")
+
+    def __exit__(self, *raised: object) -> None:
+        self._wait("__aexit__", *raised)
+
+    def start(self) -> Self:
+        """Read the values, and follow them until :meth:`close`.  Raises UringError."""
+        return self._wait("start")
+
+    def close(self) -> None:
+        """Stop following the changes; the last values can still be read."""
+        self._wait("close")
+
+
 class BaseClient(Facade, core="uring.client.base.BaseClient"):
     """A client of a cluster, which uses any node that can serve.
 
@@ -491,7 +737,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait("lease_ttl", lease)
 
     def close(self) -> None:
-        """Stop the work on partitions, and end all watches and connections.
+        """Stop partitions, schedules and elections, and end all watches and connections.
 
         This waits until other workers can get the partitions, but at most for the time-out.
         The holders of locks get LockLost.  Others get these locks when the holders have released
@@ -683,6 +929,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         wait: float | None = None,
         value: Value | None = None,
         witness: bool = False,
+        limit: int | None = None,
+        shared: bool = False,
     ) -> Lock:
         """Return a turn at the lock ``name``: ``with client.lock("jobs") as lock``.
 
@@ -691,12 +939,60 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         host and the process.  With ``witness``, a small second process releases the lock at once
         when this one has died, and renews it while this one cannot.  Raises ValueError or TypeError
         for an invalid argument.
-        """
-        return self._call("lock", name, ttl, wait=wait, value=value, witness=witness)
 
-    def election(self, name: str, ttl: float = TTL_SECONDS, *, witness: bool = False) -> Election:
-        """Return the election ``name``.  The options are those of :meth:`lock`."""
+        With ``limit``, up to so many can hold the lock.  With ``shared``, any number of readers
+        can, but none beside a holder without it.  Turns always go in the order of arrival.
+        """
+        return self._call(
+            "lock", name, ttl, wait=wait, value=value, witness=witness, limit=limit, shared=shared
+        )
+
+    def election(
+        self, name: str, ttl: float = TTL_SECONDS, *, witness: bool | None = None
+    ) -> Election:
+        """Return the election ``name``.  The options are those of :meth:`lock`.
+
+        By default, :meth:`Election.run` uses the witness, and :meth:`Election.campaign` does not.
+        """
         return self._call("election", name, ttl, witness=witness)
+
+    def schedule(
+        self,
+        name: str,
+        cron: str | None = None,
+        *,
+        every: float | timedelta | None = None,
+        zone: str | ZoneInfo = "UTC",
+        missed: Literal["all", "last", "none"] = "last",
+        retries: int = 0,
+        ttl: float = TTL_SECONDS,
+    ) -> Schedule:
+        """Return the schedule ``name``, whose job runs in one of the processes that run it.
+
+        It is due at the times of the expression ``cron`` in the time ``zone``, or ``every`` so many
+        seconds.  ``missed`` says which of the times at which nobody could run are run later.  A job
+        that raises is repeated up to ``retries`` times.  If a machine fails, its runs are repeated
+        after ``ttl`` seconds.  Raises ValueError or TypeError for an invalid argument.
+        """
+        return self._call(
+            "schedule", name, cron, every=every, zone=zone, missed=missed, retries=retries, ttl=ttl
+        )
+
+    def run_schedules(self) -> None:
+        """Do as :meth:`Schedule.run` does, for all schedules that :meth:`Schedule.start` began."""
+        self._wait("run_schedules")
+
+    def settings(self, prefix: str, *, decode: Callable[[Any], Any] | None = None) -> Settings:
+        """Return the keys with ``prefix`` as a mapping: ``with client.settings("config/")``.
+
+        ``decode``, such as ``json.loads``, converts each value.  If it raises, the setting keeps
+        its previous value.
+        """
+        return self._call("settings", prefix, decode=decode)
+
+    def group(self, name: str, ttl: float = TTL_SECONDS, *, witness: bool = True) -> Group:
+        """Return the group ``name``, for service discovery.  The options are those of a lock."""
+        return self._call("group", name, ttl, witness=witness)
 
     def partitions(
         self,

@@ -1,0 +1,151 @@
+"""Groups: the running processes of a service, each with a value such as its address.
+
+A member has the key ``groups/NAME/<lease in 16 hexadecimal digits>``.  This is the form of a lock's
+key, so that export, copy and restore know that it stands for a process.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Self
+
+from uring.client.arguments import check_ttl
+from uring.client.followed_keys import FollowedKeys
+from uring.client.keyspace import Item, Value, check_value
+from uring.client.lease import HeldLease
+from uring.client.lock_queue import check_name, is_lock_key, read_queue
+from uring.client.locks import RELEASE_SECONDS
+from uring.client.recipes import RETRY_SECONDS, is_transient
+from uring.client.runtime.base import Cancellable
+from uring.errors import UringError
+
+if TYPE_CHECKING:
+    from uring.client.base import BaseClient
+
+
+class Member:
+    """The membership of this process in a group, by :meth:`Group.join`.
+
+    ``async with`` joins and leaves.  If the lease is lost meanwhile, the member joins again.
+    """
+
+    def __init__(
+        self, client: BaseClient, folder: str, value: Value, ttl: float, witness: bool
+    ) -> None:
+        self._client, self._runtime, self._folder = client, client._runtime, folder
+        self._value, self._ttl, self._uses_witness = check_value(value), ttl, witness
+        self._lease: HeldLease | None = None
+        self._joined_at = 0
+        self._following: FollowedKeys | None = None
+        self._staying: Cancellable | None = None
+
+    @property
+    def key(self) -> str:
+        """The present key of this member; empty without one."""
+        return "" if self._lease is None else f"{self._folder}/{self._lease.id:016x}"
+
+    @property
+    def is_current(self) -> bool:
+        """Whether this process is in the group now, as far as it knows."""
+        return bool(self._joined_at and self._lease is not None and self._lease.seconds_left)
+
+    async def __aenter__(self) -> Self:
+        return await self.start()
+
+    async def __aexit__(self, kind: Any, *raised: object) -> None:
+        if kind is not GeneratorExit:  # after which nothing can be awaited
+            await self.close()
+
+    async def start(self) -> Self:
+        """Join the group, until :meth:`close`.  Raises UringError."""
+        if self._lease is not None:
+            raise RuntimeError("this member is in the group already; call join() again")
+        self._client._state.resources[self] = None
+        try:
+            await self._join()
+        except (Exception, self._runtime.Cancelled):
+            await self.close()
+            raise
+        self._staying = self._runtime.spawn(self._stay())
+        return self
+
+    async def close(self) -> None:
+        """Leave the group.  If no node can be reached, the member is gone when its lease ends."""
+        staying, self._staying = self._staying, None
+        if staying is not None:
+            staying.cancel()
+        await self._runtime.start(self._leave()).finish()
+
+    async def _abandon(self) -> None:
+        await self.close()
+
+    async def _join(self) -> None:
+        calls = self._client._lease_calls(self._ttl)
+        witness = self._client.witness if self._uses_witness else None
+        lease = self._lease = HeldLease(calls, self._runtime, self._ttl, self._lost, witness)
+        await lease.begin()
+        self._joined_at = await calls.put(self.key, self._value, lease=lease.id)
+
+    async def _leave(self) -> None:
+        lease, self._lease, self._joined_at = self._lease, None, 0
+        if lease is not None:
+            with suppress(UringError, TimeoutError):
+                await self._runtime.timeout(min(self._ttl, RELEASE_SECONDS), lease.end())
+
+    def _lost(self, reason: str) -> None:
+        if self._following is not None:
+            self._runtime.spawn(self._following.watch.close())
+
+    async def _stay(self) -> None:
+        while True:
+            if self.is_current:
+                await self._until_gone()
+            self._runtime.log.info("this process joins {name} again", name=self._folder)
+            await self._leave()
+            try:
+                await self._join()
+            except UringError as error:
+                if not is_transient(error):
+                    await self._leave()
+                    raise
+                await self._runtime.sleep(RETRY_SECONDS)
+
+    async def _until_gone(self) -> None:
+        self._following = FollowedKeys(self._client, self.key, self._joined_at)
+        async with self._following as changes:
+            async for keys, _ in changes:
+                if self.key not in keys:
+                    return
+
+
+class Group:
+    """The group ``name``, made by :meth:`uring.client.Client.group`."""
+
+    name: str
+
+    def __init__(self, client: BaseClient, name: str, ttl: float, witness: bool) -> None:
+        self._client, self.name = client, check_name(name)
+        self._ttl, self._uses_witness = check_ttl(ttl), witness
+        self._folder = f"groups/{name}"
+
+    def join(self, value: Value) -> Member:
+        """Return a membership: ``async with group.join("10.0.0.7:9000")``."""
+        return Member(self._client, self._folder, value, self._ttl, self._uses_witness)
+
+    async def members(self) -> list[Value]:
+        """Return the values of the members, in the order in which they have joined."""
+        return self._values((await read_queue(self._client, self._folder))[0])
+
+    async def observe(self) -> AsyncIterator[list[Value]]:
+        """Iterate over the results of :meth:`members`: the present one, and each new one."""
+        last = None
+        async with FollowedKeys(self._client, f"{self._folder}/") as changes:
+            async for keys, _ in changes:
+                if (members := self._values(keys.values())) != last:
+                    last = members
+                    yield list(members)
+
+    def _values(self, items: Iterable[Item]) -> list[Value]:
+        own = (item for item in items if is_lock_key(self._folder, item))
+        return [item.value for item in sorted(own, key=lambda item: item.created)]

@@ -1,0 +1,159 @@
+"""What the cluster stores about a schedule, and how that changes.  Times are in milliseconds."""
+
+from __future__ import annotations
+
+from typing import Any, Literal, Self, TypeVar
+
+import orjson
+from attrs import asdict, evolve, fields_dict, frozen
+
+from uring.client.errors import InvalidValue
+from uring.client.keyspace import Value
+from uring.client.schedules.timetable import Timetable
+
+LIVE = "schedules/live/"
+"""The keys that all processes watch."""
+STATE, RUN, WORKER = f"{LIVE}state/", f"{LIVE}run/", f"{LIVE}worker/"
+HISTORY = "schedules/history/"
+HISTORY_LENGTH = 20
+FORMER_MAX = 20
+"""The number of replaced timetables whose due times can wait to be run."""
+RETRY_MS, RETRY_MS_MAX = 1000, 60_000
+"""The pause before a failed run is repeated, which doubles each time, and its maximum."""
+LATE_MS = 60_000
+"""With ``missed="none"``, a run does not start later than this."""
+
+Missed = Literal["all", "last", "none"]
+T = TypeVar("T")
+
+
+@frozen
+class Attempt:
+    """One start of a run.  ``error`` is None unless it has failed, or was interrupted."""
+
+    due: int
+    attempt: int
+    process: str
+    started: int
+    ended: int | None = None
+    error: str | None = None
+
+
+@frozen
+class State:
+    timetable: Timetable
+    next: int
+    """The earliest due time that has not been run or skipped."""
+    begun: int = 0
+    """The latest due time that has; no timetable returns to it."""
+    former: tuple[tuple[Timetable, int], ...] = ()
+    """Replaced timetables that still have due times, each with the time of its end."""
+    paused: bool = False
+    requested: int | None = None
+    """The time at which somebody has asked for an additional run."""
+    current: Attempt | None = None
+    """The latest attempt of a run that is not over: it runs, was interrupted, or is retried."""
+    failures: int = 0
+    """The number of failed attempts of that run."""
+    last: Attempt | None = None
+    """The latest attempt that has returned or raised."""
+    count: int = 0
+    """The number of attempts that were started; it selects the key in the history."""
+
+    @classmethod
+    def decode(cls, value: Value) -> Self:
+        """Raises InvalidValue."""
+        try:
+            found = orjson.loads(value)
+            found["timetable"] = _make(Timetable, found["timetable"])
+            found["former"] = tuple((_make(Timetable, it), end) for it, end in found["former"])
+            for name in ("current", "last"):
+                found[name] = found[name] and _make(Attempt, found[name])
+            return _make(cls, found)
+        except (KeyError, TypeError, ValueError) as error:
+            raise InvalidValue(f"this is not the state of a schedule: {value!r:.100}") from error
+
+    @property
+    def pending(self) -> int | None:
+        """The time from which the next attempt can start; None while the schedule is paused."""
+        if self.paused and self.requested is None:
+            return None
+        if self.current is None:
+            return self.next if self.requested is None else 0
+        if self.current.ended is None:
+            return 0
+        return self.current.ended + min(RETRY_MS << (self.failures - 1), RETRY_MS_MAX)
+
+    def with_timetable(self, timetable: Timetable, now: int) -> Self:
+        """Use another timetable for the times after ``now``."""
+        now = max(now, self.begun, *(end for _, end in self.former))  # clocks differ
+        if self.next > now:
+            return evolve(self, timetable=timetable, next=timetable.after(now), former=())
+        former = (*self.former, (self.timetable, now))[-FORMER_MAX:]
+        return evolve(self, timetable=timetable, former=former)
+
+    def skip_until(self, time: int) -> Self:
+        """Leave the due times up to ``time`` behind."""
+        if time < self.next:
+            return self
+        following = self._after(time)
+        former = tuple((each, end) for each, end in self.former if end >= following)
+        return evolve(self, next=following, begun=time, former=former)
+
+    def begin(self, now: int, process: str, missed: Missed, offered_since: int) -> Self:
+        """Start the pending attempt.  If its time is skipped, the result has no ``current``.
+
+        ``offered_since`` is the time since which one of the present processes runs the schedule.
+        """
+        if self.current is not None:
+            state, due, attempt = self, self.current.due, self.current.attempt + 1
+        elif self.requested is not None:
+            state, due, attempt = evolve(self, requested=None), self.requested, 1
+        else:
+            due, attempt = self.next if missed == "all" else self._latest(now), 1
+            state = self.skip_until(due)
+            free_since = self.last and self.last.ended
+            if missed == "none" and due < max(offered_since, free_since or 0, now - LATE_MS):
+                return state
+        return evolve(state, current=Attempt(due, attempt, process, now), count=self.count + 1)
+
+    def end(self, ended: Attempt, retries: int) -> Self:
+        """Record that the current attempt has returned or raised."""
+        if ended.error is not None and self.failures < retries:
+            return evolve(self, current=ended, failures=self.failures + 1, last=ended)
+        return evolve(self, current=None, failures=0, last=ended)
+
+    def _after(self, time: int) -> int:
+        for timetable, end in self.former:
+            if (due := timetable.after(time)) <= end:
+                return due
+            time = max(time, end)
+        return self.timetable.after(time)
+
+    def _latest(self, now: int) -> int:
+        """Return the last due time up to ``now``, without going through years of earlier ones."""
+        window = 1000
+        while now - window > self.next and self._after(now - window) > now:
+            window *= 2
+        latest = max(self.next, now - window)
+        while (following := self._after(latest)) <= now:
+            latest = following
+        return latest
+
+
+def encode(value: State | Attempt) -> str:
+    return orjson.dumps(asdict(value)).decode()
+
+
+def decode_attempt(value: Value) -> Attempt:
+    return _make(Attempt, orjson.loads(value))
+
+
+def history_key(name: str, count: int) -> str:
+    """Return the key of an attempt, which a later one overwrites."""
+    return f"{HISTORY}{name}/{count % HISTORY_LENGTH:02}"
+
+
+def _make(kind: type[T], found: dict[str, Any]) -> T:
+    """Ignore the fields of later releases."""
+    return kind(**{name: found[name] for name in fields_dict(kind) if name in found})  # type: ignore[arg-type]

@@ -1,0 +1,95 @@
+"""The due times of a schedule.  All times are milliseconds since 1970."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+from attrs import frozen
+
+from uring.client.arguments import check_seconds, check_text
+from uring.client.errors import InvalidValue
+
+EVERY_SECONDS_MIN, EVERY_SECONDS_MAX = 0.01, 366 * 24 * 3600
+_NICKNAMES = {
+    "@hourly": "0 * * * *",
+    "@daily": "0 0 * * *",
+    "@midnight": "0 0 * * *",
+    "@weekly": "0 0 * * 0",
+    "@monthly": "0 0 1 * *",
+    "@yearly": "0 0 1 1 *",
+    "@annually": "0 0 1 1 *",
+}
+
+
+@frozen
+class Timetable:
+    """A cron expression in a time zone, or the multiples of ``every`` milliseconds."""
+
+    cron: str | None
+    every: int | None
+    zone: str
+
+    def after(self, time: int) -> int:
+        """Return the first due time after ``time``.  Raises InvalidValue if there is none."""
+        if self.every is not None:
+            return (time // self.every + 1) * self.every
+        from cronsim import CronSim  # every blocking client imports this module
+
+        assert self.cron is not None
+        fields = self.cron.split()
+        # cronsim runs a job once on the days on which clocks change, but only with five fields.
+        before = datetime.fromtimestamp(time // 60_000 * 60 - 1, _zone(self.zone))
+        seconds = sorted(CronSim(self.cron, before).seconds)
+        for minute in CronSim(" ".join(fields[-5:]), before):
+            for second in seconds:
+                if (due := (int(minute.timestamp()) + second) * 1000) > time:
+                    return due
+        raise InvalidValue(f"the cron expression {self.cron!r} matches no date")
+
+    def as_datetime(self, time: int) -> datetime:
+        """Return the local time with a fixed offset.
+
+        With a ZoneInfo, the two times 02:30 of a night in autumn would compare as equal.
+        """
+        exact = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=time)
+        offset = exact.astimezone(_zone(self.zone)).utcoffset()
+        return exact.astimezone(timezone(offset or timedelta()))
+
+
+def make_timetable(
+    cron: str | None, every: float | timedelta | None, zone: str | ZoneInfo, now: int
+) -> Timetable:
+    """Return the timetable for the arguments of a user.  Raises ValueError or TypeError."""
+    if (cron is None) == (every is None):
+        raise InvalidValue('a schedule needs either cron, as in cron="0 3 * * *", or every=SECONDS')
+    name = check_text("zone", zone.key if isinstance(zone, ZoneInfo) else zone)
+    _zone(name)
+    if cron is None:
+        seconds = every.total_seconds() if isinstance(every, timedelta) else every
+        seconds = check_seconds("every", seconds, EVERY_SECONDS_MIN, EVERY_SECONDS_MAX)
+        return Timetable(None, round(seconds * 1000), name)
+    from cronsim import CronSimError
+
+    expression = " ".join(check_text("cron", cron).split())
+    timetable = Timetable(_NICKNAMES.get(expression.lower(), expression), None, name)
+    try:
+        timetable.after(now)
+    except CronSimError as error:
+        raise InvalidValue(
+            f"the cron expression {cron!r} is not valid: {str(error).lower()}; its fields are "
+            "minute, hour, day of the month, month and day of the week, as in '0 3 * * MON-FRI'"
+        ) from None
+    return timetable
+
+
+def _zone(name: str) -> tzinfo:
+    if name == "UTC":  # which needs no database
+        return UTC
+    try:
+        return ZoneInfo(name)
+    except (ZoneInfoNotFoundError, ValueError, OSError):
+        raise InvalidValue(
+            f"the time zone {name!r} is unknown; use a name such as 'Europe/Berlin', and install "
+            "the package tzdata if this machine has no time zones"
+        ) from None

@@ -1,0 +1,202 @@
+"""Settings: the keys with a prefix as a mapping that is kept up to date."""
+
+from __future__ import annotations
+
+from collections.abc import (
+    AsyncIterator,
+    Callable,
+    Hashable,
+    ItemsView,
+    Iterable,
+    Iterator,
+    KeysView,
+    Mapping,
+    ValuesView,
+)
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Any, Self
+
+from uring.client.arguments import check_text
+from uring.client.errors import InvalidType
+from uring.client.followed_keys import FollowedKeys
+from uring.client.keyspace import Item
+from uring.client.runtime.base import Condition, Task
+from uring.errors import Unavailable, UringError
+
+if TYPE_CHECKING:
+    from uring.client.base import BaseClient
+
+_MISSING: Any = object()
+
+
+class Settings(Mapping[str, Any]):
+    """The keys with a prefix, by :meth:`uring.client.Client.settings`; names lack the prefix.
+
+    ``async with`` reads them, and follows their changes.  Reading a value never asks a node.
+    """
+
+    _can_fork = True
+
+    def __init__(
+        self, client: BaseClient, prefix: str, decode: Callable[[Any], Any] | None
+    ) -> None:
+        if decode is not None and not callable(decode):
+            raise InvalidType(f"decode must be a function such as json.loads, not {decode!r}")
+        self._client, self._runtime = client, client._runtime
+        self._prefix, self._decode = check_text("prefix", prefix), decode
+        self._values: dict[str, Any] = {}
+        """Replaced at each change, so that no reader sees a part of a transaction."""
+        self._stored: dict[str, Item] = {}
+        self._revision = 0
+        self._is_filled = False
+        self._readers: dict[object, set[str]] = {}
+        """For each iteration over the changes, the names that it has not yielded yet."""
+        self._changed = Condition(self._runtime)
+        self._keys: FollowedKeys | None = None
+        self._following: Task[None] | None = None
+        self._loop: Hashable = None
+
+    def __getitem__(self, name: str) -> Any:
+        return self.snapshot()[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self.snapshot())
+
+    def __len__(self) -> int:
+        return len(self.snapshot())
+
+    def keys(self) -> KeysView[str]:
+        """Return the names of a :meth:`snapshot`."""
+        return self.snapshot().keys()
+
+    def values(self) -> ValuesView[Any]:
+        """Return the values of a :meth:`snapshot`."""
+        return self.snapshot().values()
+
+    def items(self) -> ItemsView[str, Any]:
+        """Return the names and values of a :meth:`snapshot`."""
+        return self.snapshot().items()
+
+    def snapshot(self) -> Mapping[str, Any]:
+        """Return all values of one revision, as a mapping that never changes."""
+        if not self._is_filled:
+            raise RuntimeError("settings are read within `with`, or after start()")
+        self._follow_after_fork()
+        return MappingProxyType(self._values)
+
+    @property
+    def revision(self) -> int:
+        """The revision of the values."""
+        return self._revision
+
+    @property
+    def is_current(self) -> bool:
+        """Whether a node sends the changes now.  Otherwise, the values are the last known ones."""
+        self._follow_after_fork()
+        return self._keys is not None and self._keys.is_current
+
+    async def changes(self) -> AsyncIterator[set[str]]:
+        """Iterate over the sets of names that have changed, until the settings are closed.
+
+        A slow reader gets the names of several transactions together.
+        """
+        self.snapshot()
+        reader = object()
+        unread = self._readers[reader] = set[str]()
+        try:
+            while await self._changed.until(lambda: unread or self._is_over()) and unread:
+                names = set(unread)
+                unread.clear()
+                yield names
+        finally:
+            del self._readers[reader]
+        if self._following is not None:
+            self._following.result()
+
+    async def __aenter__(self) -> Self:
+        return await self.start()
+
+    async def __aexit__(self, *raised: object) -> None:
+        await self.close()
+
+    async def start(self) -> Self:
+        """Read the values, and follow them until :meth:`close`.  Raises UringError."""
+        if self._following is not None:
+            raise RuntimeError("this object is in use; call client.settings() again")
+        following = self._begin()
+        try:
+            timeout = self._client.timeout
+            if not await self._changed.until(self._has_begun, timeout):
+                raise Unavailable(f"no node has sent the keys {self._prefix!r} in {timeout:g} s")
+            if following.is_done:
+                following.result()
+        except BaseException:
+            await self.close()
+            raise
+        return self
+
+    async def close(self) -> None:
+        """Stop following the changes; the last values can still be read."""
+        following, self._following, self._keys = self._following, None, None
+        if following is not None and not self._runtime.has_ended(self._loop):
+            following.cancel()
+            self._changed.notify()
+
+    def _has_begun(self) -> bool:
+        return self._is_over() or (self._keys is not None and self._keys.is_filled)
+
+    def _is_over(self) -> bool:
+        return self._following is None or self._following.is_done
+
+    def _begin(self) -> Task[None]:
+        self._loop, self._changed = self._runtime.current_loop(), Condition(self._runtime)
+        keys = self._keys = FollowedKeys(self._client, self._prefix)
+        self._following = self._runtime.start(self._follow(keys), self._changed.notify)
+        return self._following
+
+    def _follow_after_fork(self) -> None:
+        runtime = self._runtime
+        if not self._is_over() and runtime.has_ended(self._loop) and runtime.current_loop():
+            self._begin()
+
+    async def _follow(self, changes: FollowedKeys) -> None:
+        try:
+            async with changes:
+                async for keys, changed in changes:
+                    self._revision = changes.revision
+                    # The first result does not name what was deleted since an earlier watch.
+                    self._apply(keys, {*changed, *self._stored.keys() - keys.keys()})
+        except UringError as error:
+            text = "the settings {prefix} are not followed any more: {error}"
+            self._runtime.log.warn(text, prefix=self._prefix, error=error)
+            raise
+
+    def _apply(self, keys: dict[str, Item], changed: Iterable[str]) -> None:
+        values, names = dict(self._values), set()
+        for key in sorted(changed):
+            name, item, before = (
+                key[len(self._prefix) :],
+                keys.get(key),
+                self._stored.pop(key, None),
+            )
+            if item is None:
+                if values.pop(name, _MISSING) is not _MISSING:
+                    names.add(name)
+                continue
+            self._stored[key] = item
+            is_new = before is None or before.value != item.value
+            if is_new and (value := self._decoded(item)) is not _MISSING:
+                values[name] = value
+                names.add(name)
+        self._values, self._is_filled = values, True
+        for unread in self._readers.values():
+            unread |= names
+        self._changed.notify()
+
+    def _decoded(self, item: Item) -> Any:
+        try:
+            return item.value if self._decode is None else self._decode(item.value)
+        except Exception as error:
+            text = "the new value of {key} cannot be decoded, and is ignored: {error!r}"
+            self._runtime.log.warn(text, key=item.key, error=error)
+            return _MISSING
