@@ -1,0 +1,95 @@
+"""The due times of schedules, and which of them run."""
+
+from datetime import datetime
+
+from attrs import evolve
+from twisted.trial.unittest import SynchronousTestCase
+
+from uring.client.schedules.state import State, encode
+from uring.client.schedules.timetable import make_timetable
+
+
+def ms(text):
+    return round(datetime.fromisoformat(text).timestamp() * 1000)
+
+
+def every(seconds):
+    return make_timetable(None, seconds, "UTC", 0)
+
+
+def run_all(state, now, missed="all", offered_since=0):
+    """Return the due times that run at the time ``now``, and the state afterwards."""
+    dues = []
+    while state.pending <= now:
+        state = State.decode(encode(state.begin(now, "me", missed, offered_since)))
+        if state.current is not None:
+            dues.append(state.current.due)
+            state = state.end(evolve(state.current, ended=now), 0)
+    return dues, state
+
+
+class TimetableTests(SynchronousTestCase):
+    def test_clock_changes(self):
+        """A job at 02:30 runs once on both days, however often its processes look."""
+        expected = {
+            "2027-03-28": "2027-03-28T03:00:00+02:00",
+            "2026-10-25": "2026-10-25T02:30:00+02:00",
+        }
+        for cron in ("30 2 * * *", "0 30 2 * * *"):
+            timetable = make_timetable(cron, None, "Europe/Berlin", 0)
+            for day, due in expected.items():
+                begin = ms(f"{day}T00:00+02:00")
+                found = {timetable.after(begin + minute * 60_000) for minute in range(360)}
+                times = [timetable.as_datetime(each).isoformat() for each in found]
+                self.assertEqual([each for each in times if each.startswith(day)], [due])
+
+    def test_repeated_hour(self):
+        """An hourly job runs in both hours, whose times differ."""
+        timetable = make_timetable("30 * * * *", None, "Europe/Berlin", 0)
+        first = timetable.after(ms("2026-10-25T02:00+02:00"))
+        second = timetable.after(first)
+        self.assertEqual(second - first, 3_600_000)
+        self.assertLess(timetable.as_datetime(first), timetable.as_datetime(second))
+
+    def test_seconds(self):
+        timetable = make_timetable("*/20 * * * * *", None, "UTC", 0)
+        self.assertEqual([timetable.after(it) for it in (60_000, 100_000)], [80_000, 120_000])
+
+    def test_refused(self):
+        for cron, seconds, zone, reason in (
+            ("61 * * * *", None, "UTC", "bad minute"),
+            ("* * *", None, "UTC", "number of fields"),
+            ("0 0 31 2 *", None, "UTC", "day-of-month"),
+            ("* * * * *", None, "Europe", "unknown"),
+            ("* * * * *", 1, "UTC", "either"),
+            (None, 0, "UTC", "every must"),
+        ):
+            error = self.assertRaises(ValueError, make_timetable, cron, seconds, zone, 0)
+            self.assertIn(reason, str(error))
+
+
+class StateTests(SynchronousTestCase):
+    def test_missed(self):
+        state = State(every(1), 1000)
+        self.assertEqual(run_all(state, 3500)[0], [1000, 2000, 3000])
+        self.assertEqual(run_all(state, 10**12 + 500, "last")[0], [10**12])
+        self.assertEqual(run_all(state, 3500, "none", offered_since=3400)[0], [])
+        self.assertEqual(run_all(state, 3500, "none", offered_since=2900)[0], [3000])
+
+    def test_change_keeps_waiting_times(self):
+        state = State(every(1), 1000).with_timetable(every(5), 2500)
+        dues, state = run_all(state.with_timetable(every(3), 7000), 12_000)
+        self.assertEqual((dues, state.former), ([1000, 2000, 5000, 9000, 12_000], ()))
+
+    def test_change_by_a_slow_clock(self):
+        """A time that has run is not due again."""
+        _, state = run_all(State(every(2), 2000), 4000)
+        self.assertEqual(state.with_timetable(every(1), 2500).next, 5000)
+
+    def test_retries(self):
+        state, now, attempts = State(every(60), 60_000), 60_000, []
+        while (now := state.pending) < 120_000:
+            state = state.begin(now, "me", "last", 0)
+            attempts.append((state.current.attempt, state.current.due, now))
+            state = state.end(evolve(state.current, ended=now, error="no"), 2)
+        self.assertEqual(attempts, [(1, 60_000, 60_000), (2, 60_000, 61_000), (3, 60_000, 63_000)])
