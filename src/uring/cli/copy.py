@@ -78,7 +78,8 @@ class Copy:
             if error.status not in (HTTPStatus.BAD_REQUEST, HTTPStatus.REQUEST_ENTITY_TOO_LARGE):
                 raise
             if len(batch) == 1:
-                self.refused[self._prefix + batch[0]["key"]] = str(error)
+                key = self._prefix + batch[0]["key"]
+                self.refused[key] = str(error)
             else:
                 for each in batch:
                     self._store([each])
