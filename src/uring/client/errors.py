@@ -90,6 +90,13 @@ def tls_failed(endpoint: str, reason: str) -> TlsFailed:
     )
 
 
+def standard_tls_failure(endpoint: str, cause: BaseException | None) -> TlsFailed | None:
+    """Return the error for an exception of the module ``ssl``, unless the connection was closed."""
+    reason = getattr(cause, "verify_message", None) or getattr(cause, "reason", None)
+    is_tls = type(cause).__module__ == "ssl" and reason and "EOF" not in reason
+    return tls_failed(endpoint, str(reason)) if is_tls else None
+
+
 def error_from(status: int, answer: Any) -> UringError:
     """Return the exception for an answer of 400 or more.
 

@@ -48,7 +48,10 @@ class KeyCalls:
             fields["revision"] = check_number("revision", revision)
         if stale:
             fields["consistency"] = "stale"
-        answer = await self._run(Command("Look" if detail else "Get", fields))
+        name = "Get"
+        if detail:
+            name = "Look"
+        answer = await self._run(Command(name, fields))
         if answer.expect(200, 404).code == 404:
             return None
         return parse_item(answer.data) if detail else from_json(answer.data)

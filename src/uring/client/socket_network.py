@@ -9,7 +9,7 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
 from uring.client.endpoints import SECURE, host_and_port
-from uring.client.errors import tls_failed, unreachable
+from uring.client.errors import standard_tls_failure, unreachable
 from uring.client.network import Receiver, Stream
 from uring.client.runtime.base import Future, Runtime
 from uring.client.transport import Answer, Request
@@ -59,9 +59,7 @@ class SocketNetwork(ABC):
             raise self.tls_failure(endpoint, error) or unreachable(endpoint, error) from error
 
     def tls_failure(self, endpoint: str, error: BaseException | None) -> Exception | None:
-        reason = getattr(error, "verify_message", None) or getattr(error, "reason", None)
-        is_tls = type(error).__module__ == "ssl" and reason and "EOF" not in reason
-        return tls_failed(endpoint, str(reason)) if is_tls else None
+        return standard_tls_failure(endpoint, error)
 
     async def _connect(self, endpoint: str, receiver: Receiver, timeout: float) -> Stream:
         opened: Future[socket.socket] = self._runtime.future()
