@@ -105,7 +105,10 @@ class SharedTransport(Transport):
         await self._runtime.sleep(seconds)
 
     async def _send(self, request: Request, endpoint: str, limit: float) -> Answer:
-        return await self.network.send(request, self._authorization, endpoint, limit)
+        answer = await self.network.send(request, self._authorization, endpoint, limit)
+        if self._is_closed:
+            await self.network.close()
+        return answer
 
     def _deliver(self, request: Call, endpoint: str, limit: float) -> Awaitable[Answer]:
         if not isinstance(request, Command):

@@ -1,0 +1,63 @@
+"""Watches."""
+
+from tests.client.all_classes.base import for_all_classes
+from tests.support.patience import WAIT_SECONDS
+from uring.client import Snapshot, put_op
+from uring.client import watch as watching
+from uring.errors import BadRequest
+
+
+def key_of(change):
+    return change.event["Put"]["key"]
+
+
+@for_all_classes(fallbacks=True)
+class WatchTests:
+    def test_from_now_on(self):
+        """A watch gets the changes after the beginning of its block, and only those."""
+        self.client.put("a/0", "x")
+        with self.client.watch(prefix="a/") as watch, self.client.watch(prefix="a/") as same:
+            self.client.put("b", "x")
+            revision = self.client.put("a/1", "x")
+            self.assertEqual((key_of(next(watch)), watch.next), ("a/1", revision + 1))
+            self.assertEqual(key_of(same.read(WAIT_SECONDS)), "a/1")
+            self.assertIsNone(watch.read(0.01))
+        self.assertIsNone(next(watch, None))
+
+    def test_snapshot(self):
+        self.client.put("a/0", "x")
+        with self.client.watch(prefix="a/", snapshot=True) as watch:
+            first = next(watch)
+            self.assertIsInstance(first, Snapshot)
+            self.assertEqual([item["key"] for item in first.items], ["a/0"])
+
+    def test_lost_connections(self):
+        """Each change comes once, in order."""
+        other = self.new_client()
+        with self.client.watch(prefix="a/") as watch:
+            for round_ in range(3):
+                self.relay.cut()
+                keys = [f"a/{round_}/{n}" for n in range(3)]
+                other.txn(then=[put_op(key, "x") for key in keys])
+                self.assertEqual([key_of(next(watch)) for _ in keys], keys)
+
+    def test_slow_reader(self):
+        """A reader that is behind misses nothing, and does not hold up calls."""
+        self.patch(watching, "WAITING_MAX", 4)
+        keys = [f"a/{n:02}" for n in range(30)]
+        with self.client.watch(prefix="a/") as watch:
+            self.client.txn(then=[put_op(key, "x") for key in keys[:20]])
+            for key in keys[20:]:
+                self.client.put(key, "x")
+            self.assertEqual([key_of(next(watch)) for _ in keys], keys)
+
+    def test_refused(self):
+        with self.client.watch("nothing") as watch:
+            self.assertRaises(BadRequest, next, watch)
+
+    def test_closed_client(self):
+        """Closing the client ends a watch that another thread reads."""
+        with self.client.watch(prefix="a/") as watch:
+            reading = self.in_thread(next, watch, "the end")
+            self.client.close()
+            self.assertEqual(reading.result(WAIT_SECONDS), "the end")

@@ -1,0 +1,199 @@
+"""The client within programs that fork, get signals, or use gevent, uvloop, anyio or etcd."""
+
+import os
+import sys
+import textwrap
+from importlib.util import find_spec
+
+from twisted.internet.utils import getProcessOutputAndValue
+from twisted.trial.unittest import SkipTest
+
+from tests.engine.test_engines import run_etcd
+from tests.integration.base import ProcessTestCase
+from tests.selection import slow
+
+HEAD = """
+import os, signal, sys, time
+address = sys.argv[1]
+
+def in_child(check):
+    pid = os.fork()
+    if not pid:
+        try:
+            check()
+        except BaseException:
+            sys.excepthook(*sys.exc_info())
+            os._exit(1)
+        os._exit(0)
+    assert os.waitpid(pid, 0)[1] == 0
+"""
+
+EVERYTHING = """
+    from uring.client.sync import Client
+    with Client(address, timeout=60) as client:
+        with client.watch(prefix="k") as watch, client.lock("jobs") as lock:
+            assert lock.put("k", b"\\xff") == next(watch).revision
+        def use():
+            with client, client.lock("jobs"):
+                assert client.get("k") == b"\\xff"
+        in_child(use)
+        jobs = client.partitions("jobs", 1)
+        jobs.run(lambda part: (part.put("part", "done"), jobs.stop()))
+
+    import asyncio, uring.client.asyncio
+    async def main():
+        async with uring.client.asyncio.Client(address, timeout=60) as client:
+            async with client.lock("jobs"):
+                assert await client.get("part") == "done"
+    asyncio.run(main())
+    assert "twisted" not in sys.modules
+"""
+
+
+@slow
+class HostTests(ProcessTestCase):
+    async def check(self, script, needs=None, address=None):
+        """Run a program, which must end without an error or a warning."""
+        if needs and not find_spec(needs):
+            raise SkipTest(f"{needs} is not installed")
+        address = address or (await self.shared(1)).servers[0].address
+        words = ["-c", HEAD + textwrap.dedent(script), address]
+        warnings = {"PYTHONWARNINGS": "ignore::DeprecationWarning"}  # about forks beside threads
+        found = await getProcessOutputAndValue(sys.executable, words, env=os.environ | warnings)
+        self.assertEqual((found[1].decode(), found[2]), ("", 0))
+
+    async def test_without_twisted(self):
+        await self.check(EVERYTHING)
+
+    async def test_etcd(self):
+        (server,) = run_etcd()
+        await self.check(EVERYTHING, address=f"etcd://{server.endpoint}/hosts")
+
+    async def test_fork(self):
+        """A child holds nothing of its parent, releases nothing, and takes its own locks."""
+        await self.check("""
+            from uring.client.sync import Client, LockTimeout
+            client = Client(address, timeout=60)
+            def child():
+                assert not lock.is_held and lock.wait_lost()
+                lock.__exit__(None, None, None)
+                try:
+                    client.lock("jobs", wait=0).acquire()
+                except LockTimeout:
+                    with client.lock("other"):
+                        pass
+                else:
+                    raise AssertionError("two holders")
+                client.close()
+            with client.lock("jobs") as lock:
+                in_child(child)
+                lock.put("still", "held")
+        """)
+
+    async def test_sigterm(self):
+        """It stops the partitions, reaches the former handler, and ends a forked child."""
+        await self.check("""
+            import multiprocessing
+            from uring.client.sync import Client
+            codes = []
+            def work(part):
+                child = multiprocessing.get_context("fork").Process(target=time.sleep, args=[60])
+                child.start()
+                child.terminate()
+                child.join()
+                codes.append(child.exitcode)
+                os.kill(os.getpid(), signal.SIGTERM)
+                part.wait_lost()
+            client = Client(address, timeout=60)
+            client.partitions("jobs", 1).run(work)
+            assert codes == [-signal.SIGTERM], codes
+            assert signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+
+            server = lambda *about: codes.append("server")
+            signal.signal(signal.SIGTERM, server)
+            client.partitions("jobs").run(
+                lambda part: (os.kill(os.getpid(), signal.SIGTERM), part.wait_lost())
+            )
+            assert codes[1:] == ["server"] and signal.getsignal(signal.SIGTERM) is server
+        """)
+
+    async def test_interrupted(self):
+        """Ctrl-C ends the wait for a lock, and leaves no key."""
+        await self.check("""
+            import threading
+            from uring.client.sync import Client
+            client = Client(address, timeout=60)
+            def interrupt():
+                while len(client.page("jobs/").items) < 2:
+                    time.sleep(0.01)
+                os.kill(os.getpid(), signal.SIGINT)
+            signal.signal(signal.SIGINT, signal.default_int_handler)
+            with client.lock("jobs") as lock:
+                threading.Thread(target=interrupt).start()
+                try:
+                    client.lock("jobs").acquire()
+                except KeyboardInterrupt:
+                    pass
+                assert [item.key for item in client.keys("jobs/")] == [lock.key]
+        """)
+
+    async def test_gevent(self):
+        """As under gunicorn --preload: the client is used, and then a child patches the library."""
+        script = """
+            from uring.client.sync import Client
+            client = Client(address, timeout=60)
+            client.put("n", "0")
+            def add():
+                with client.lock("jobs"):
+                    client.put("n", str(int(client.get("n")) + 1))
+            def child():
+                import gevent.monkey
+                gevent.monkey.patch_all(ssl=False)
+                gevent.joinall([gevent.spawn(add) for _ in range(20)], raise_error=True)
+            in_child(child)
+            assert client.get("n") == "20"
+        """
+        await self.check(script, needs="gevent")
+
+    async def test_uvloop_and_anyio(self):
+        """A cancelled scope waits for the thread of a holder, and then releases the lock."""
+        script = """
+            import anyio, importlib.util
+            from uring.client.asyncio import Client
+            client, steps = Client(address, timeout=60), []
+            def job(scope, loop):
+                loop.call_soon_threadsafe(scope.cancel)
+                time.sleep(0.2)
+                steps.append("ended")
+            async def main():
+                import asyncio
+                with anyio.CancelScope() as scope:
+                    async with client.lock("jobs") as lock:
+                        await lock.to_thread(job, scope, asyncio.get_running_loop())
+                assert scope.cancelled_caught and steps.pop() == "ended"
+                assert not (await client.page("jobs/")).items
+            anyio.run(main)
+            has_uvloop = bool(importlib.util.find_spec("uvloop"))
+            anyio.run(main, backend_options={"use_uvloop": has_uvloop})
+        """
+        await self.check(script, needs="anyio")
+
+    async def test_lost_during_blocking_code(self):
+        """The end of a block or of run() reports a loss that no timer has noticed yet."""
+        await self.check("""
+            import asyncio
+            from uring.client.asyncio import Client, LockLost
+            async def block():
+                time.sleep(2)
+            async def with_block(lock):
+                await block()
+            async def main():
+                for use in (with_block, lambda lock: lock.run(block())):
+                    try:
+                        async with Client(address, timeout=60).lock("jobs", ttl=2) as lock:
+                            await use(lock)
+                    except LockLost:
+                        continue
+                    raise AssertionError("not reported")
+            asyncio.run(main())
+        """)
