@@ -98,11 +98,13 @@ class Trial:
                 await deferLater(self.reactor, 0.002)
             if event == "kill":
                 await self._kill()
-            elif watch._socket is not None:
+            elif watch._feed.is_open:
                 self.dropped += 1
+                transport = watch._client._transport
+                for connection in list(transport._connections):
+                    connection.socket.abort()
                 for _ in range(self.chance.randrange(3)):
-                    watch._client.move_on()
-                watch._socket.drop()
+                    transport.move_on()
 
     async def _kill(self) -> None:
         server = self.chance.choice(self.cluster.servers)
