@@ -165,7 +165,7 @@ class CommandTests(CommandTestCase):
         self.assertEqual(set(told["errors"]) - {"Unreachable"}, set())
         await self.uring("bench", "--clients", "1", "--seconds", "0.1", code=6)  # only a pause
         self.endpoints = cluster.servers[0].address
-        await self.uring("bench", "--seconds", "0.3", "--reads", "0", "--size", "1000")
+        await self.uring("bench", "--seconds", "5", "--reads", "0", "--size", "1000")
         self.assertEqual(await self.uring("list", "--keys"), "uring-bench/mine\n")
         self.assertEqual(await self.uring("bench", "--clean"), "1 keys removed\n")
         await self.uring("bench", "--prefix", "", code=2)
