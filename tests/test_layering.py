@@ -91,6 +91,7 @@ PACKAGES: dict[str, tuple[str, ...]] = {
         "uring.store",
     ),
     "uring.testing": ("uring.engine", "uring.errors", "uring.server"),
+    "uring.pytest_plugin": ("uring.client", "uring.errors", "uring.testing"),
     "uring.service": ("uring.server",),
     "uring.options": ("uring.server",),
     "uring.recover": ("uring.cli",),

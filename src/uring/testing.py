@@ -58,6 +58,15 @@ class TestingNode:
     def engine(self) -> Engine:
         return self._service.engine
 
+    async def suspend(self) -> None:
+        """Stop the node until :meth:`resume`, and keep its data."""
+        await self._service.stopService()
+
+    async def resume(self) -> None:
+        """Start the node again at the same addresses."""
+        self._service.startService()
+        await self._service.wait_until_ready()
+
     async def stop(self) -> None:
         """Stop the node, and delete its data."""
         await self._service.stopService()

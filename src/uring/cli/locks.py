@@ -14,7 +14,7 @@ from uring.cli.settings import Parsed
 from uring.client import Client, Leader
 from uring.client.locks import check_name
 
-_TTL = click.option(
+TTL = click.option(
     "--ttl",
     type=click.FloatRange(1, 30 * 24 * 3600),
     default=10.0,
@@ -30,14 +30,18 @@ _WAIT = click.option(
 )
 
 
-_name = click.argument("name", type=Parsed("name", check_name))
+NAME = click.argument("name", type=Parsed("name", check_name))
 
 
 @click.command()
-@_name
+@NAME
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
-@_TTL
+@TTL
 @_WAIT
+@click.option(
+    "--limit", type=click.IntRange(1, 2**63 - 1), metavar="N", help="Allow up to N holders."
+)
+@click.option("--shared", is_flag=True, help="Hold the lock as one of any number of readers.")
 @with_client
 async def lock(
     client: Client,
@@ -46,26 +50,29 @@ async def lock(
     command: tuple[str, ...],
     ttl: float,
     wait: float | None,
+    limit: int | None,
+    shared: bool,
 ) -> None:
     """Run COMMAND while holding the lock NAME.
 
     For example: uring lock backup -- ./backup.sh
 
-    Only one process at a time can hold a lock.  The exit code is that of COMMAND.  If the lock is
-    lost, COMMAND is stopped (SIGTERM, then SIGKILL after ten seconds), and the exit code is 7.
+    Without --limit or --shared, only one process at a time can hold a lock.  The exit code is that
+    of COMMAND.  If the lock is lost, COMMAND is stopped (SIGTERM, then SIGKILL after ten seconds),
+    and the exit code is 7.
 
     COMMAND gets the fencing token in the variable URING_LOCK_TOKEN, and the key of the lock in
     URING_LOCK_KEY.  Without COMMAND, both are printed, and the lock is held until Ctrl-C.
     """
-    await hold(client.lock(name, ttl, wait=wait), command, settings)
+    await hold(client.lock(name, ttl, wait=wait, limit=limit, shared=shared), command, settings)
 
 
 @click.command()
-@_name
+@NAME
 @click.argument("value", required=False)
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 @click.option("--listen", is_flag=True, help="Print the leader, and every change, until Ctrl-C.")
-@_TTL
+@TTL
 @_WAIT
 @with_client
 async def elect(

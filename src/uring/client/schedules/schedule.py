@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import traceback
 from collections.abc import Awaitable, Callable
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, get_args
@@ -115,6 +114,11 @@ class Schedule:
         self._serving: Task[None] | None = None
         self._run: Run | None = None
         self._is_awake = self._is_stopping = self._is_cancelled = False
+
+    @property
+    def is_stopping(self) -> bool:
+        """Whether this process waits for its job in order to stop; a long job may hurry then."""
+        return self._is_stopping
 
     # -- running ---------------------------------------------------------------------------------
 
@@ -406,5 +410,5 @@ async def _hurry(runtime: Runtime, schedules: list[Schedule]) -> None:
 def _describe(error: BaseException | None) -> str | None:
     if error is None or (isinstance(error, SystemExit) and not error.code):
         return None
-    text = "".join(traceback.format_exception_only(error)).strip()[:ERROR_LENGTH]
+    text = f"{type(error).__name__}: {error}".removesuffix(": ")[:ERROR_LENGTH]
     return text.encode(errors="replace").decode()  # JSON has no lone surrogates

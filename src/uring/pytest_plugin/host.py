@@ -1,0 +1,35 @@
+"""The program that runs the nodes of ``uring_node``, and answers each line of its input."""
+
+from __future__ import annotations
+
+import json
+import sys
+from typing import Any
+
+from twisted.internet.task import react
+from twisted.internet.threads import deferToThread
+
+from uring.testing import TestingNode, start_node
+
+
+async def serve(reactor: Any) -> None:
+    node: TestingNode | None = None
+    try:
+        while command := (await deferToThread(sys.stdin.readline)).strip():
+            if command == "create":
+                node = await start_node()
+            assert node is not None
+            if command == "stop":
+                await node.suspend()
+            elif command == "start":
+                await node.resume()
+            elif command == "remove":
+                await node.stop()
+            print(json.dumps([node.endpoint, node.etcd]), flush=True)
+    finally:
+        if node is not None:
+            await node.stop()
+
+
+if __name__ == "__main__":
+    react(serve)

@@ -1,0 +1,86 @@
+"""The node of a test, as the test sees it."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any, Self
+
+from attrs import frozen
+
+from uring.client.lock_queue import is_lock_key
+from uring.client.shared_locks import limit_of
+from uring.client.sync import Client
+from uring.errors import NotFound
+
+
+class Host:
+    """A process that runs the nodes, one after the other.
+
+    In the process of the tests, the reactor would conflict with forks, gevent and other reactors.
+    """
+
+    def __enter__(self) -> Self:
+        self._process = subprocess.Popen(
+            [sys.executable, "-P", "-m", "uring.pytest_plugin.host"],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+            start_new_session=True,  # after Ctrl-C, the tests still clean up
+        )
+        return self
+
+    def __exit__(self, *raised: object) -> None:
+        self._process.communicate("\n")  # a forked child may keep the pipe open
+
+    def ask(self, command: str) -> Any:
+        assert self._process.stdin is not None and self._process.stdout is not None
+        print(command, file=self._process.stdin, flush=True)
+        answer = self._process.stdout.readline()
+        if not answer:
+            raise RuntimeError("the process of uring_node has ended; its error is on stderr")
+        return json.loads(answer)
+
+    @contextmanager
+    def node(self) -> Iterator[UringNode]:
+        endpoint, etcd = self.ask("create")
+        try:
+            yield UringNode(endpoint, etcd, self)
+        finally:
+            self.ask("remove")
+
+
+@frozen
+class UringNode:
+    endpoint: str
+    """The "host:port" for uring's clients."""
+    etcd: str
+    """The "host:port" for etcd's clients."""
+    _host: Host
+
+    def take_away(self, lock_name: str) -> None:
+        """End the leases of the holders of a lock, or of the leader of an election.
+
+        Raises NotFound if there is none.
+        """
+        with Client(self.endpoint) as client:
+            queue = [it for it in client.keys(f"{lock_name}/") if is_lock_key(lock_name, it)]
+            if not queue:
+                raise NotFound(f"nobody holds the lock {lock_name!r}")
+            limit = float("inf")
+            for position, item in enumerate(sorted(queue, key=lambda item: item.created), 1):
+                limit = min(limit, limit_of(item.value))
+                if position <= limit:
+                    client.revoke(item.lease)
+
+    @contextmanager
+    def unreachable(self) -> Iterator[None]:
+        """Stop the node within the block; it then starts again with its keys and leases."""
+        self._host.ask("stop")
+        try:
+            yield
+        finally:
+            self._host.ask("start")
