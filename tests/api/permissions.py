@@ -112,6 +112,7 @@ ROUTES: list[tuple[str, str, Any, str, bool]] = [
     ("GET", "/mring/vnode/0", None, READ, True),
     ("GET", "/mring/handoff", None, READ, True),
     ("GET", "/partitions", None, READ, False),
+    ("GET", "/schedules", None, READ, False),
     ("POST", "/mring/plan", {"add": ["n1"]}, READ, True),
     ("POST", "/mring/commit", {"plan": PLAN}, WRITE, False),
     ("POST", "/mring/handoff/limits", {"per_node": 4, "in_all": 64}, ADMIN, False),

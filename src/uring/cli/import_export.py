@@ -50,7 +50,7 @@ class Record:
         if self.running is not None:
             return self.running
         is_lock = self.ttl is not None and running_keys.resembles_lock_key(key, bool(self.value))
-        return is_lock or running_keys.is_worker_key(key)
+        return is_lock or running_keys.is_running(key, 0)
 
     def json(self) -> dict[str, Any]:
         optional = {"ttl": self.ttl, "running": self.running}

@@ -20,7 +20,7 @@ LOCK_DIGITS = 16
 
 def is_running(key: bytes, lease: int) -> bool:
     """Tell whether a key that is attached to ``lease``, 0 for none, stands for a process."""
-    return is_lock_key(key, lease) or is_worker_key(key)
+    return is_lock_key(key, lease) or is_worker_key(key) or is_run_key(key)
 
 
 def is_lock_key(key: bytes, lease: int) -> bool:
@@ -32,6 +32,14 @@ def is_lock_key(key: bytes, lease: int) -> bool:
 def is_worker_key(key: bytes) -> bool:
     """Tell whether a key stands for a worker, or for its ownership of a partition."""
     return _WORKER.fullmatch(key) is not None
+
+
+def is_run_key(key: bytes) -> bool:
+    """Tell whether a key stands for the present run of a schedule.
+
+    The processes of schedules, and the members of groups, have keys in the form of a lock's.
+    """
+    return key.startswith(b"schedules/live/run/")
 
 
 def resembles_lock_key(key: bytes, has_value: bool) -> bool:

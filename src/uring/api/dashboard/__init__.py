@@ -22,6 +22,7 @@ SCRIPTS = (
     "page",
     "partitions",
     "ring",
+    "schedules",
     "timeline",
 )
 POLICY = (

@@ -7,6 +7,7 @@ import { allow, list } from "./keys.js";
 import { drawMembers, drawSummary, measure } from "./members.js";
 import { $, ask, keyText, log, roleText, shown, SignInNeeded, token, Unreachable, write } from "./page.js";
 import { drawPartitions, partitionProblems } from "./partitions.js";
+import { drawSchedules, scheduleProblems } from "./schedules.js";
 import { drawRing, ringChanged, ringProblems } from "./ring.js";
 import { drawTimeline, span } from "./timeline.js";
 
@@ -78,7 +79,7 @@ function drawAll([status, cluster, findings, timeline]) {
   $("node").title = it.unavailable ?? "";
   write("footer", `uring ${it.version} · ${it.cluster ? `cluster ${it.cluster.slice(0, 8)}` : "no cluster"} · revision ${it.revision}`);
   $("content").classList.toggle("stranger", !it.cluster); // which has nothing else to show
-  drawFindings(lasting(findings.body.findings), ringProblems() + partitionProblems());
+  drawFindings(lasting(findings.body.findings), ringProblems() + partitionProblems() + scheduleProblems());
   $("content").classList.toggle("without-members", Boolean(it.engine)); // the data is in etcd
   if (!it.engine) {
     drawMembers(cluster.body);
@@ -87,7 +88,7 @@ function drawAll([status, cluster, findings, timeline]) {
     measure(cluster.body);
   }
   const isTurn = round % SLOW_ROUNDS === 0;
-  if (isTurn) { drawRing(); drawPartitions(); drawHolders(); }
+  if (isTurn) { drawRing(); drawPartitions(); drawSchedules(); drawHolders(); }
   if (isTurn || it.revision !== revision) list();
   revision = it.revision;
   round += 1;

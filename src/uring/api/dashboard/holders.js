@@ -16,7 +16,17 @@ function row(sign, name, holder, each) {
   return made;
 }
 
-// Of those with the same name, the smallest token has the lock, and the others wait for it.
+// The number of holders at the head of a queue, each of which tolerates some others; see RECIPES.md.
+function holders(queue) {
+  let limit = Infinity;
+  return queue.filter(({ lock }, place) => {
+    const mark = /^uring:(?:shared|limit=(\d+)) /.exec(lock.value);
+    limit = Math.min(limit, mark ? Number(mark[1] ?? Infinity) : 1);
+    return place < limit;
+  }).length;
+}
+
+// Of those with the same name, the smallest tokens have the lock, and the others wait for it.
 function locks(leases) {
   const queues = new Map();
   for (const each of leases.filter(({ lock }) => lock)) {
@@ -25,8 +35,12 @@ function locks(leases) {
   }
   return [...queues].sort(([one], [other]) => one < other ? -1 : 1).map(([name, queue]) => {
     queue.sort((one, other) => one.lock.token - other.lock.token);
-    const waiting = queue.length - 1;
-    return row("lock", name, `${queue[0].lock.value || "held"}${waiting ? ` · ${waiting} waiting` : ""}`, queue[0]);
+    if (/^(groups\/|schedules\/live\/worker$)/.test(name)) { // these have the keys of a lock, but nobody waits
+      return row("key", name, `${queue.length} ${queue.length > 1 ? "processes" : "process"}`, queue[0]);
+    }
+    const held = holders(queue);
+    const waiting = queue.length - held;
+    return row("lock", name, `${held > 1 ? `${held} holders` : queue[0].lock.value || "held"}${waiting ? ` · ${waiting} waiting` : ""}`, queue[0]);
   });
 }
 

@@ -77,6 +77,8 @@ class ProbeResult:
     write_error: str = ""
     partitions: tuple[Mapping[str, Any], ...] = ()
     """The answer to GET /partitions."""
+    schedules: tuple[Mapping[str, Any], ...] = ()
+    """The answer to GET /schedules."""
     ring_nodes: tuple[Mapping[str, Any], ...] = ()
     """The workers of the ring, from GET /mring/handoff."""
     checks: tuple[str, ...] = ()

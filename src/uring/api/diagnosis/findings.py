@@ -32,6 +32,8 @@ class Kind(StrEnum):
     IDLE = "owner does not work"
     SEVERAL_OWNERS = "several owners"
     NOT_STOPPING = "work does not stop"
+    OVERDUE = "overdue run"
+    FAILED_RUN = "failed run"
     LAGGING = "lagging member"
     MEMBER_DOWN = "member down"
     NOT_RUNNING = "not running"

@@ -8,6 +8,7 @@ from typing import Any
 
 from uring.api.diagnosis.cluster_view import ProbeResult
 from uring.api.diagnosis.findings import Finding, Kind
+from uring.api.diagnosis.schedules import check_schedules
 
 STOP_SECONDS = 10.0
 """The time after which work that should stop, but has not ended, is reported."""
@@ -21,6 +22,7 @@ _WHY_IDLE = {
 def check_work(results: Sequence[ProbeResult]) -> Iterator[Finding]:
     """Yield the findings about work."""
     for result in results:
+        yield from check_schedules(result.schedules)
         for each in result.partitions:
             yield from _check_partitions(each)
             yield from _check_owners(each)

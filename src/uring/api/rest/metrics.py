@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from typing import Any
 
@@ -118,6 +118,24 @@ class NodeCollector(Collector):
         yield labelled("applied_index", text, "applied_index")
         text = "The last round trip to a peer"
         yield labelled("round_trip_seconds", text, "round_trip_ms", 0.001)
+
+
+@define(eq=False)
+class ScheduleCollector(Collector):
+    schedules: Sequence[Mapping[str, Any]]
+    """As in GET /schedules."""
+
+    def collect(self) -> Iterator[core.Metric]:
+        def labelled(name: str, text: str, value: Callable[[Any], float]) -> core.Metric:
+            values = {each["name"]: value(each) for each in self.schedules}
+            return _labelled(f"schedule_{name}", text, "name", values)
+
+        text = "How late a run is that has not started, or 0; only the leader has these metrics"
+        yield labelled("overdue_seconds", text, lambda it: it["overdue"])
+        text = "Whether the last run has failed"
+        yield labelled("failed", text, lambda it: bool(it["last"] and it["last"]["error"]))
+        yield labelled("paused", "Whether a schedule is paused", lambda it: it["paused"])
+        yield labelled("processes", "Processes that run a schedule", lambda it: it["processes"])
 
 
 def _gauge(name: str, text: str, value: float) -> core.Metric:

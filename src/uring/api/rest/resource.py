@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from functools import cache
 from importlib.resources import files
 from typing import Any, TypeAlias
@@ -18,7 +19,7 @@ from werkzeug import exceptions
 from uring.api.dashboard import Dashboard, page, wants_page
 from uring.api.rest.cluster import ClusterRoutes
 from uring.api.rest.keyspace import KeyspaceRoutes
-from uring.api.rest.metrics import CONTENT_TYPE, make_registry
+from uring.api.rest.metrics import CONTENT_TYPE, ScheduleCollector, make_registry
 from uring.api.rest.parameters import parse_query
 from uring.api.rest.ring import RingRoutes
 from uring.api.rest.routes import as_json, refuse, shielded, sized
@@ -26,7 +27,9 @@ from uring.api.rest.server_sent_events import serve_events
 from uring.api.schema import replies
 from uring.api.schema.arguments import Revision
 from uring.api.schema.asyncapi import asyncapi
+from uring.engine.requests import read
 from uring.errors import MethodNotAllowed, NotFound, UringError
+from uring.ring import schedule_views
 
 _log = Logger(namespace="uring.rest")
 
@@ -130,10 +133,21 @@ class Rest(KeyspaceRoutes, RingRoutes, ClusterRoutes, Dashboard):
         return as_json(request, 200, await shielded(self.gateway.probe_disk()))
 
     @app.route("/metrics", methods=["GET"])
-    def metrics(self, request: Request) -> bytes:
+    async def metrics(self, request: Request) -> bytes:
         if self._registry is None:
             self._registry = make_registry(self.gateway, lambda: self.counts(), self.bounds)
-        return sized(request, CONTENT_TYPE, generate_latest(self._registry))
+        schedules = ScheduleCollector(await self._measured_schedules())
+        text = generate_latest(self._registry) + generate_latest(schedules)
+        return sized(request, CONTENT_TYPE, text)
+
+    async def _measured_schedules(self) -> list[dict[str, Any]]:
+        """Return the schedules on the leader, or with etcd; a follower might have to wait."""
+        status = self.gateway.status()
+        if status["role"] in ("Leader", "Gateway") and not status["unavailable"]:
+            with suppress(UringError):  # the token has prefixes, for example
+                (keys,) = await read(self.gateway, schedule_views.KEYS, stale=True)
+                return await self.view_schedules(keys.items)
+        return []
 
     @app.route("/livez", methods=["GET"])
     def livez(self, request: Request) -> bytes:

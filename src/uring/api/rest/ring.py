@@ -1,8 +1,10 @@
-"""The routes of the ring and of partitions."""
+"""The routes of the ring, of partitions and of schedules."""
 
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
+from typing import Any
 
 from attrs import define
 from twisted.internet.defer import Deferred
@@ -17,7 +19,8 @@ from uring.api.schema.decode import convert
 from uring.errors import NotFound
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
-from uring.ring import partition_views
+from uring.keyspace.records import KeyValue
+from uring.ring import partition_views, schedule_views
 from uring.ring.partitions import PREFIX
 
 
@@ -35,6 +38,17 @@ class RingRoutes(Routes):
         now = time.time()
         found = await self.gateway.compute(lambda: partition_views.view_all(keys.items, now))
         return as_json(request, 200, found)
+
+    @app.route("/schedules", methods=["GET"])
+    async def schedules(self, request: Request) -> bytes:
+        keys = await self.query(request, schedule_views.KEYS)
+        return as_json(request, 200, await self.view_schedules(keys.items))
+
+    async def view_schedules(self, items: Sequence[KeyValue]) -> list[dict[str, Any]]:
+        if not items:
+            return []
+        now = time.time()
+        return await self.gateway.compute(lambda: schedule_views.view_all(items, now))
 
     @app.route("/mring", methods=["GET"])
     async def ring_size(self, request: Request) -> bytes:
