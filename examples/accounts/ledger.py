@@ -17,6 +17,9 @@ CREATE TABLE IF NOT EXISTS entries (
     account TEXT, token INTEGER, amount INTEGER, balance INTEGER, PRIMARY KEY (account, token)
 )
 """
+CLOSING_TIME = os.environ.get("LEDGER_CLOSING_TIME", "0 0 * * *")
+DAYS = "CREATE TABLE IF NOT EXISTS days (due TEXT PRIMARY KEY, total INTEGER)"
+CLOSE = "INSERT OR IGNORE INTO days SELECT ?, coalesce(sum(amount), 0) FROM entries"
 BALANCE = "SELECT balance FROM entries WHERE account = ? ORDER BY token DESC LIMIT 1"
 # The lock's token rejects a process that was paused, and continues after another one got the lock.
 ADD = """
@@ -36,6 +39,18 @@ def _connect() -> closing[sqlite3.Connection]:
 def create() -> None:
     with _connect() as database:
         database.execute(TABLE)
+        database.execute(DAYS)
+
+
+def close_day(due: str) -> None:
+    """Store the sum of all accounts.  A repeated run has the same time, and changes nothing."""
+    with _connect() as database:
+        database.execute(CLOSE, (due,))
+
+
+def total() -> int:
+    with _connect() as database:
+        return database.execute("SELECT coalesce(sum(amount), 0) FROM entries").fetchone()[0]
 
 
 def deposit(account: str, amount: int, token: int) -> int:

@@ -4,7 +4,7 @@
     celery --app examples.accounts.with_celery call deposit --args '["savings", 5]'
 
 The queue is in SQLite, so that the example needs no other server.  Set CELERY_BROKER_URL and
-CELERY_RESULT_BACKEND for a real one.
+CELERY_RESULT_BACKEND for a real one.  ``beat.py`` replaces Celery beat.
 """
 
 from __future__ import annotations
@@ -26,3 +26,8 @@ ledger.create()
 def deposit(account: str, amount: int) -> int:
     with client.lock(f"accounts/{account}", wait=20) as lock:
         return ledger.deposit(account, amount, lock.token)
+
+
+@app.task(name="close_day")
+def close_day(due: str) -> None:
+    ledger.close_day(due)

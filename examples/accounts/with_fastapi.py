@@ -4,11 +4,14 @@
     curl -X POST 127.0.0.1:8000/accounts/savings/deposits/5
 
 The database blocks, so it is used in a thread.  ``lock.to_thread`` waits for that thread even if
-the request is cancelled, and the lock is therefore not released too early.
+the request is cancelled, and the lock is therefore not released too early.  All workers run the
+nightly schedule, and one of them gets each run.
 """
 
 from __future__ import annotations
 
+import os
+import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -17,13 +20,19 @@ from fastapi.responses import JSONResponse
 
 from examples.accounts import ledger
 from uring.client import LockTimeout
-from uring.client.asyncio import Client
+from uring.client.asyncio import Client, Run
+
+
+async def close_day(run: Run) -> None:
+    await run.to_thread(ledger.close_day, run.due.isoformat())
 
 
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[dict[str, Client]]:
     ledger.create()
-    async with Client() as client:
+    address = f"{socket.gethostname()} {os.getpid()}"
+    async with Client() as client, client.group("bank").join(address):
+        client.schedule("close-day", cron=ledger.CLOSING_TIME).start(close_day)
         yield {"client": client}
 
 
@@ -35,6 +44,11 @@ async def deposit(request: Request, account: str, amount: int) -> dict[str, int]
     client: Client = request.state.client
     async with client.lock(f"accounts/{account}", wait=20) as lock:
         return {"balance": await lock.to_thread(ledger.deposit, account, amount, lock.token)}
+
+
+@app.get("/workers")
+async def workers(request: Request) -> list[str]:
+    return await request.state.client.group("bank").members()
 
 
 @app.exception_handler(LockTimeout)

@@ -18,13 +18,20 @@ from uring.client.sync import Client
 app = Flask(__name__)
 client = Client()
 client.status()  # a wrong address stops the start, and not the first request
+settings = client.settings("bank/", decode=int).start()  # uring put bank/wait 5
 ledger.create()
 
 
 @app.post("/accounts/<account>/deposits/<int:amount>")
 def deposit(account: str, amount: int) -> dict[str, int]:
-    with client.lock(f"accounts/{account}", wait=20) as lock:
+    with client.lock(f"accounts/{account}", wait=settings.get("wait", 20)) as lock:
         return {"balance": ledger.deposit(account, amount, lock.token)}
+
+
+@app.get("/total")
+def total() -> dict[str, int]:
+    with client.lock("reports", limit=2, wait=20):  # on all servers together
+        return {"total": ledger.total()}
 
 
 @app.errorhandler(LockTimeout)

@@ -6,6 +6,7 @@ Every request must succeed, and no two may hold the same lock.
 """
 
 import argparse
+import signal
 import sys
 import tempfile
 import time
@@ -77,6 +78,7 @@ def check(name, cluster, requests, directory):
 
 
 def main():
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # which stops the example
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
