@@ -1,0 +1,201 @@
+"""Schedules, locks with several holders, election.run, settings and groups."""
+
+import json
+import threading
+from datetime import timedelta
+from itertools import pairwise
+from queue import Queue
+
+from tests.client.all_classes.base import for_all_classes
+from tests.selection import slow
+from tests.support.patience import WAIT_SECONDS
+from uring.client import LockLost, LockTimeout, put_op
+
+
+@for_all_classes()
+class ScheduleTests:
+    def test_each_time_once(self):
+        """Processes come and go, and each due time runs once, with growing tokens."""
+        runs = []
+        job = self.flavour.work(lambda run: runs.append((run.due, run.token, run.attempt)))
+        previous = None
+        for _ in range(3):
+            schedule = self.new_client().schedule("poll", every=0.05, missed="all")
+            running = self.in_thread(schedule.run, job)
+            if previous:
+                previous[0].stop()
+                previous[1].result(WAIT_SECONDS)
+            previous, wanted = (schedule, running), len(runs) + 3
+            self.wait_until(lambda wanted=wanted: len(runs) >= wanted)
+        schedule.stop()
+        running.result(WAIT_SECONDS)
+        steps = {(b[0] - a[0], b[1] > a[1], b[2]) for a, b in pairwise(runs)}
+        self.assertEqual(steps, {(timedelta(seconds=0.05), True, 1)})
+        self.assertEqual(schedule.history()[0].due, runs[-1][0])
+        self.assertEqual(self.keys("schedules/live/"), ["schedules/live/state/poll"])
+
+    def test_lost_run_is_repeated(self):
+        """The old attempt is fenced off, and the history has both."""
+        runs = Queue()
+
+        def job(run):
+            runs.put(run)
+            if run.attempt == 1:
+                run.wait_lost()
+
+        schedule = self.client.schedule("yearly", "@yearly")
+        schedule.start(self.flavour.work(job))
+        self.wait_until(lambda: self.keys("schedules/live/state/"))
+        schedule.trigger()
+        first = runs.get(timeout=WAIT_SECONDS)
+        self.client.revoke(self.client.get(first.key, detail=True).lease)
+        second = runs.get(timeout=WAIT_SECONDS)
+        self.assertEqual((second.due, second.attempt), (first.due, 2))
+        self.assertGreater(second.token, first.token)
+        self.assertRaises(LockLost, first.put, "late", "1")
+        self.wait_until(lambda: len(schedule.history()) == 2)
+        self.assertEqual([each.error is None for each in schedule.history()], [True, False])
+
+    def test_stop_waits_for_the_job(self):
+        """The run is recorded, although the schedule is paused meanwhile."""
+        began, may_end = threading.Event(), threading.Event()
+        schedule = self.client.schedule("poll", every=0.05)
+        job = self.flavour.work(lambda run: (began.set(), may_end.wait(WAIT_SECONDS)))
+        running = self.in_thread(schedule.run, job)
+        began.wait(WAIT_SECONDS)
+        schedule.stop()
+        schedule.pause()
+        self.assertFalse(running.done())
+        may_end.set()
+        running.result(WAIT_SECONDS)
+        self.assertEqual([each.error for each in schedule.history()], [None])
+
+    @slow
+    def test_changed_expression(self):
+        """The timetable of the newer process applies while the old one still runs."""
+        dues = []
+        job = self.flavour.work(lambda run: dues.append(round(run.due.timestamp() * 1000)))
+        self.client.schedule("poll", every=0.05, missed="all").start(job)
+        self.wait_until(lambda: len(dues) > 2)
+        self.new_client().schedule("poll", every=0.2, missed="all").start(job)
+        self.wait_until(lambda: dues[-1] - dues[-3] == 400)
+        self.assertTrue(all(0 < b - a <= 200 for a, b in pairwise(dues)), dues)
+
+
+@for_all_classes(fallbacks=True)
+class SeveralHoldersTests:
+    def queue(self, *options):
+        locks = [self.client.lock("jobs", **each) for each in options]
+        for count, lock in enumerate(locks, 1):
+            self.in_thread(lock.acquire)
+            self.wait_until(lambda count=count: len(self.keys("jobs/")) == count)
+        return locks
+
+    def assert_holders(self, locks, *places):
+        self.wait_until(lambda: all(locks[place].is_held for place in places))
+        self.keys()  # a round trip, in which a wrong holder would appear
+        self.assertEqual([place for place, it in enumerate(locks) if it.is_held], list(places))
+
+    def test_limit(self):
+        locks = self.queue(*[{"limit": 2}] * 4)
+        self.assert_holders(locks, 0, 1)
+        self.assertRaises(LockTimeout, self.client.lock("jobs", limit=2, wait=0).acquire)
+        locks[1].release()
+        self.assert_holders(locks, 0, 2)
+        self.client.delete(locks[2].key)
+        self.assertTrue(locks[2].wait_lost(WAIT_SECONDS))
+        self.assert_holders(locks, 0, 3)
+
+    def test_readers_do_not_overtake_a_writer(self):
+        locks = self.queue({"shared": True}, {"shared": True}, {}, *[{"shared": True}] * 2)
+        self.assert_holders(locks, 0, 1)
+        locks[0].release()
+        self.assert_holders(locks, 1)
+        locks[1].release()
+        self.assert_holders(locks, 2)
+        locks[2].release()
+        self.assert_holders(locks, 3, 4)
+
+    def test_stricter_limit(self):
+        locks = self.queue({"limit": 2}, {"limit": 5}, {"limit": 5}, {"shared": True})
+        self.assert_holders(locks, 0, 1)
+        locks[0].release()
+        self.assert_holders(locks, 1, 2, 3)
+
+
+@for_all_classes()
+class ElectionRunTests:
+    def test_campaigns_again_and_resigns(self):
+        terms = Queue()
+        lead = self.flavour.work(lambda own: (terms.put(own.key), own.wait_lost()))
+        election, waiting = self.client.election("boss"), self.client.election("boss")
+        running = self.in_thread(election.run, lead, "a")
+        self.client.delete(terms.get(timeout=WAIT_SECONDS))
+        terms.get(timeout=WAIT_SECONDS)
+        other = self.in_thread(waiting.run, lead, "b")
+        self.wait_until(lambda: len(self.keys("boss/")) == 2)
+        self.assertEqual(election.leader().value, "a")
+        for each, ending in ((waiting, other), (election, running)):
+            each.stop()
+            ending.result(WAIT_SECONDS)
+        self.wait_until(lambda: not self.keys())
+        self.assertEqual(terms.qsize(), 0)
+
+    def test_error_of_the_leader(self):
+        lead = self.flavour.work(lambda own: 1 / 0)
+        self.assertRaises(ZeroDivisionError, self.client.election("boss").run, lead)
+        self.assertEqual(self.keys(), [])
+
+
+@for_all_classes(fallbacks=True)
+class SettingsTests:
+    def test_follows(self):
+        """Each kind of change arrives, and a value that cannot be decoded changes nothing."""
+        self.client.put("config/a", "1")
+        with self.client.settings("config/", decode=json.loads) as settings:
+            self.assertEqual((settings.snapshot(), settings.is_current), ({"a": 1}, True))
+            self.client.cas("config/a", "1", "2")
+            self.client.put("config/a", "{")
+            revision = self.client.put("config/b", "3")
+            self.wait_until(lambda: settings.revision == revision)
+            self.assertEqual(dict(settings.items()), {"a": 2, "b": 3})
+            self.client.delete("config/a")
+            self.wait_until(lambda: settings.get("a") is None)
+        self.assertFalse(settings.is_current)
+
+    def test_transaction_is_one_change(self):
+        names = {f"k{number}" for number in range(100)}
+        with self.client.settings("config/") as settings:
+            first = self.in_thread(next, iter(settings.changes()))
+            count = 0
+            while not first.done():  # until the iteration has begun
+                count += 1
+                self.client.txn(then=[put_op(f"config/{name}", str(count)) for name in names])
+                self.assertLess(len(set(settings.values())), 2)
+            self.assertEqual(first.result(), names)
+
+    def test_keeps_values_without_a_node(self):
+        self.client.put("config/a", "1")
+        with self.client.settings("config/") as settings:
+            self.relay.is_silent = True
+            self.relay.cut()
+            self.wait_until(lambda: not settings.is_current)
+            self.assertEqual(settings.get("a"), "1")
+            self.relay.is_silent = False
+
+
+@for_all_classes()
+class GroupTests:
+    def test_members(self):
+        group = self.client.group("api")
+        with group.join("b:1"), self.client.group("api/v2").join("other"):
+            with group.join("a:1"):
+                self.assertEqual(group.members(), ["b:1", "a:1"])
+            self.assertEqual(next(iter(group.observe())), ["b:1"])
+        self.assertEqual(self.keys(), [])
+
+    def test_joins_again(self):
+        group = self.client.group("api")
+        with group.join("a:1") as member:
+            self.client.delete(member.key)
+            self.wait_until(lambda: group.members() == ["a:1"])

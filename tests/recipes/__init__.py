@@ -1,0 +1,1 @@
+"""Schedules, locks and elections in real processes that are killed: ``tox -e recipes``."""

@@ -1,0 +1,79 @@
+"""A process that the runs start: ``worker ROLE DIRECTORY``.  It logs what it does."""
+
+import os
+import random
+import sqlite3
+import sys
+import time
+from contextlib import closing, suppress
+from pathlib import Path
+
+from uring.client.sync import Client
+from uring.errors import UringError
+
+role, directory = sys.argv[1:]
+_log = os.open(Path(directory, role), os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+client = Client()
+
+
+def log(event, *fields):
+    os.write(_log, " ".join(map(str, (event, os.getpid(), time.time(), *fields, "\n"))).encode())
+
+
+def schedule():
+    def job(run):
+        due = run.due.timestamp()
+        log("began", due, run.attempt)
+        time.sleep(0.1)
+        with closing(sqlite3.connect(Path(directory, "db"), timeout=30)) as db, db:
+            db.execute("INSERT INTO unprotected VALUES (?)", [due])
+            # This is the transaction of docs/RECIPES.md.
+            fenced = db.execute(
+                "UPDATE fences SET token = ? WHERE name = ? AND token <= ?",
+                [run.token, run.name, run.token],
+            )
+            done = "INSERT INTO runs (name, due) VALUES (?, ?) ON CONFLICT DO NOTHING"
+            if fenced.rowcount and db.execute(done, [run.name, run.due.isoformat()]).rowcount:
+                db.execute("INSERT INTO effects VALUES (?)", [due])
+        time.sleep(0.3)
+
+    log("ready")
+    client.schedule("tick", every=1, missed="all").run(job)
+
+
+def many():
+    def job(run):
+        log("began", run.due.timestamp(), run.name)
+
+    for number in range(1000):
+        client.schedule(f"job-{number}", cron="* * * * *").start(job)
+    log("ready")
+    client.run_schedules()
+
+
+def holder():
+    """Log periods throughout which ``is_held`` was true."""
+    log("ready")
+    while True:
+        kind = random.choice(["limit"] * 8 + ["reader", "reader", "writer"])
+        options = {"limit": {"limit": 5}, "reader": {"shared": True}, "writer": {}}[kind]
+        name = "exports" if kind == "limit" else "catalog"
+        with suppress(UringError), client.lock(name, witness=True, **options) as lock:
+            began = time.time()
+            for _ in range(random.randint(1, 20 if kind == "limit" else 5)):
+                time.sleep(0.02)
+                now = time.time()
+                if lock.is_held:
+                    log(kind, lock.token, began, now)
+
+
+def leader():
+    def lead(leadership):
+        log("leads")
+        leadership.wait_lost()
+
+    log("ready")
+    client.election("boss").run(lead)
+
+
+{each.__name__: each for each in (schedule, many, holder, leader)}[role]()
