@@ -107,7 +107,8 @@ class FencedKey:
         """Await ``work``, and cancel it when the key is lost; then raise LockLost."""
         if not hasattr(work, "__await__"):
             raise TypeError(f"run() needs a coroutine, as in run(work()), and not {work!r}")
-        running, lost = self._runtime.start(work), self._when_lost()
+        running = self._runtime.start(work)
+        lost: Future[Any] = self._when_lost()
 
         def stop(lost: object) -> None:
             if self._loss is not None:
@@ -121,7 +122,7 @@ class FencedKey:
                 raise
             raise self._loss from None
         finally:
-            resolve(lost, None)  # type: ignore[arg-type]
+            resolve(lost, None)
         self._check()
         if self._loss is not None:
             raise self._loss

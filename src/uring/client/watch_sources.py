@@ -34,9 +34,13 @@ async def _open_socket(client: BaseClient, fields: dict[str, Any], feed: Feed) -
         session.observer = None
         session.drop()
 
+    def closed(future: object) -> None:
+        if session.observer is not None:  # otherwise, the feed may have another source by now
+            feed.end()
+
     session.observer = feed.on_message
     feed.open(stop)
-    session.closed.add_done_callback(lambda _: session.observer and feed.end())
+    session.closed.add_done_callback(closed)
     session.send({"Subscribe": {"rid": 1, **fields}})
 
 

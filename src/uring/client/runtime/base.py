@@ -333,8 +333,9 @@ class Runtime(ABC):
                 await changed.wait()
             except self.Cancelled as error:
                 cancelled = error
-        if outcome[1] is not None or cancelled is not None:
-            raise outcome[1] or cancelled
+        failure: BaseException | None = outcome[1] or cancelled
+        if failure is not None:
+            raise failure
         return outcome[0]
 
 
