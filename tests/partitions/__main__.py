@@ -11,13 +11,13 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
-from attrs import frozen
+from attrs import evolve, frozen
 from twisted.internet.defer import Deferred
 from twisted.internet.task import react
 
 from contrib import sandbox
 from tests.partitions import faults, restarts, scale, takeover
-from tests.partitions.worker import Options
+from tests.partitions.worker import KINDS, Options
 from tests.partitions.workers import Workers
 
 
@@ -53,6 +53,7 @@ def main(arguments: list[str]) -> None:
     parser.add_argument("--minutes", type=float, default=5.0, help="in the scenario faults")
     parser.add_argument("--rate", type=float, default=5.0, help="faults per second")
     parser.add_argument("--seed", type=int, default=random.randrange(2**31))
+    parser.add_argument("--client", choices=KINDS, default="", help="default: all three, mixed")
     asked = parser.parse_args(arguments)
     if unknown := set(asked.scenarios) - SCENARIOS.keys():
         parser.error(f"there is no scenario {', '.join(unknown)}")
@@ -67,7 +68,9 @@ def main(arguments: list[str]) -> None:
     async def run(reactor: Any) -> None:
         for name in asked.scenarios or SCENARIOS:
             scenario = SCENARIOS[name]
-            workers = Workers(reactor, directory / name, scenario.options)
+            workers = Workers(
+                reactor, directory / name, evolve(scenario.options, kind=asked.client)
+            )
             try:
                 figures, wrong = await scenario.run(workers, asked)
             finally:

@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
+import ctypes
+import logging
 import os
 import random
 import signal
 import sys
+import threading
 import time
+import zlib
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,11 +22,13 @@ from twisted.internet.task import deferLater
 
 from tests.partitions.journal import JournalWriter, now
 from tests.partitions.store import Store
-from uring.client import Client, Partition
+from uring.client import Client, LockLost, Partition, blocking, sync
+from uring.client import asyncio as for_asyncio
 from uring.errors import UringError
 
 JOB_SECONDS, PAUSE_SECONDS = 0.005, 0.25
 """The time that a job takes, and that between two jobs on one partition."""
+FOR_EVER_SECONDS = 86_400
 BLOCKED_SECONDS, SET_BACK_SECONDS = (0.2, 3.0), (0.5, 20.0)
 
 
@@ -36,13 +44,15 @@ class Options:
     is_named: bool = False
     has_witness: bool = True
     does_jobs: bool = False
+    kind: str = ""
+    """The class of the client, one of KINDS; by default, it depends on the name."""
 
 
 @define
 class Work:
     """The work on one partition, and its options."""
 
-    _reactor: Any
+    _sleep: Any
     _journal: JournalWriter
     _store: Store | None
 
@@ -52,7 +62,7 @@ class Work:
         if self._store is not None:
             await self._do_jobs(part, self._store)
         try:
-            await Deferred()
+            await self._sleep(FOR_EVER_SECONDS)
         finally:
             self._journal.write(part.number, part.token, begin, now())
 
@@ -60,12 +70,12 @@ class Work:
         store.take_over(part.number, part.token)
         while True:
             begin = now()
-            await deferLater(self._reactor, JOB_SECONDS)
+            await self._sleep(JOB_SECONDS)
             end = now()
             if part.is_held:  # it was held at ``end``, even if this process was paused here
                 self._journal.write(part.number, part.token, begin, end)
             store.add(part.number, part.token)
-            await deferLater(self._reactor, PAUSE_SECONDS)
+            await self._sleep(PAUSE_SECONDS)
 
 
 @define
@@ -78,50 +88,112 @@ class Faults:
     def install(self) -> None:
         signal.signal(signal.SIGUSR1, self._block)
         signal.signal(signal.SIGUSR2, self._set_back)
-        self._reactor.seconds = lambda: time.time() + self._offset
+        if self._reactor is not None:  # the timers of the others do not use the wall clock
+            self._reactor.seconds = lambda: time.time() + self._offset
 
     def _block(self, *ignored: object) -> None:
-        time.sleep(random.uniform(*BLOCKED_SECONDS))
+        # Unlike time.sleep, this keeps the interpreter's lock, and so blocks all threads.
+        ctypes.PyDLL(None).usleep(int(1e6 * random.uniform(*BLOCKED_SECONDS)))
 
     def _set_back(self, *ignored: object) -> None:
         self._offset -= random.uniform(*SET_BACK_SECONDS)
 
 
-async def _take_part(client: Client, reactor: Any, options: Options, member: int) -> None:
-    name = f"{options.name}-{member}"
-    directory = Path(options.directory)
-    store = Store(directory) if options.does_jobs else None
-    work = Work(reactor, JournalWriter(directory, name), store)
+def _partitions(client: Any, options: Options, member: int) -> Any:
+    name = f"{options.name}-{member}" if options.is_named else None
+    return client.partitions("jobs", options.count, ttl=options.ttl, name=name)
+
+
+def _journal(options: Options, member: int) -> JournalWriter:
+    return JournalWriter(Path(options.directory), f"{options.name}-{member}")
+
+
+def _store(options: Options) -> Store | None:
+    return Store(Path(options.directory)) if options.does_jobs else None
+
+
+async def _take_part(client: Any, sleep: Any, options: Options, member: int) -> None:
+    work = Work(sleep, _journal(options, member), _store(options))
     while True:
-        partitions = client.partitions(
-            "jobs", options.count, ttl=options.ttl, name=name if options.is_named else None
-        )
         try:
-            return await partitions.run(work.run, stop_within=10)
+            return await _partitions(client, options, member).run(work.run, stop_within=10)
         except UringError:  # no node could be reached at the beginning
-            await deferLater(reactor, PAUSE_SECONDS)
+            await sleep(PAUSE_SECONDS)
 
 
-def main(options: Options) -> None:
-    """Work until SIGTERM."""
+def _with_twisted(options: Options) -> None:
     from twisted.internet import reactor
 
-    running: Any = reactor
     if options.does_jobs:
-        Faults(running).install()
+        Faults(reactor).install()
     client = Client(*options.endpoints)
     if not options.has_witness:
         client.witness = None
 
     def start() -> None:
+        sleep = partial(deferLater, reactor)
         works = (
-            Deferred.fromCoroutine(_take_part(client, running, options, member))
+            Deferred.fromCoroutine(_take_part(client, sleep, options, member))
             for member in range(options.members)
         )
         gatherResults(works).addErrback(_failed)
 
-    running.callWhenRunning(start)
-    running.run()
+    reactor.callWhenRunning(start)
+    reactor.run()
+
+
+def _with_asyncio(options: Options) -> None:
+    if options.does_jobs:
+        Faults(None).install()
+    client = for_asyncio.Client(*options.endpoints)
+    if not options.has_witness:
+        client.witness = None
+
+    async def work() -> None:
+        members = range(options.members)
+        await asyncio.gather(*(_take_part(client, asyncio.sleep, options, n) for n in members))
+
+    asyncio.run(work())
+
+
+def _with_threads(options: Options) -> None:
+    if options.does_jobs:
+        Faults(None).install()
+    client = sync.Client(*options.endpoints)
+    if not options.has_witness:
+        client._core.witness = None
+
+    def work(journal: JournalWriter, part: Any) -> None:
+        async def sleep(seconds: float) -> None:
+            if part.wait_lost(seconds):
+                raise LockLost
+
+        blocking.run(Work(sleep, journal, _store(options)).run(part))
+
+    def take_part(member: int) -> None:
+        own_work = partial(work, _journal(options, member))
+        while True:
+            try:
+                return _partitions(client, options, member).run(own_work, stop_within=10)
+            except UringError:
+                time.sleep(PAUSE_SECONDS)
+
+    others = [threading.Thread(target=take_part, args=(n,)) for n in range(1, options.members)]
+    for thread in others:
+        thread.start()
+    take_part(0)  # in the main thread, it lets SIGTERM stop all of them
+    for thread in others:
+        thread.join()
+
+
+KINDS = {"twisted": _with_twisted, "asyncio": _with_asyncio, "sync": _with_threads}
+
+
+def main(options: Options) -> None:
+    """Work until SIGTERM."""
+    kind = options.kind or list(KINDS)[zlib.crc32(options.name.encode()) % len(KINDS)]
+    logging.basicConfig(level=logging.ERROR)  # warnings about lost leases are expected
+    KINDS[kind](options)
 
 
 def _failed(failure: Any) -> None:
