@@ -185,6 +185,10 @@ class RestClient(KeyCalls):
         """Give the vnodes of a worker that will not be back to others; return their number."""
         return int(await self._field("vnodes", "POST", "/mring/abandon", {"node": node}))
 
+    async def all_schedules(self, stale: bool = False) -> list[dict[str, Any]]:
+        """Return all schedules by name, with their last and next runs."""
+        return await self._do("GET", f"/schedules{query(stale)}")
+
     async def all_partitions(self, stale: bool = False) -> list[dict[str, Any]]:
         """Return all partitions by name, with their workers and the unserved ones."""
         return await self._do("GET", f"/partitions{query(stale)}")

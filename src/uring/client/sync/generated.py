@@ -512,6 +512,11 @@ class Schedule(Facade, core="uring.client.schedules.schedule.Schedule"):
     def name(self) -> str:
         return self._get("name")
 
+    @property
+    def is_stopping(self) -> bool:
+        """Whether this process waits for its job in order to stop; a long job may hurry then."""
+        return self._get("is_stopping")
+
     def run(self, job: Callable[[Run], Any]) -> None:
         """Call ``job(run)`` for each run that this process gets, until SIGTERM or :meth:`stop`.
 
@@ -873,6 +878,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def abandon_ring_node(self, node: str) -> int:
         """Give the vnodes of a worker that will not be back to others; return their number."""
         return self._wait("abandon_ring_node", node)
+
+    def all_schedules(self, stale: bool = False) -> list[dict[str, Any]]:
+        """Return all schedules by name, with their last and next runs."""
+        return self._wait("all_schedules", stale)
 
     def all_partitions(self, stale: bool = False) -> list[dict[str, Any]]:
         """Return all partitions by name, with their workers and the unserved ones."""
