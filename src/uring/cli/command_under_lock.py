@@ -18,6 +18,7 @@ from uring.cli.orphan_guard import guarded
 from uring.cli.process_tree import ProcessTree
 from uring.cli.run import Settings, Stop, show
 from uring.client import Lock, LockLost
+from uring.client.fencing import FencedKey
 from uring.client.witness_program import is_from_terminal
 
 GRACE_SECONDS = 10.0
@@ -35,8 +36,7 @@ async def hold(lock: Lock, command: tuple[str, ...], settings: Settings) -> None
     try:
         async with lock:
             if command:
-                with guarded(min(GRACE_SECONDS, lock.ttl * ORPHAN_SHARE)) as guard:
-                    code = await _run(lock, command, guard)
+                code = await run_command(lock, lock.ttl, command, {}, leaves_interrupts=True)
             else:
                 show(settings, {"key": lock.key, "token": lock.token}, f"{lock.key} {lock.token}")
                 with suppress(CancelledError):  # Ctrl-C is the normal end
@@ -46,11 +46,29 @@ async def hold(lock: Lock, command: tuple[str, ...], settings: Settings) -> None
     raise Stop(code)
 
 
-async def _run(lock: Lock, command: tuple[str, ...], guard: Callable[[int], None]) -> int:
+async def run_command(
+    lock: FencedKey,
+    ttl: float,
+    command: tuple[str, ...],
+    variables: dict[str, str],
+    leaves_interrupts: bool = False,
+) -> int:
     """Run ``command`` to its end, and return its exit code; end it when the lock is lost."""
-    variables = {"URING_LOCK_TOKEN": str(lock.token), "URING_LOCK_KEY": lock.key}
+    variables = {**variables, "URING_LOCK_TOKEN": str(lock.token), "URING_LOCK_KEY": lock.key}
+    with guarded(min(GRACE_SECONDS, ttl * ORPHAN_SHARE)) as guard:
+        return await _run(lock, command, variables, guard, leaves_interrupts)
+
+
+async def _run(
+    lock: FencedKey,
+    command: tuple[str, ...],
+    variables: dict[str, str],
+    guard: Callable[[int], None],
+    leaves_interrupts: bool,
+) -> int:
     child: Popen[bytes] | None = None
-    _leave_interrupts_to(lambda: child)
+    if leaves_interrupts:
+        _leave_interrupts_to(lambda: child)
     try:
         child = Popen(
             command,
@@ -66,7 +84,9 @@ async def _run(lock: Lock, command: tuple[str, ...], guard: Callable[[int], None
     lost.addCallback(lambda _: _end(processes))
     while True:
         try:
-            return await deferToThread(_wait, child, processes)
+            code = await deferToThread(_wait, child, processes)
+            processes.close()
+            return code
         except CancelledError:  # a signal to us: the lock is kept until the command has ended
             _end(processes)
 

@@ -32,6 +32,8 @@ COMMANDS: dict[str, dict[str, tuple[str, str]]] = {
     "Coordination": {
         "lock": ("locks.lock", "Run a command while holding a lock."),
         "elect": ("locks.elect", "Run a command as the leader of an election."),
+        "cron": ("cron.cron", "Run a command at fixed times, on one of several machines."),
+        "schedules": ("schedules.schedules", "Show, pause, or start the runs of schedules."),
         "run": ("workers.run", "Run a worker whose partitions move at once if it is killed."),
         "lease": ("leases.lease", "Delete keys when their owner no longer renews them."),
         "partitions": ("partitions.partitions", "Show the work that programs share."),

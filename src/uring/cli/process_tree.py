@@ -59,6 +59,13 @@ class ProcessTree:
         while any(map(self._is_running, list(self._pidfds))) and time.monotonic() < deadline:
             time.sleep(POLL_SECONDS)
 
+    def close(self) -> None:
+        """Forget the processes, and close their descriptors."""
+        pidfds, self._pidfds = self._pidfds, {}
+        for pidfd in pidfds.values():
+            if pidfd is not None:
+                os.close(pidfd)
+
     def _is_running(self, pid: int) -> bool:
         if pid not in self._pidfds:
             return False

@@ -88,7 +88,8 @@ class SharedPlace(Place):
                 key = news.event.get("Delete", {}).get("key")
                 if key == self.key:
                     self._gone()
-                elif isinstance(key, str) and self._ahead.pop(key, None):
+                elif isinstance(key, str) and key in self._ahead:
+                    del self._ahead[key]
                     self._check_turn()
                 if self.is_first or self.is_gone:
                     return

@@ -84,17 +84,20 @@ async def _probe(settings: Settings, address: str, named: bool, brief: bool = Fa
             result = evolve(result, clock=clock)
         if brief:
             return result
-        (handoffs, read_error), (partitions, _), (writes_ms, write_error) = await gather(
+        answers = await gather(
             _attempt(_ring_nodes(client)),
             _attempt(client.all_partitions()),
+            _attempt(client.all_schedules()),
             _attempt(client.probe_disk()),
         )
+        (handoffs, read_error), (partitions, _), (schedules, _), (writes_ms, write_error) = answers
         return evolve(
             result,
             read_error=read_error,
             writes_ms=tuple(writes_ms or ()),
             write_error=write_error,
             partitions=tuple(partitions or ()),
+            schedules=tuple(schedules or ()),
             ring_nodes=tuple(handoffs or ()),
         )
     except UringError as error:

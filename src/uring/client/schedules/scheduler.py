@@ -157,7 +157,7 @@ class Scheduler:
                 self._apply(changed)
 
     def _apply(self, changed: Iterable[str]) -> None:
-        names, woken = {}, dict[Participant, None]()
+        names, woken = dict[str, None](), dict[Participant, None]()
         for key in changed:
             if key.startswith(WORKER):
                 self._read_offers(key)

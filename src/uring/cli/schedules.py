@@ -1,0 +1,123 @@
+"""The command ``uring schedules``."""
+
+from __future__ import annotations
+
+import time
+from datetime import datetime
+from typing import Any
+
+import click
+from attrs import asdict
+
+from uring.cli.run import Settings, show, show_json, show_table, with_blocking_client
+from uring.client.rest import RestClient
+from uring.client.schedules import control
+
+_name = click.argument("name")
+
+
+@click.group(invoke_without_command=True)
+@click.pass_context
+def schedules(context: click.Context) -> None:
+    """Show and control the schedules of client.schedule() and "uring cron"."""
+    if context.invoked_subcommand is None:
+        context.invoke(list_)
+
+
+@schedules.command("list")
+@with_blocking_client
+async def list_(client: RestClient, settings: Settings) -> None:
+    """List all schedules with their last and next run, in the time zone of this machine."""
+    found = await client.all_schedules()
+    if settings.json:
+        show_json(found)
+        return
+    rows = [
+        (
+            each["name"],
+            f"{each['cron']} {each['zone']}" if each["cron"] else f"every {each['every']:g} s",
+            each["processes"],
+            each["last"] and _local(each["last"]["due"]),
+            None if each["paused"] else _local(each["next"]),
+            _condition(each),
+        )
+        for each in found
+    ]
+    show_table(rows, "name", "when", "processes", "last", "next", "state")
+
+
+@schedules.command("show")
+@_name
+@with_blocking_client
+async def show_(client: RestClient, settings: Settings, name: str) -> None:
+    """Show the last runs of the schedule NAME, the newest first."""
+    found = await control.history(client, name)
+    if settings.json:
+        show_json([asdict(each) for each in found])
+        return
+    rows = [
+        (
+            _local(each.due.timestamp()),
+            each.attempt,
+            _local(each.started.timestamp()),
+            each.duration,
+            each.process,
+            each.error,
+        )
+        for each in found
+    ]
+    show_table(rows, "due", "attempt", "started", "seconds", "process", "error")
+
+
+@schedules.command()
+@_name
+@with_blocking_client
+async def pause(client: RestClient, settings: Settings, name: str) -> None:
+    """Let no process start a run of the schedule NAME."""
+    await control.pause(client, name)
+    show(settings, {"name": name, "paused": True})
+
+
+@schedules.command()
+@_name
+@with_blocking_client
+async def resume(client: RestClient, settings: Settings, name: str) -> None:
+    """End the pause of the schedule NAME.  The due times of the pause are skipped."""
+    await control.resume(client, name, _now())
+    show(settings, {"name": name, "paused": False})
+
+
+@schedules.command()
+@_name
+@with_blocking_client
+async def run(client: RestClient, settings: Settings, name: str) -> None:
+    """Let one of its processes run the schedule NAME now, in addition to the due times."""
+    await control.trigger(client, name, _now())
+    show(settings, {"name": name})
+
+
+@schedules.command()
+@_name
+@with_blocking_client
+async def remove(client: RestClient, settings: Settings, name: str) -> None:
+    """Delete the schedule NAME and its history.  A process that runs it creates it anew."""
+    await control.remove(client, name)
+    show(settings, {"name": name})
+
+
+def _now() -> int:
+    return int(time.time() * 1000)
+
+
+def _local(seconds: float) -> str:
+    return datetime.fromtimestamp(seconds).astimezone().isoformat(timespec="seconds")
+
+
+def _condition(found: dict[str, Any]) -> str:
+    conditions = {
+        "paused": found["paused"],
+        "running": found["running"],
+        f"overdue by {found['overdue']} s": found["overdue"],
+        "failed": found["last"] and found["last"]["error"],
+    }
+    return ", ".join(text for text, holds in conditions.items() if holds) or "ok"

@@ -1,0 +1,97 @@
+"""uring cron and uring schedules, and what the doctor and the metrics say of them."""
+
+import json
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+from urllib.request import urlopen
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.selection import slow
+from tests.support.patience import WAIT_SECONDS
+from uring.client.sync import Client
+from uring.pytest_plugin.node import Host
+
+
+@slow
+class CronTests(SynchronousTestCase):
+    def setUp(self):
+        self.node = self.enterContext(self.enterContext(Host()).node())
+        self.client = self.enterContext(Client(self.node.endpoint))
+        self.command = [sys.executable, "-m", "uring", "-e", self.node.endpoint]
+        self.log = Path(self.mktemp())
+        self.log.touch()
+
+    def enterContext(self, context):
+        entered = context.__enter__()
+        self.addCleanup(context.__exit__, None, None, None)
+        return entered
+
+    def uring(self, *arguments, code=0):
+        done = subprocess.run([*self.command, *arguments], capture_output=True, text=True)
+        self.assertEqual(done.returncode, code, done.stdout + done.stderr)
+        return done.stdout + done.stderr
+
+    def cron(self, expression, script):
+        script = f'echo "$URING_ATTEMPT $URING_DUE" >> {self.log}; {script}'
+        command = [*self.command, "cron", "job", expression, "--", "sh", "-c", script]
+        process = subprocess.Popen(command, stderr=subprocess.DEVNULL)
+        self.addCleanup(process.wait)
+        self.addCleanup(process.kill)
+        return process
+
+    def wait_until(self, holds):
+        deadline = time.monotonic() + WAIT_SECONDS
+        while not holds():
+            self.assertLess(time.monotonic(), deadline, "waited too long")
+            time.sleep(0.02)
+
+    def test_killed_and_stopped(self):
+        """SIGKILL repeats the run in another process; SIGTERM waits for the command."""
+        first = self.cron("@yearly", "sleep 60")
+        self.wait_until(self.client.all_schedules)
+        self.uring("schedules", "run", "job")
+        self.wait_until(self.log.read_text)
+        self.assertNotIn("/run/", self.uring("export"))
+        second = self.cron("@yearly", "sleep 1")
+        first.kill()
+        self.wait_until(lambda: len(self.log.read_text().split()) == 4)
+        second.send_signal(signal.SIGTERM)
+        self.assertEqual(second.wait(WAIT_SECONDS), 0)
+        one, due, two, again = self.log.read_text().split()
+        self.assertEqual((one, two, due), ("1", "2", again))
+        history = json.loads(self.uring("--json", "schedules", "show", "job"))
+        self.assertEqual([each["error"] is None for each in history], [True, False])
+
+    def test_failed_and_overdue(self):
+        process = self.cron("0.2", "exit 3")
+        self.wait_until(lambda: any(each["last"] for each in self.client.all_schedules()))
+        process.terminate()
+        process.wait(WAIT_SECONDS)
+        state = json.loads(self.client.get("schedules/live/state/job"))
+        state["next"] -= 60_000
+        self.client.put("schedules/live/state/job", json.dumps(state))
+        self.assertGreaterEqual(json.loads(self.uring("--json", "schedules"))[0]["overdue"], 50)
+        report = self.uring("doctor", code=8)
+        self.assertIn("no process runs it", report)
+        self.assertIn("exit code 3", report)
+        with urlopen(f"http://{self.node.endpoint}/metrics") as answer:
+            self.assertIn(b'uring_schedule_failed{name="job"} 1', answer.read())
+        self.uring("schedules", "pause", "job")
+        self.uring("schedules", "resume", "job")
+        self.assertEqual(self.client.all_schedules()[0]["overdue"], 0)
+        self.uring("schedules", "remove", "job")
+        self.assertEqual(list(self.client.keys()), [])
+
+    def test_refused(self):
+        self.assertIn("bad hour", self.uring("cron", "job", "0 24 * * *", "true", code=2))
+        self.uring("schedules", "pause", "unknown", code=1)
+
+    def test_lock_with_several_holders(self):
+        with self.client.lock("catalog", shared=True):
+            self.uring("lock", "--wait=0", "--shared", "catalog", "true")
+            self.uring("lock", "--wait=0", "--limit=2", "catalog", "true")
+            self.uring("lock", "--wait=0", "catalog", "true", code=3)
