@@ -252,8 +252,8 @@ class Version1Tests(LeaderTestCase):
         self.assertEqual(len(self.do(DeleteRange(b"k", b"l"))[0].previous), 2)
 
     def test_large_result_with_an_idempotency_key(self):
-        self.do(put("a", "x" * (1 << 20)))
-        heavy = Txn((), (put("c", "1"), *[get("a")] * 5))
+        self.do(put("a", "x" * 200_000))
+        heavy = Txn((), (put("c", "1"), *[get("a")] * 25))
         self.assertIsInstance(self.do(Once("key", heavy))[0], TooLarge)
         self.assertTrue(self.do(heavy)[0].succeeded)
 

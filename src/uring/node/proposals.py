@@ -360,7 +360,8 @@ def _rest_of(request: QueuedCommands, results: list[Any]) -> QueuedCommands:
     rest = decode_commands(request.count, request.data)[len(results) :]
     answer = request.done
     if isinstance(answer, _Continued):  # one callback within the other could exceed the stack
-        answer, results = answer.done, answer.results + results
+        results = answer.results + results
+        answer = answer.done
     done = _Continued(results, answer)
     return replace(request, data=encode_commands(rest), count=len(rest), done=done)
 

@@ -90,7 +90,7 @@ class JsonRequest(UringRequest):
             if len(pieces) > 1:
                 send_pieces(self, replies.JSON, pieces, login.authenticator.clock)
             else:
-                self.answer(replies.Response(200, *pieces))
+                self.answer(replies.Response(200, pieces[0]))
             return
         response = to_json(message)
         if method.is_stream:
