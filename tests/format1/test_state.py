@@ -9,7 +9,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
 from uring.format1.state import State
+from uring.keyspace.limits import TXN_OPERATIONS_MAX
+from uring.keyspace.records import KeyValue
 from uring.raft.types import Entry, EntryKind
+from uring.ring import model
+from uring.ring.placement.shares import unowned
 
 HISTORIES = Path(os.environ.get("FORMAT1_HISTORIES", Path(__file__).with_name("histories.xz")))
 """Written by record_histories.py."""
@@ -57,3 +61,17 @@ class HistoryTests(SynchronousTestCase):
     def test_rings_with_replicas(self):
         """Their placement needs a search, which must end exactly as in the old program."""
         self.check(seed for seed in range(len(self.histories)) if seed % 3)
+
+
+class LargeRingTests(SynchronousTestCase):
+    @slow
+    def test_largest_ring(self):
+        """Format 1 allows larger rings than can be created now.  They can be read and changed."""
+        size = 1 << 24
+        commands = [["S", size, "continuous", 1], ["A", "n1"]]
+        records = converted([], [msgspec.msgpack.encode([1, 1, 1, 0, commands])])
+        items = (KeyValue(*each) for each in sorted(records.items()) if each[0][:5] == b"sring")
+        ring = model.load("mring", 9, items)
+        self.assertEqual((len(ring.targets), ring.names[ring.targets[-1]]), (size, "n1"))
+        everything = ring.put_owners("owner", ring.targets, unowned(0))
+        self.assertLess(2 * len(everything), TXN_OPERATIONS_MAX)

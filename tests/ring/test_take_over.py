@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.gateway import FakeGateway
 from uring.engine.requests import write
 from uring.keyspace.commands import Put, Revoke
-from uring.ring.model import CHUNK_VNODES, Ring, decode_definition, decode_owners
+from uring.ring.model import Ring, decode_definition, decode_owners
 from uring.ring.plans import NewNode
 from uring.ring.rings import Rings
 from uring.ring.take_over import TakeOver
@@ -109,4 +109,4 @@ class TakeOverTests(SynchronousTestCase):
             self.do(write(self.engine, Put(Ring("mring", 0).key(kind), value)))
             self.assertIsNone(self.successResultOf(self.keeper.check()))
         self.assertRaises(ValueError, decode_definition, huge)
-        self.assertEqual(len(decode_owners(zlib.compress(bytes(1 << 20)))), CHUNK_VNODES)
+        self.assertEqual(len(decode_owners(zlib.compress(bytes(1 << 22)))), 1 << 19)

@@ -12,6 +12,7 @@ from uring.ring.model import (
     CHUNK_VNODES,
     Definition,
     Ring,
+    chunk_vnodes,
     decode_definition,
     decode_moved,
     decode_owners,
@@ -56,7 +57,7 @@ def _definition_changed(change: Change, chunks: dict[str, Change]) -> Iterator[d
     removed = [node.name for node in before.nodes if node.slot not in _slots(after)]
     moves = []
     if before.nodes and after.nodes:
-        for first, old, new in _chunks(chunks):
+        for first, old, new in _chunks(chunks, after.size):
             for start, end, source, target in moved_ranges(old, new):
                 moves.append((first + start, first + end, names[source], names[target]))
     if not (added or removed or moves) and _weights(before) == _weights(after):
@@ -84,12 +85,12 @@ def _weights(definition: Definition) -> list[tuple[int, str]]:
     return [(node.weight, node.zone) for node in definition.nodes]
 
 
-def _chunks(changes: dict[str, Change]) -> Iterator[tuple[int, Owners, Owners]]:
+def _chunks(changes: dict[str, Change], size: int) -> Iterator[tuple[int, Owners, Owners]]:
     """Yield the first vnode of each changed chunk, and the slots before and after."""
     for number, change in sorted(changes.items()):
         new = decode_owners(change.kv.value) if change.kv else unowned(0)
         old = decode_owners(change.previous.value) if change.previous else unowned(len(new))
-        yield int(number, 16) * CHUNK_VNODES, old, new
+        yield int(number, 16) * chunk_vnodes(size), old, new
 
 
 def _vnodes(after: Definition, chunks: dict[str, Change]) -> list[dict[str, Any]] | None:
@@ -97,7 +98,7 @@ def _vnodes(after: Definition, chunks: dict[str, Change]) -> list[dict[str, Any]
     if after.size > CHUNK_VNODES:
         return None
     ring = Ring("", 0, 0, after)
-    for _, _, ring.targets in _chunks(chunks):
+    for _, _, ring.targets in _chunks(chunks, after.size):
         return views.vnodes(ring)
     return None
 
@@ -105,7 +106,9 @@ def _vnodes(after: Definition, chunks: dict[str, Change]) -> list[dict[str, Any]
 def _reowned(kinds: dict[str, dict[str, Change]]) -> list[int]:
     """Return the vnodes whose owner was changed by storing all owners."""
     found = []
-    for first, old, new in _chunks(kinds.get("owner", {})):
+    definition = kinds["definition"][""].kv if "definition" in kinds else None
+    size = _definition(definition.value if definition else None).size
+    for first, old, new in _chunks(kinds.get("owner", {}), size):
         for vnode, change in kinds.get("moved", {}).items():
             if change.previous is not None and first <= int(vnode) < first + len(old):
                 old[int(vnode) - first] = decode_moved(change.previous.value)[0]

@@ -33,8 +33,12 @@ from uring.keyspace.records import SYSTEM, KeyValue
 from uring.ring.placement.shares import Owners, unowned
 
 SIZE_MAX = 1 << 20
+STORED_SIZE_MAX = 1 << 24
+"""A ring that was converted from format 1 can be larger than a new one."""
 NODES_MAX = 1024
 CHUNK_VNODES = 1 << 16
+CHUNKS_MAX = 32
+"""A converted ring may have larger chunks, so that one transaction can store all of them."""
 FORMAT = 1
 
 
@@ -167,12 +171,18 @@ class Ring:
     def put_owners(self, kind: str, owners: Owners, before: Owners) -> tuple[Put, ...]:
         """Return the operations that store the changed chunks of ``owners``."""
         found = []
-        for chunk, first in enumerate(range(0, len(owners), CHUNK_VNODES)):
-            part = owners[first : first + CHUNK_VNODES]
+        length = chunk_vnodes(len(owners))
+        for chunk, first in enumerate(range(0, len(owners), length)):
+            part = owners[first : first + length]
             # The only chunk of a small ring is always stored, so that events can show the ring.
-            if len(owners) <= CHUNK_VNODES or part != before[first : first + CHUNK_VNODES]:
+            if len(owners) <= length or part != before[first : first + length]:
                 found.append(Put(self.key(kind, f"{chunk:02x}"), encode_owners(part)))
         return tuple(found)
+
+
+def chunk_vnodes(size: int) -> int:
+    """Return the number of vnodes in each chunk of a ring of this size."""
+    return max(CHUNK_VNODES, -(-size // CHUNKS_MAX))
 
 
 def ring_range(name: str) -> Range:
@@ -197,8 +207,8 @@ def load(name: str, read_at: int, items: Iterable[KeyValue]) -> Ring:
             ring.moved[int(rest)] = decode_moved(item.value)[0]
         else:
             chunks[kind].extend(decode_owners(item.value))
-            if len(chunks[kind]) > SIZE_MAX:
-                raise ValueError(f"the ring is damaged: it has more than {SIZE_MAX} vnodes")
+            if len(chunks[kind]) > STORED_SIZE_MAX:
+                raise ValueError(f"the ring is damaged: it has more than {STORED_SIZE_MAX} vnodes")
     ring.targets = chunks["target"] or unowned(ring.definition.size)
     ring.folded = chunks["owner"]
     return ring
@@ -209,7 +219,7 @@ def decode_definition(value: bytes) -> Definition:
     found = _DEFINITION.decode(value)
     if found.format > FORMAT:
         raise ValueError("the ring was changed by a newer version of uring; update this node")
-    if not 0 <= found.size <= SIZE_MAX:
+    if not 0 <= found.size <= STORED_SIZE_MAX:
         raise ValueError(f"the ring is damaged: its size is {found.size}")
     return found
 
@@ -231,7 +241,8 @@ def encode_owners(owners: Owners) -> bytes:
 def decode_owners(value: bytes) -> Owners:
     """Return the owners in one chunk.  A value that was copied in may be of any size."""
     owners = array("H")
-    owners.frombytes(zlib.decompressobj().decompress(value, CHUNK_VNODES * owners.itemsize))
+    bytes_max = STORED_SIZE_MAX // CHUNKS_MAX * owners.itemsize
+    owners.frombytes(zlib.decompressobj().decompress(value, bytes_max))
     if _IS_LITTLE:
         owners.byteswap()
     return owners

@@ -12,14 +12,14 @@ from uring.auth.permissions import ADMIN, Permission
 from uring.engine.interface import Engine
 from uring.errors import Conflict
 from uring.ring import plans, views
-from uring.ring.model import NODES_MAX, SIZE_MAX, Ring, ring_range
+from uring.ring.model import NODES_MAX, SIZE_MAX, STORED_SIZE_MAX, Ring, ring_range
 from uring.ring.plans import NAME_BYTES_MAX, REPLICAS_MAX, WEIGHT_MAX, RingChange
 from uring.ring.rings import DEFAULT, Rings
 
 NodeName: TypeAlias = Annotated[str, Meta(min_length=1, max_length=NAME_BYTES_MAX)]
 Zone: TypeAlias = Annotated[str, Meta(max_length=NAME_BYTES_MAX)]
 Weight: TypeAlias = Annotated[int, Meta(ge=1, le=WEIGHT_MAX)]
-Vnode: TypeAlias = Annotated[int, Meta(ge=0, le=SIZE_MAX - 1)]
+Vnode: TypeAlias = Annotated[int, Meta(ge=0, le=STORED_SIZE_MAX - 1)]
 Nodes: TypeAlias = Annotated[list[NodeName], Meta(max_length=NODES_MAX)]
 Format: TypeAlias = Literal["vnodes", "ranges"]
 CHANGE = Permission("write", ((ring_range(DEFAULT).key, b""),))
@@ -155,7 +155,7 @@ class GetHandoffs(View, frozen=True):
     """Read unfinished hand-offs from vnode ``start`` on; ``source`` selects those of one node."""
 
     source: Zone = ""
-    start: Annotated[int, Meta(ge=0, le=SIZE_MAX)] = 0
+    start: Annotated[int, Meta(ge=0, le=STORED_SIZE_MAX)] = 0
     count: Annotated[int, Meta(ge=1, le=1000)] = 100
 
     def view(self, ring: Ring) -> dict[str, Any]:
