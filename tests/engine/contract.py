@@ -103,6 +103,14 @@ class EngineContract:
 
     # -- keys ------------------------------------------------------------------------------------
 
+    async def test_transaction_as_a_query(self) -> None:
+        """A transaction that only reads can compare, and can read an old revision."""
+        first = await self.one(Put(b"kread", b"1"))
+        await self.one(Put(b"kread", b"2"))
+        ranges = Range(b"kread", revision=first.revision), Range(b"kread")
+        (result,) = await read(self.engine, Txn((Compare(b"kread", "version", "=", 2),), ranges))
+        self.assertEqual([each.items[0].value for each in result.results], [b"1", b"2"])
+
     async def test_changes(self) -> None:
         """Each change has the next revision, and returns what the key was before."""
         first = await self.one(Put(b"ka", b"1"))

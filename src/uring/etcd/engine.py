@@ -269,6 +269,8 @@ class EtcdEngine(WithoutMembers):
         return (await leases.change(self, command),)
 
     async def _read(self, query: Query, checked_at: int, check: Check | None) -> Any:
+        if isinstance(query, Txn):
+            return await self._transact(query, checked_at, check, (query,))
         if not isinstance(query, Range):
             return await leases.read(self, query)
 
