@@ -24,6 +24,7 @@ from uring.peers.messages import Forward, ForwardRefused, Report
 from uring.raft.messages import Append, Heartbeat
 from uring.store.failures import StoreFailed
 from uring.store.state import StateStore
+from uring.store.writer import DatabaseWriter
 from uring.watch import Watch
 
 
@@ -214,10 +215,10 @@ class DiskTests(NodeTestCase):
         bench.submit(put("beep", "boop"))
         bench.settle()
 
-        def full(state: StateStore, generation: object) -> None:
-            raise state.health.fail(OSError("no space left on device"))
+        def full(writer: DatabaseWriter, generation: object) -> None:
+            raise bench.directory.state.health.fail(OSError("no space left on device"))
 
-        self.patch(StateStore, "_write", full)
+        self.patch(DatabaseWriter, "_write", full)
         answers = bench.query(Range(CLIENT, after(CLIENT)), stale=True)
         bench.reader.run_all()
         (answer,) = answers

@@ -23,7 +23,7 @@ from tests.sim.bugs import planted
 from tests.sim.stores import Crashed, Files, open_files, simulated_files
 from tests.store.base import entry, merge, sync, write
 from uring.raft.types import Entry, HardState
-from uring.store import state, value_log
+from uring.store import value_log, writer
 from uring.store.directory import DataDirectory
 from uring.store.failures import DirectoryError, StoreDamaged
 from uring.store.journal import PAGE, JournalFull
@@ -183,7 +183,7 @@ class PowerMachine(RuleBasedStateMachine):
             flush(db)
 
         def act() -> None:
-            with patch.object(state, "flush", flush_later):
+            with patch.object(writer, "flush", flush_later):
                 sync(self.directory.state)
             self.synced = applied
 

@@ -22,7 +22,6 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.store.base import DirectoryTestCase, commit, entry, gather, run, sync, write
 from uring.raft.storage import Compacted, SnapshotTemporarilyUnavailable
 from uring.raft.types import Entry, HardState, Snapshot
-from uring.store.database import iterate
 from uring.store.directory import DataDirectory, open_directory
 from uring.store.failures import DirectoryError, StoreDamaged, StoreFailed
 from uring.store.journal import PAGE, JournalFull
@@ -160,8 +159,8 @@ class RestartTests(DirectoryTestCase):
 class CompactionTests(DirectoryTestCase):
     def stored(self, directory: DataDirectory) -> list[int]:
         """Return the indexes of the entries in the database."""
-        items = iterate(directory.log.database, ENTRY, ENTRY_END)
-        return [int.from_bytes(key[1:]) for key, _ in items]
+        with directory.log.database.db.iterator(start=ENTRY, stop=ENTRY_END) as items:
+            return [int.from_bytes(key[1:]) for key, _ in items]
 
     def test_not_past_the_state(self) -> None:
         """The log is not compacted past the applied index."""
@@ -211,7 +210,7 @@ class CompactionTests(DirectoryTestCase):
         crashed: list[Path] = []
 
         class Interrupted:
-            iterator = directory.state.db.iterator
+            raw_iterator = directory.state.db.raw_iterator
 
             @staticmethod
             def write_batch(transaction: bool) -> Any:

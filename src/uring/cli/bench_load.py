@@ -131,7 +131,7 @@ class Load:
     async def _lane(self, socket: WebSocketSession) -> None:
         """Send one request after the other, each after the answer to the last one."""
         value, closed = "x" * self.size, socket.closed
-        while not self._is_over() and not closed.called:
+        while not self._is_over() and not closed.done():
             self._begun += 1
             key, is_read = f"{self.prefix}{randrange(self.keys)}", random() < self.reads
             began = self.reactor.seconds()
