@@ -286,13 +286,18 @@ def run(command: list[str]) -> int:
 
     for each in _PASSED_ON:
         signal.signal(each, pass_on)
+    # The threads inherit the blocked signals.  A signal that one of them received would not
+    # interrupt os.wait(), and would not be passed on.
+    serving = Thread(target=serve, args=(own,), daemon=True)
+    serving.start()
     signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-    Thread(target=serve, args=(own,), daemon=True).start()
     ended, status = os.wait()
     while ended != worker:
         ended, status = os.wait()
     for each in _PASSED_ON:
         signal.signal(each, signal.SIG_DFL)
+    own.shutdown(socket.SHUT_RD)
+    serving.join()  # the worker may have sent a lease just before its end
     code = os.waitstatus_to_exitcode(status)
     return code if code >= 0 else 128 - code
 
