@@ -114,7 +114,7 @@ def faults(site, kills):
             killed[victim.pid] = time.time()
         victim.send_signal(number)
         holders.pop(random.randrange(len(holders))).send_signal(number)
-        if count % 20 == 10:
+        if count % max(1, kills // 10) == 0:
             leader_kills.append(time.time())
             site.kill_leader()
         time.sleep(0.2)
@@ -163,10 +163,13 @@ def check_holders(site):
 
 def many(site, kills):
     """Run 1000 schedules of a minute in 10 processes, for two due times."""
+    deadline = time.time() + 120
     site.wait_ready("many", [site.worker("many") for _ in range(10)])
-    wait_until(lambda: sum(each["processes"] for each in site.client.all_schedules()) == 10_000)
-    first = (time.time() + 5) // 60 * 60 + 60
-    time.sleep(first + 70 - time.time())
+    while sum(each["processes"] for each in site.client.all_schedules()) < 10_000:
+        assert time.time() < deadline, "the schedules were not created"
+        time.sleep(1)
+    first = (time.time() + 15) // 60 * 60 + 60
+    time.sleep(first + 65 - time.time())
     runs = [each for each in site.events("many", "began") if float(each[3]) >= first]
     delays = sorted(each[2] - float(each[3]) for each in runs)
     shares = sorted(Counter(each[1] for each in runs).values())

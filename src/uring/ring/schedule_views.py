@@ -66,6 +66,9 @@ def view_all(items: Iterable[KeyValue], now: float) -> list[dict[str, Any]]:
 
 def _view(name: str, state: _State, is_running: bool, processes: int, now: float) -> dict[str, Any]:
     timetable, current = state.timetable, state.current
+    next_due = state.next
+    if current is not None and current.ended is None and current.started / 1000 > now + 1:
+        is_running, next_due = False, current.due  # it was claimed ahead of its time
     waiting = [state.requested] if state.paused else [state.requested, state.next]
     if current is not None and current.ended is None and not (is_running or state.paused):
         waiting.append(current.started)  # it was interrupted
@@ -77,7 +80,7 @@ def _view(name: str, state: _State, is_running: bool, processes: int, now: float
         "zone": timetable.zone,
         "paused": state.paused,
         "processes": processes,
-        "next": state.next / 1000,
+        "next": next_due / 1000,
         "overdue": int(late) if late >= OVERDUE_SECONDS else 0,
         "running": _attempt(current) if is_running else None,
         "last": _attempt(state.last),

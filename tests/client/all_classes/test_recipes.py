@@ -2,6 +2,7 @@
 
 import json
 import threading
+import time
 from datetime import timedelta
 from itertools import pairwise
 from queue import Queue
@@ -69,6 +70,24 @@ class ScheduleTests:
         may_end.set()
         running.result(WAIT_SECONDS)
         self.assertEqual([each.error for each in schedule.history()], [None])
+
+    @slow
+    def test_early_claims(self):
+        """Runs that a stopping client has claimed ahead start on time elsewhere, as attempt 1."""
+        runs, clients = [], [self.client, self.new_client()]
+        job = self.flavour.work(lambda run: runs.append((run, run.due.timestamp(), time.time())))
+        for client in clients:
+            for number in range(21):
+                client.schedule(f"job-{number}", every=1, missed="all").start(job)
+        self.wait_until(lambda: len(runs) >= 21 and len(self.keys("schedules/live/run/")) == 21)
+        clients[1].close()
+        wanted = len(runs) + 42
+        self.wait_until(lambda: len(runs) >= wanted)
+        self.client.close()
+        self.assertEqual([run for run, due, now in runs if run.attempt > 1 or now < due], [])
+        for name in {run.name for run, _, _ in runs}:
+            dues = [due for run, due, _ in runs if run.name == name]
+            self.assertEqual({b - a for a, b in pairwise(dues)} - {1}, set())
 
     @slow
     def test_changed_expression(self):

@@ -29,9 +29,7 @@ from uring.errors import UringError
 if TYPE_CHECKING:
     from uring.client.base import BaseClient
 
-TURN_MS = 1000
-"""The time that each process has for starting a run, before the next one tries as well."""
-LOOK_SECONDS = 10.0
+LOOK_SECONDS = 30.0
 """The longest wait without a look at the clock, which may have been set."""
 HURRY_SECONDS = 2.0
 """The time for handing a run over after a cancellation."""
@@ -228,35 +226,52 @@ class Schedule:
         scheduler, now = self._scheduler, self._now()
         item = scheduler.keys.get(STATE + self.name)
         state = None if item is None else State.decode(item.value)
+        wait = LOOK_SECONDS
         if state is None or state.timetable != self._timetable:
             offers = scheduler.offers(self)
             if offers and newest_digest(offers.values()) == self._offer.digest:
-                new = self._timetable
-                changed = state.with_timetable(new, now) if state else State(new, new.after(now))
-                await self._store(item, changed)
-                return RETRY_SECONDS
-        if state is None or state.pending is None or RUN + self.name in scheduler.keys:
+                wait = scheduler.wait_for_turn(self.name, offers, now - self._offer.since)
+                if not wait:
+                    new = self._timetable
+                    state = state.with_timetable(new, now) if state else State(new, new.after(now))
+                    await self._store(item, state)
+                    return LOOK_SECONDS  # the watch tells of this change, or of a faster one
+        if state is None or RUN + self.name in scheduler.keys:
+            return wait
+        return min(wait, await self._run_if_due(job, item, state))
+
+    async def _run_if_due(
+        self, job: Callable[[Run], Any], item: Item | None, state: State
+    ) -> float:
+        scheduler, now, current = self._scheduler, self._now(), state.current
+        if state.is_early and current is not None and current.started > now:
+            await self._store(item, state.take_back())  # its process has ended in the meantime
             return LOOK_SECONDS
-        if state.pending > now:
-            return (state.pending - now) / 1000
+        if state.pending is None:
+            return LOOK_SECONDS
+        early = 0
+        if current is None and not state.former:
+            # A frequent schedule would otherwise be claimed all the time.
+            early = min(scheduler.early_ms(self.name), (state.next - state.begun) // 2)
+        if state.pending - early > now:
+            return (state.pending - early - now) / 1000
         offers = scheduler.offers(self)
         if not offers:
             return LOOK_SECONDS
-        turn = state.pending + TURN_MS * scheduler.rank(self.name, offers, state.failures)
-        if turn > now:
-            return (turn - now) / 1000
+        if turn := scheduler.wait_for_turn(self.name, offers, now - state.pending, state.failures):
+            return turn
         since = min(each.since for each in offers.values())
         begun = state.begin(now, process_name(), self._missed, since)
         if begun.current is None:
             await self._store(item, begun)
         else:
             await self._attempt(job, item, state, begun)
-        return RETRY_SECONDS
+        return LOOK_SECONDS
 
     async def _store(self, read: Item | None, state: State) -> None:
         """Replace the state, unless another process was faster."""
         put = put_op(STATE + self.name, encode(state))
-        await self._scheduler.calls.txn([self._unchanged(read)], [put], repeatable=True)
+        await self._scheduler.txn([self._unchanged(read)], [put])
 
     def _unchanged(self, read: Item | None) -> dict[str, Any]:
         return compare(STATE + self.name, "revision", 0 if read is None else read.revision)
@@ -273,6 +288,9 @@ class Schedule:
         if not token:
             return
         run = Run(scheduler.calls, self._runtime, lease, self.name, due, attempt.attempt, token)
+        if state.is_early and not await self._until_due(run, attempt.due):
+            await self._record(run, state, None)
+            return
         started, error = self._runtime.seconds(), await self._call(job, run)
         if run._loss is not None:
             self._runtime.log.warn("{loss}; it will be repeated", loss=run._loss)
@@ -296,6 +314,14 @@ class Schedule:
             return 0 if done is None else done.revision
         found = done.results[0]  # an earlier request, whose answer was lost, may have created it
         return found.created if found is not None and found.value == claim else 0
+
+    async def _until_due(self, run: Run, due: int) -> bool:
+        """Wait after an early claim; return whether the job should start."""
+        while not self._is_stopping and (left := (due - self._now()) / 1000) > 0:
+            await self._changed.wait(left)
+        item = self._scheduler.keys.get(STATE + self.name)
+        is_paused = item and item.revision > run.token and State.decode(item.value).paused
+        return not (self._is_stopping or is_paused)
 
     async def _call(self, job: Callable[[Run], Any], run: Run) -> BaseException | None:
         """Call the job, unless the run is lost already; return its error."""
@@ -330,15 +356,17 @@ class Schedule:
         elif scheduler.revision >= run.token and (item is None or item.created != run.token):
             run._lose("its key was removed")
 
-    async def _record(self, run: Run, state: State, ended: Attempt) -> None:
-        """Store the outcome.  That needs no lease, as long as no other attempt has started."""
+    async def _record(self, run: Run, state: State, ended: Attempt | None) -> None:
+        """Store the outcome, which is None if the job was not called.
+
+        That needs no lease, as long as no other attempt has started.
+        """
         key, revision, own = STATE + self.name, run.token, (state.count, state.current)
         while (state.count, state.current) == own:
-            changes = [
-                put_op(key, encode(state.end(ended, self._retries))),
-                put_op(history_key(self.name, state.count), encode(ended)),
-                delete_op(run.key),
-            ]
+            after = state.take_back() if ended is None else state.end(ended, self._retries)
+            changes = [put_op(key, encode(after)), delete_op(run.key)]
+            if ended is not None:
+                changes.append(put_op(history_key(self.name, state.count), encode(ended)))
             is_same = [compare(key, "revision", revision)]
             done = await self._insist(None, is_same, changes, key)
             if done is None or done.succeeded:
@@ -365,7 +393,7 @@ class Schedule:
         give_up_at = self._runtime.seconds() + self._ttl
         while scheduler.error is None:
             try:
-                return await scheduler.calls.txn(comparisons, changes, otherwise, repeatable=True)
+                return await scheduler.txn(comparisons, changes, otherwise)
             except UringError as error:
                 if not is_transient(error):
                     raise

@@ -10,24 +10,31 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import suppress
 from hashlib import blake2b
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from itertools import islice
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 import orjson
 
 from uring.client.followed_keys import FollowedKeys
-from uring.client.keyspace import Item
+from uring.client.keyspace import Item, TxnResult
 from uring.client.lease import HeldLease
 from uring.client.locks import RELEASE_SECONDS
 from uring.client.recipes import RETRY_SECONDS, is_transient, process_name
-from uring.client.runtime.base import Condition, Task
+from uring.client.runtime.base import Cancellable, Condition, Task
 from uring.client.schedules.state import LIVE, RUN, STATE, WORKER
 from uring.errors import Conflict, UringError
 
 if TYPE_CHECKING:
     from uring.client.base import BaseClient
 
-PUBLISH_SECONDS = 0.1
-"""The least time between two changes of the offers, so that many schedules start together."""
+TURN_SECONDS = 1.0
+"""The time that each process has for starting a run, before the next one tries as well."""
+STAND_INS_MAX = 20
+"""How often within that time a process acts in place of others."""
+REQUESTS_MAX = 16
+"""More transactions at a time would only run into time-outs, and delay the renewals."""
+FEW_SCHEDULES = 20
+EARLY_MS_MIN, EARLY_MS_MAX = 3000, 15_000
 
 
 class Offer(NamedTuple):
@@ -67,7 +74,11 @@ class Scheduler:
         """Those that wait for a change of the offers."""
         self._offers: dict[str, dict[str, Offer]] = {}
         """By the key of each process, and by the name of the schedule."""
+        self._stand_ins, self._stand_ins_until = 0, 0.0
+        self._requests: dict[Condition, None] = {}
+        """The transactions in their order, of which the first ones are under way."""
         self._joined_at = 0
+        self._reordering: Cancellable | None = None
         self._is_published = False
         self._changed = Condition(self._runtime)
         self._tasks: list[Task[None]] = []
@@ -113,7 +124,7 @@ class Scheduler:
         if self._state.schedulers.get(self._ttl) is self:
             del self._state.schedulers[self._ttl]
         self._lose_lease("the client was closed")
-        for task in self._tasks:
+        for task in (*self._tasks, *filter(None, [self._reordering])):
             task.cancel()
         for each in self._all():
             each._wake()
@@ -125,6 +136,18 @@ class Scheduler:
 
     def _all(self) -> list[Participant]:
         return [each for named in self._participants.values() for each in named]
+
+    async def txn(self, *parts: list[dict[str, Any]]) -> TxnResult:
+        """Run a transaction that can be repeated, after those that have come earlier."""
+        own, requests = Condition(self._runtime), self._requests
+        requests[own] = None
+        try:
+            await own.until(lambda: own in islice(requests, REQUESTS_MAX))
+            return await self.calls.txn(*parts, repeatable=True)
+        finally:
+            del requests[own]
+            for last in list(islice(requests, REQUESTS_MAX - 1, REQUESTS_MAX)):
+                last.notify()
 
     # -- the order of the processes --------------------------------------------------------------
 
@@ -139,14 +162,36 @@ class Scheduler:
             return {}
         return {key: offers[name] for key, offers in self._offers.items() if name in offers}
 
-    def rank(self, name: str, offers: dict[str, Offer], failures: int) -> int:
-        """Return how many processes come before this one, by rendezvous hashing.
+    def early_ms(self, name: str) -> int:
+        """Return how long before its due time a run should be claimed.
 
-        Those with the newest timetable come first.  A failed run goes to the next process.
+        Many runs are due at the full minute, and would have to wait for each other's transactions.
+        """
+        if len(self._participants) <= FEW_SCHEDULES:
+            return 0
+        return EARLY_MS_MIN + int(digest(name), 16) % (EARLY_MS_MAX - EARLY_MS_MIN)
+
+    def wait_for_turn(
+        self, name: str, offers: dict[str, Offer], late_ms: int, failures: int = 0
+    ) -> float:
+        """Return 0 if this process should act on a schedule now, or else the seconds to wait.
+
+        The processes take turns in an order by rendezvous hashing, those with the newest timetable
+        first.  A failed run goes to the next process.
         """
         newest = newest_digest(offers.values())
         order = sorted(offers, key=lambda key: (offers[key].digest != newest, digest(key + name)))
-        return (order.index(self.key) - failures) % len(order)
+        rank = (order.index(self.key) - failures) % len(order)
+        if not rank:
+            return 0
+        if (left := rank * TURN_SECONDS - late_ms / 1000) > 0:
+            return left
+        # If the cluster is only slow, requests of all processes for all runs would overwhelm it.
+        now = self._runtime.seconds()
+        if now >= self._stand_ins_until:
+            self._stand_ins, self._stand_ins_until = 0, now + TURN_SECONDS
+        self._stand_ins += 1
+        return 0 if self._stand_ins <= STAND_INS_MAX else rank * TURN_SECONDS
 
     # -- the watch -------------------------------------------------------------------------------
 
@@ -158,11 +203,11 @@ class Scheduler:
 
     def _apply(self, changed: Iterable[str]) -> None:
         names, woken = dict[str, None](), dict[Participant, None]()
+        have_offers_changed = False
         for key in changed:
             if key.startswith(WORKER):
                 self._read_offers(key)
-                woken |= self._contenders
-                self._contenders = {}
+                have_offers_changed = True
             else:
                 names[key.removeprefix(STATE if key.startswith(STATE) else RUN)] = None
         self._check_key()
@@ -172,6 +217,18 @@ class Scheduler:
                 if RUN + name not in self.keys:
                     woken[each] = None
         for each in woken:
+            each._wake()
+        if self._reordering is not None and have_offers_changed:
+            self._reordering.cancel()
+        if have_offers_changed and len(self._contenders) > FEW_SCHEDULES:
+            # Processes often start together, and the order of many schedules takes long to compute.
+            self._reordering = self._runtime.call_later(TURN_SECONDS, self._wake_contenders)
+        elif have_offers_changed:
+            self._wake_contenders()
+
+    def _wake_contenders(self) -> None:
+        contenders, self._contenders = self._contenders, {}
+        for each in contenders:
             each._wake()
 
     def _read_offers(self, key: str) -> None:
@@ -202,7 +259,9 @@ class Scheduler:
                 if not has_failed:
                     self._runtime.log.warn("schedules wait for the cluster: {error}", error=error)
                 has_failed = True
-            await self._runtime.sleep(RETRY_SECONDS if has_failed else PUBLISH_SECONDS)
+            # Further schedules that start meanwhile are then stored together.
+            is_large = len(self._participants) > FEW_SCHEDULES
+            await self._runtime.sleep(TURN_SECONDS if is_large else RETRY_SECONDS)
 
     async def _publish(self) -> None:
         lease = self.lease

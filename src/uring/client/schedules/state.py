@@ -53,6 +53,8 @@ class State:
     """The time at which somebody has asked for an additional run."""
     current: Attempt | None = None
     """The latest attempt of a run that is not over: it runs, was interrupted, or is retried."""
+    is_early: bool = False
+    """Whether that attempt was claimed before its due time, at which it then starts."""
     failures: int = 0
     """The number of failed attempts of that run."""
     last: Attempt | None = None
@@ -105,6 +107,8 @@ class State:
 
         ``offered_since`` is the time since which one of the present processes runs the schedule.
         """
+        is_early = self.current is None and self.requested is None and now < self.next
+        now = self.next if is_early else now
         if self.current is not None:
             state, due, attempt = self, self.current.due, self.current.attempt + 1
         elif self.requested is not None:
@@ -115,7 +119,13 @@ class State:
             free_since = self.last and self.last.ended
             if missed == "none" and due < max(offered_since, free_since or 0, now - LATE_MS):
                 return state
-        return evolve(state, current=Attempt(due, attempt, process, now), count=self.count + 1)
+        current = Attempt(due, attempt, process, now)
+        return evolve(state, current=current, is_early=is_early, count=self.count + 1)
+
+    def take_back(self) -> Self:
+        """Undo an early claim whose job has not started."""
+        assert self.current is not None
+        return evolve(self, current=None, next=self.current.due, count=self.count - 1)
 
     def end(self, ended: Attempt, retries: int) -> Self:
         """Record that the current attempt has returned or raised."""

@@ -1,0 +1,24 @@
+"""The recipes with the data in etcd."""
+
+from tests.client.all_classes import test_recipes as recipes
+from tests.client.all_classes.base import BlockingTestCase, for_all_classes
+from tests.engine.test_engines import run_etcd
+from tests.selection import slow
+
+
+@slow
+class OnEtcd(BlockingTestCase):
+    async def start_node(self):
+        (server,) = run_etcd()
+        return f"etcd://{server.endpoint}/{type(self).__name__}/{self._testMethodName}"
+
+    def prepare(self):
+        self.client = self.new_client()
+
+
+@for_all_classes(base=OnEtcd)
+class RecipeTests(recipes.SeveralHoldersTests, recipes.ElectionRunTests, recipes.GroupTests):
+    test_schedule = recipes.ScheduleTests.test_each_time_once
+    test_lost_run = recipes.ScheduleTests.test_lost_run_is_repeated
+    test_settings = recipes.SettingsTests.test_follows
+    test_settings_together = recipes.SettingsTests.test_transaction_is_one_change
