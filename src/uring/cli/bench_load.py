@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 from random import random, randrange
-from typing import Any, NoReturn
+from typing import Any, NoReturn, cast
 
 from attrs import define, field
 from twisted.internet.defer import Deferred, gatherResults
@@ -130,8 +130,8 @@ class Load:
 
     async def _lane(self, socket: WebSocketSession) -> None:
         """Send one request after the other, each after the answer to the last one."""
-        value, closed = "x" * self.size, socket.closed
-        while not self._is_over() and not closed.done():
+        value, closed = "x" * self.size, cast("Deferred[None]", socket.closed)
+        while not self._is_over() and not closed.called:
             self._begun += 1
             key, is_read = f"{self.prefix}{randrange(self.keys)}", random() < self.reads
             began = self.reactor.seconds()
