@@ -84,7 +84,8 @@ class SecureTestCase(BlockingTestCase):
         self.plain = await super().start_node()
         (port,), key = free_ports(1), certificate.with_suffix(".key")
         endpoint = f"ssl:{port}:interface=127.0.0.1:privateKey={key}:certKey={certificate}"
-        self.server(1, port, [], bootstrap=True, options=["-e", endpoint]).start()
+        # The plain node may have been started in the same folder, with the ID 1.
+        self.server(2, port, [], bootstrap=True, options=["-e", endpoint]).start()
         return f"127.0.0.1:{port}"
 
     def prepare(self):
