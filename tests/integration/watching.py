@@ -98,7 +98,10 @@ class Trial:
                 await deferLater(self.reactor, 0.002)
             if event == "kill":
                 await self._kill()
-            elif watch._feed.is_open:
+                continue
+            while not (watch._feed.is_open or self.done):
+                await deferLater(self.reactor, 0.002)
+            if watch._feed.is_open:
                 self.dropped += 1
                 transport = watch._client._transport
                 for connection in list(transport._connections):
