@@ -99,15 +99,15 @@ class Trial:
             if event == "kill":
                 await self._kill()
                 continue
-            while not (watch._feed.is_open or self.done):
+            while not watch.is_connected:
                 await deferLater(self.reactor, 0.002)
-            if watch._feed.is_open:
-                self.dropped += 1
-                transport = watch._client._transport
-                for connection in list(transport._connections):
-                    connection.socket.abort()
-                for _ in range(self.chance.randrange(3)):
-                    transport.move_on()
+            self.dropped += 1
+            transport = watch._client._transport
+            for connection in list(transport._connections):
+                connection.socket.abort()
+            for _ in range(self.chance.randrange(3)):
+                transport.move_on()
+            await deferLater(self.reactor, 0.002)  # the watch notices it in the next iteration
 
     async def _kill(self) -> None:
         server = self.chance.choice(self.cluster.servers)
