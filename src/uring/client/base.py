@@ -38,6 +38,9 @@ class Etcd(Protocol):
     def socket_path(self) -> str:
         """Return the path of the Unix socket at which it serves."""
 
+    async def until_started(self) -> None:
+        """Return when the API answers, or has failed to start."""
+
     def make_witness(self, runtime: Runtime) -> Witness:
         """Return a witness that talks to etcd."""
 
@@ -101,6 +104,8 @@ class BaseClient(RestClient):
         self._forget_ended_loops()
         network = runtime.network(given.ca, self._etcd.socket_path if self._etcd else None)
         transport = SharedTransport(given.endpoints, given.limits, given.token, runtime, network)
+        if self._etcd is not None:
+            transport.until_started = self._etcd.until_started
         return self._states.setdefault(loop, LoopState(transport, runtime))
 
     def _forget_ended_loops(self) -> None:

@@ -23,6 +23,9 @@ from uring.client.witness import Witness, interpreter
 
 START_KEEPERS = b"k"
 """The only message on the standard input of the child, which ends when that is closed."""
+STARTED = ".started"
+"""The child creates a file with the path of its socket and this suffix when it answers."""
+START_SECONDS = 120.0
 STOP_SECONDS = 5.0
 
 _children: weakref.WeakSet[_Child] = weakref.WeakSet()
@@ -33,6 +36,7 @@ class _Child:
         self.parent = os.getpid()
         directory = tempfile.mkdtemp(prefix="uring-")  # the child removes it
         self.path = f"{directory}/api"
+        self.has_started = False
         self.control, other = socket.socketpair()
         # Connections wait in the socket's queue while the child starts.
         with other, socket.socket(socket.AF_UNIX) as listener:
@@ -108,6 +112,15 @@ class EtcdProcess:
 
     def socket_path(self) -> str:
         return self._running().path
+
+    async def until_started(self) -> None:
+        """The child imports Twisted, which takes longer than a time-out on a busy machine."""
+        child, deadline = self._running(), self._runtime.seconds() + START_SECONDS
+        while not (child.has_started or os.path.exists(child.path + STARTED)):
+            if child.process.poll() is not None or self._runtime.seconds() > deadline:
+                return  # the call reports it
+            await self._runtime.sleep(0.01)
+        child.has_started = True
 
     def make_witness(self, runtime: Runtime) -> Witness:
         place = self._place

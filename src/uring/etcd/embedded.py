@@ -12,6 +12,7 @@ import signal
 import socket
 import sys
 import tempfile
+from pathlib import Path
 from typing import Any
 
 from twisted.internet.defer import Deferred, maybeDeferred
@@ -20,6 +21,7 @@ from twisted.internet.task import react
 import uring
 from uring.api.client_limits import Limits
 from uring.api.site import make_site
+from uring.client.etcd_process import STARTED
 from uring.client.runtime.base import Runtime
 from uring.client.runtime.twisted import TwistedRuntime
 from uring.client.witness import WatchedLease, Witness
@@ -61,6 +63,9 @@ class EmbeddedApi:
 
     def socket_path(self) -> str:
         return self._path
+
+    async def until_started(self) -> None:
+        """Return at once: in this process, the API answers as soon as the reactor runs."""
 
     def make_witness(self, runtime: Runtime) -> Witness:
         return self.witness
@@ -120,6 +125,7 @@ async def _serve(reactor: Any, address: str, ca: str, path: str, descriptor: str
     try:
         api = EmbeddedApi(address, reactor, ca or None, (path, int(descriptor)))
         stop_reading = TwistedRuntime(reactor).add_reader(0, read)
+        Path(path + STARTED).touch()
         await ended
         await api.stop()
     finally:
