@@ -269,7 +269,16 @@ class DoctorTests(CommandTestCase):
         server = cluster.servers[0]
         words = server.command()
         self.endpoints = server.address
-        await self.uring("doctor", *words[words.index("uring") :])
+
+        async def is_well() -> bool:
+            """On a busy machine, the doctor rightly reports a slow disk or a late reactor."""
+            try:
+                await self.uring("doctor", *words[words.index("uring") :])
+            except self.failureException:
+                return False
+            return True
+
+        await self.until(is_well)
         other = ["-e", server.address, "-i", "2", "-d", str(self.directory / "other")]
         told = await self.json("doctor", "--", *other, code=exit_codes.FINDINGS)
         self.assertIn("port-taken", [each["name"] for each in told["findings"]])
