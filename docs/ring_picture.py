@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from math import cos, pi, sin
 
+from uring.placement.minimal_moves import rearrange
+from uring.placement.shares import NodeShare, Owners, unowned
 from uring.ring.model import Node
-from uring.ring.placement.minimal_moves import rearrange
-from uring.ring.placement.shares import NodeShare, Owners, unowned
 from uring.ring.plans import contiguous
 
 SIZE, BEFORE = 64, 4

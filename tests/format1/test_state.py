@@ -11,9 +11,9 @@ from tests.selection import slow
 from uring.format1.state import State
 from uring.keyspace.limits import TXN_OPERATIONS_MAX
 from uring.keyspace.records import KeyValue
+from uring.placement.shares import unowned
 from uring.raft.types import Entry, EntryKind
 from uring.ring import model
-from uring.ring.placement.shares import unowned
 
 HISTORIES = Path(os.environ.get("FORMAT1_HISTORIES", Path(__file__).with_name("histories.xz")))
 """Written by record_histories.py."""

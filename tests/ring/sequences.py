@@ -17,9 +17,9 @@ from random import Random
 
 from attrs import define, frozen
 
-from uring.ring.placement.clashes import chromatic, windows_spoiled
-from uring.ring.placement.minimal_moves import rearrange
-from uring.ring.placement.shares import NOBODY, NodeShare, Owners, bounds, fewest_moves, unowned
+from uring.placement.clashes import chromatic, windows_spoiled
+from uring.placement.minimal_moves import rearrange
+from uring.placement.shares import NOBODY, NodeShare, Owners, bounds, fewest_moves, unowned
 
 SIZE_MAX, NODES_MAX = 4096, 64
 ZONES = ("", "", "", "a", "b", "c", "d")

@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.ring.sequences import History, Step, clashes, problem
-from uring.ring.placement.clashes import chromatic, windows_spoiled
-from uring.ring.placement.minimal_moves import rearrange
-from uring.ring.placement.shares import (
+from uring.placement.clashes import chromatic, windows_spoiled
+from uring.placement.minimal_moves import rearrange
+from uring.placement.shares import (
     NOBODY,
     NodeShare,
     Owners,
@@ -21,7 +21,7 @@ from uring.ring.placement.shares import (
     targets,
     unowned,
 )
-from uring.ring.placement.too_few_nodes import classes
+from uring.placement.too_few_nodes import classes
 
 
 def nodes(count: int) -> list[NodeShare]:

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from uring.placement.clashes import PlacementState
+from uring.placement.local_search import Budget, reduce_clashes
+from uring.placement.minimal_moves import rearrange
+from uring.placement.shares import Moves, NodeShare, Owners
 from uring.ring.model import Definition, Node, count_vnodes
-from uring.ring.placement.clashes import PlacementState
-from uring.ring.placement.local_search import Budget, reduce_clashes
-from uring.ring.placement.minimal_moves import rearrange
-from uring.ring.placement.shares import Moves, NodeShare, Owners
 from uring.ring.plans import contiguous
 
 _FULL_SEARCH = Budget(idle_steps=1000, exchanges=400_000)

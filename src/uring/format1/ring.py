@@ -12,9 +12,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from uring.format1.keyspace import Keyspace
+from uring.placement.shares import Owners, repeated, unowned
 from uring.ring import model, transfers
 from uring.ring.model import FORMAT, Definition, Node, Worker
-from uring.ring.placement.shares import Owners, repeated, unowned
 from uring.ring.plans import contiguous
 from uring.ring.rings import DEFAULT
 from uring.ring.transfers import Limits

@@ -28,8 +28,8 @@ from uring.format1.commands import (
 from uring.format1.keyspace import Keyspace
 from uring.format1.placement import assign
 from uring.format1.ring import Ring, Transfer
+from uring.placement.shares import Owners, unowned
 from uring.ring.model import FORMAT, Definition, Node, Worker, count_vnodes
-from uring.ring.placement.shares import Owners, unowned
 from uring.ring.plans import moved_ranges
 from uring.ring.transfers import Limits
 

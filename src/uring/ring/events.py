@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from uring.keyspace.changes import Change
+from uring.placement.shares import Owners, unowned
 from uring.ring import views
 from uring.ring.handoffs import ABANDON
 from uring.ring.model import (
@@ -19,7 +20,6 @@ from uring.ring.model import (
     decode_worker,
     different,
 )
-from uring.ring.placement.shares import Owners, unowned
 from uring.ring.plans import PLAN, moved_ranges
 
 

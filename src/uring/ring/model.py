@@ -30,7 +30,7 @@ from msgspec import Struct
 from uring.keyspace.commands import Compare, Put, Range
 from uring.keyspace.keys import after
 from uring.keyspace.records import SYSTEM, KeyValue
-from uring.ring.placement.shares import Owners, unowned
+from uring.placement.shares import Owners, unowned
 
 SIZE_MAX = 1 << 20
 STORED_SIZE_MAX = 1 << 24

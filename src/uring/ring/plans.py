@@ -17,6 +17,8 @@ from msgspec.structs import replace
 from uring.errors import BadRequest, Conflict, NotFound, PreconditionFailed
 from uring.keyspace.commands import DeleteRange, Put, Txn
 from uring.keyspace.keys import after
+from uring.placement.minimal_moves import rearrange
+from uring.placement.shares import NodeShare, Owners, unowned
 from uring.ring.model import (
     FORMAT,
     NODES_MAX,
@@ -27,8 +29,6 @@ from uring.ring.model import (
     count_vnodes,
     different,
 )
-from uring.ring.placement.minimal_moves import rearrange
-from uring.ring.placement.shares import NodeShare, Owners, unowned
 
 STRATEGIES = ("continuous", "minimal")
 REPLICAS_MAX = 16

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any
 
+from uring.placement.clashes import windows_spoiled
+from uring.placement.shares import NOBODY, NodeShare, fewest_moves, runs
 from uring.ring.handoffs import check_vnode
 from uring.ring.model import NODES_MAX, Node, Ring, count_vnodes
-from uring.ring.placement.clashes import windows_spoiled
-from uring.ring.placement.shares import NOBODY, NodeShare, fewest_moves, runs
 from uring.ring.plans import Plan, RingChange, check_exists
 
 FORMATS = ("vnodes", "ranges")

@@ -14,8 +14,8 @@ from typing import TypeAlias
 
 from attrs import frozen
 
-from uring.ring.placement.clashes import PlacementState
-from uring.ring.placement.shares import owned
+from uring.placement.clashes import PlacementState
+from uring.placement.shares import owned
 
 Steps: TypeAlias = tuple[tuple[int, int], ...]
 """(vnode, its new owner) of each step."""

@@ -15,9 +15,9 @@ from collections.abc import Iterable, Sequence
 from itertools import chain, product
 from typing import TypeAlias
 
-from uring.ring.placement.clashes import Rebalance, chromatic
-from uring.ring.placement.initial import deal
-from uring.ring.placement.shares import Owners
+from uring.placement.clashes import Rebalance, chromatic
+from uring.placement.initial import deal
+from uring.placement.shares import Owners
 
 Members: TypeAlias = dict[tuple[int, int], list[int]]
 """(class, owner before the change) -> vnodes that have not moved, ascending."""

@@ -15,7 +15,7 @@ from operator import eq
 
 from attrs import define, field
 
-from uring.ring.placement.shares import NOBODY, Moves, NodeShare, Owners, zone_name
+from uring.placement.shares import NOBODY, Moves, NodeShare, Owners, zone_name
 
 CLASH = 1 << 16
 """The cost of a clash.  Mild ones cost 1, and never outweigh it."""

@@ -12,10 +12,10 @@ from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
 from itertools import chain, takewhile
 
-from uring.ring.placement.clashes import PlacementState, Rebalance, chromatic
-from uring.ring.placement.initial import initial_owners
-from uring.ring.placement.local_search import reduce_clashes
-from uring.ring.placement.shares import (
+from uring.placement.clashes import PlacementState, Rebalance, chromatic
+from uring.placement.initial import initial_owners
+from uring.placement.local_search import reduce_clashes
+from uring.placement.shares import (
     NOBODY,
     Moves,
     NodeShare,
@@ -28,7 +28,7 @@ from uring.ring.placement.shares import (
     targets,
     unowned,
 )
-from uring.ring.placement.too_few_nodes import rebalance_few_nodes
+from uring.placement.too_few_nodes import rebalance_few_nodes
 
 _VNODES_TRIED = 64
 """Vnodes that are tried at each place where one should be given away."""

@@ -17,10 +17,10 @@ from itertools import chain, islice
 
 from attrs import define, field, frozen
 
-from uring.ring.placement.augmenting_paths import PathFinder, Steps
-from uring.ring.placement.clashes import PlacementState
-from uring.ring.placement.pseudorandom import Sequence64
-from uring.ring.placement.shares import NOBODY, Moves, Owners, owned
+from uring.placement.augmenting_paths import PathFinder, Steps
+from uring.placement.clashes import PlacementState
+from uring.placement.pseudorandom import Sequence64
+from uring.placement.shares import NOBODY, Moves, Owners, owned
 
 _PARTNERS_MAX = 600
 """Vnodes that are tried as partners of one vnode."""

@@ -16,9 +16,9 @@ from collections.abc import Mapping, Sequence
 from itertools import chain
 from operator import itemgetter
 
-from uring.ring.placement.clashes import PlacementState
-from uring.ring.placement.pseudorandom import Sequence64
-from uring.ring.placement.shares import (
+from uring.placement.clashes import PlacementState
+from uring.placement.pseudorandom import Sequence64
+from uring.placement.shares import (
     NodeShare,
     Owners,
     interleaved,

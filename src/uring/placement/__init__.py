@@ -1,0 +1,4 @@
+"""Placement of vnodes and partitions on their owners, as pure functions.
+
+Start with ``minimal_moves.py``, which finds the fewest moves that give each owner its share.
+"""
