@@ -13,8 +13,8 @@ from uring.client import Partition
 from uring.engine.requests import read
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
-from uring.ring.partition_views import ranges, view_all
-from uring.ring.partitions import PREFIX
+from uring.partitions.model import PREFIX
+from uring.partitions.views import ranges, view_all
 
 
 class ViewTests(PartitionsTestCase):

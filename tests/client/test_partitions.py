@@ -12,7 +12,7 @@ from tests.client.test_locks import NearbyTestCase
 from uring.client import LockLost, Partition, Partitions, TxnResult
 from uring.client.rest import RestClient
 from uring.errors import BadRequest, NotFound
-from uring.ring.keeper import SETTLE_SECONDS, Keeper
+from uring.partitions.keeper import SETTLE_SECONDS, Keeper
 
 TTL = 3.0
 

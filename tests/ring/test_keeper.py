@@ -16,8 +16,8 @@ from uring.api.diagnosis.unserved_work import check_work
 from uring.client.partitions.membership import Membership
 from uring.keyspace import keys
 from uring.keyspace.records import KeyValue
-from uring.ring.partition_views import BEGIN_SECONDS, view_all
-from uring.ring.partitions import PREFIX, partitions_range
+from uring.partitions.model import PREFIX, partitions_range
+from uring.partitions.views import BEGIN_SECONDS, view_all
 
 
 class RepairTests(RegistrationTestCase):
@@ -70,7 +70,7 @@ class RepairTests(RegistrationTestCase):
         self.begin("a")
         self.begin("b")
         before = self.stored("owners/")
-        with patch("uring.ring.keeper.partitions_range") as limited:
+        with patch("uring.partitions.keeper.partitions_range") as limited:
             limited.return_value = replace(partitions_range("jobs"), limit=len(self.stored()) - 1)
             self.put("partitions/jobs/count", "8")
             self.pass_time(1.0)

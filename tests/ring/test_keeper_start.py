@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import put
 from tests.support.gateway import FakeGateway
-from uring.ring.keeper import TICK_SECONDS, Keeper
+from uring.partitions.keeper import TICK_SECONDS, Keeper
 
 
 class StartTests(SynchronousTestCase):

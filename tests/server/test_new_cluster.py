@@ -8,8 +8,8 @@ from uring.keyspace import history, keys, leases
 from uring.keyspace.commands import Grant, KeepAlive
 from uring.keyspace.counters import EPOCH, PER_SECOND
 from uring.keyspace.records import KeyValue
-from uring.ring.assignment import assign
-from uring.ring.partitions import PREFIX, load
+from uring.partitions.assignment import assign
+from uring.partitions.model import PREFIX, load
 from uring.server.new_cluster import first_revision, renew_state
 
 YEAR = 365 * 24 * 3600

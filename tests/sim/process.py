@@ -20,9 +20,9 @@ from uring.node.cluster_version import VERSION
 from uring.node.context import Context
 from uring.node.runner import ProgramTooOld
 from uring.node.settings import NodeSettings
+from uring.partitions.keeper import Keeper
 from uring.raft.rawnode import RawNode
 from uring.raft.settings import Settings
-from uring.ring.keeper import Keeper
 from uring.store.failures import DirectoryError, StoreFailed
 
 if TYPE_CHECKING:

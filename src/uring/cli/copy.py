@@ -14,7 +14,7 @@ from uring.cli import exit_codes
 from uring.cli.etcd_client import PAGE_KEYS, EtcdClient
 from uring.cli.run import Settings, Stop, errors_as_exits, show
 from uring.errors import UringError
-from uring.ring.running_keys import is_worker_key
+from uring.recipes.running_keys import is_worker_key
 
 FOLLOW_SECONDS = 1.0
 RAISE_SECONDS = 10.0

@@ -15,7 +15,7 @@ from uring.cli.run import Settings, Stop, show, show_json, with_blocking_client
 from uring.client.keyspace import Item, Value, compare, from_json, put_op, to_json
 from uring.client.rest import RestClient
 from uring.errors import Conflict, NotFound
-from uring.ring import running_keys
+from uring.recipes import running_keys
 
 OPERATIONS_MAX = 128
 """The limit of a transaction."""

@@ -18,7 +18,7 @@ from uring.engine.requests import read, write
 from uring.errors import UringError
 from uring.keyspace.commands import Compare, Grant, KeepAlive, Put, Range, Revoke, Txn
 from uring.keyspace.records import SYSTEM
-from uring.ring.keeper import Keeper
+from uring.partitions.keeper import Keeper
 from uring.ring.take_over import CHECK_SECONDS, TakeOver
 
 KEY = SYSTEM + b"keeper"

@@ -1,5 +1,7 @@
-"""Rings: work is divided into vnodes, and each vnode belongs to one node.
+"""Rings: work is divided into vnodes, and each vnode belongs to one node (docs/RING.md).
 
-Everything here is ordinary code on top of the keyspace: it reads a ring, computes, and commits one
-transaction that compares what it has read.  Start with ``model.py``, which lists the keys.
+Start with ``model.py``, which lists the keys of a ring and reads them.  ``plans.py`` computes the
+assignment after a change of the nodes, and ``handoffs.py`` moves a vnode from one worker to
+another.  Both are pure functions that return a transaction.  ``rings.py`` reads a ring, calls them,
+and commits the result.  ``events.py`` and ``views.py`` produce the JSON for clients.
 """

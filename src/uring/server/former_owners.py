@@ -22,8 +22,8 @@ from uring.keyspace.limits import LEASES_MAX
 from uring.keyspace.records import CLIENT, KeyValue
 from uring.keyspace.state import Readable, Transaction
 from uring.keyspace.state_machine import RULES
-from uring.ring.partitions import PREFIX, Ownership, Partitions, Stopped, load, name_of
-from uring.ring.running_keys import is_lock_key, is_running, is_worker_key
+from uring.partitions.model import PREFIX, Ownership, Partitions, Stopped, load, name_of
+from uring.recipes.running_keys import is_lock_key, is_running, is_worker_key
 
 
 def replace_owners(state: Readable, transaction: Transaction, revision: int) -> int:

@@ -20,11 +20,11 @@ from uring.node.cluster_version import VERSION
 from uring.node.context import Context
 from uring.node.disk_probe import DiskProbe
 from uring.node.node import Node
+from uring.partitions.keeper import Keeper
 from uring.peers.address import client_endpoint, client_url
 from uring.peers.hello import NEWEST, OLDEST, Hello
 from uring.peers.mesh import Mesh
 from uring.raft.rawnode import RawNode
-from uring.ring.keeper import Keeper
 from uring.ring.take_over import CHECK_SECONDS, TakeOver
 from uring.server import admin_token
 from uring.server.api_service import ApiService

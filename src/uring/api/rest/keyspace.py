@@ -23,8 +23,8 @@ from uring.engine.requests import write
 from uring.errors import BadRequest
 from uring.keyspace.commands import GetLeases, LeaseHolder
 from uring.keyspace.records import CLIENT
+from uring.recipes.running_keys import is_lock_key
 from uring.ring.model import worker_name
-from uring.ring.running_keys import is_lock_key
 
 LOCK_VALUE_BYTES = 256
 """Bytes of the value that the holder of a lock has stored, in a list of leases."""

@@ -29,7 +29,7 @@ from uring.api.schema.arguments import Revision
 from uring.api.schema.asyncapi import asyncapi
 from uring.engine.requests import read
 from uring.errors import MethodNotAllowed, NotFound, UringError
-from uring.ring import schedule_views
+from uring.recipes import schedule_views
 
 _log = Logger(namespace="uring.rest")
 

@@ -20,8 +20,9 @@ from uring.errors import NotFound
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
 from uring.keyspace.records import KeyValue
-from uring.ring import partition_views, schedule_views
-from uring.ring.partitions import PREFIX
+from uring.partitions import views as partition_views
+from uring.partitions.model import PREFIX
+from uring.recipes import schedule_views
 
 
 @define(eq=False, slots=False)

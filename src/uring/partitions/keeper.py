@@ -22,8 +22,8 @@ from uring.errors import Unavailable, UringError
 from uring.keyspace.changes import Change
 from uring.keyspace.commands import ASSIGNMENT, Range
 from uring.keyspace.keys import after
-from uring.ring.assignment import assign, failed_on
-from uring.ring.partitions import PREFIX, Partitions, is_report, load, name_of, partitions_range
+from uring.partitions.assignment import assign, failed_on
+from uring.partitions.model import PREFIX, Partitions, is_report, load, name_of, partitions_range
 from uring.watch import Notification, Subscription, Watch
 
 SETTLE_SECONDS, SETTLE_SECONDS_MAX = 0.5, 5.0

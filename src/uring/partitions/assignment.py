@@ -19,9 +19,9 @@ from attrs import define, evolve, field, frozen
 from msgspec.structs import replace
 
 from uring.keyspace.commands import ASSIGNMENT, Compare, DeleteRange, Op, Put, Txn
+from uring.partitions.model import WEIGHT_MAX, Owned, Ownership, Partitions
 from uring.placement.minimal_moves import rearrange
 from uring.placement.shares import NodeShare
-from uring.ring.partitions import WEIGHT_MAX, Owned, Ownership, Partitions
 
 CHANGES_MAX = 2000
 """The most keys that a transaction changes, so that nodes apply it in some ten milliseconds."""

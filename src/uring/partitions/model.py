@@ -7,7 +7,7 @@ For the partitions with the name ``jobs``, they begin with ``partitions/jobs/``:
   mod revision shows whether partitions were assigned in the meantime.
 - ``workers/ID``: a running worker, attached to its lease; ID is the lease.
 - ``owners/ID/NUMBER``: partition NUMBER belongs to worker ID.  The create revision is the fencing
-  token.  Only the keeper creates and deletes these keys (:mod:`uring.ring.assignment`).
+  token.  Only the keeper creates and deletes these keys (:mod:`uring.partitions.assignment`).
 - ``reports/ID``: what worker ID has received, and which work fails; only people need this.
 - ``stopped/NAME``: a worker that was told to stop and should return.  When its own lease has ended,
   its partitions wait for it until the lease of this key ends.

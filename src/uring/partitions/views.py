@@ -8,7 +8,7 @@ from itertools import groupby
 from typing import Any
 
 from uring.keyspace.records import KeyValue
-from uring.ring.partitions import Owned, Partitions, load, name_of
+from uring.partitions.model import Owned, Partitions, load, name_of
 
 BEGIN_SECONDS = 10
 """The time in which a worker should have reported a new partition."""
