@@ -13,7 +13,6 @@ from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib import SOURCE
-from uring.api.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.cli import backups, exit_codes, run
 from uring.cli.backups import by_progress
 from uring.cli.main import main
@@ -23,6 +22,7 @@ from uring.client import discovery
 from uring.client.blocking import BlockingTransport
 from uring.client.errors import ProtocolError
 from uring.client.rest import RestClient
+from uring.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.errors import (
     BadRequest,
     Conflict,

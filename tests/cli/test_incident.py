@@ -6,10 +6,10 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.api.diagnosis.findings import Finding, Kind
 from uring.cli.incident.command import parse_duration
 from uring.cli.incident.formats import page, text
 from uring.cli.incident.report import Event, Report, Source, Span, merge, spans
+from uring.diagnosis.findings import Finding, Kind
 
 EVIL = "<script>alert(1)</script>\x1b[2J"
 

@@ -7,9 +7,9 @@ from typing import Any
 from twisted.internet.defer import Deferred, succeed
 
 from tests.client.test_partitions import TTL, PartitionsTestCase
-from uring.api.diagnosis.cluster_view import ProbeResult
-from uring.api.diagnosis.unserved_work import check_work
 from uring.client import Partition
+from uring.diagnosis.cluster_view import ProbeResult
+from uring.diagnosis.unserved_work import check_work
 from uring.engine.requests import read
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after

@@ -11,10 +11,10 @@ from contrib import Cluster, UringServer
 from contrib.certificates import Authority
 from tests.integration.base import START_SECONDS, CommandTestCase, free_ports
 from tests.support.patience import WAIT_SECONDS
-from uring.api.diagnosis.findings import Finding
 from uring.cli import exit_codes
 from uring.cli.doctor.command import examine
 from uring.cli.settings import Settings
+from uring.diagnosis.findings import Finding
 
 SHIM = """\
 import os

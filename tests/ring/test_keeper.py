@@ -10,10 +10,10 @@ from twisted.internet.defer import Deferred
 
 from tests.client.test_partition_registration import RegistrationTestCase
 from tests.client.test_partitions import TTL
-from uring.api.diagnosis.cluster_view import ProbeResult
-from uring.api.diagnosis.findings import Kind
-from uring.api.diagnosis.unserved_work import check_work
 from uring.client.partitions.membership import Membership
+from uring.diagnosis.cluster_view import ProbeResult
+from uring.diagnosis.findings import Kind
+from uring.diagnosis.unserved_work import check_work
 from uring.keyspace import keys
 from uring.keyspace.records import KeyValue
 from uring.partitions.model import PREFIX, partitions_range

@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from contrib.certificates import Authority
 from tests.support.disk import JOURNAL_BYTES
 from tests.test_plugin import run
-from uring.api.diagnosis.procfs import Machine, Process
+from uring.diagnosis.procfs import Machine, Process
 from uring.server.plugin import Options
 from uring.server.startup_checks import backup_problem, problems
 from uring.store.directory import open_directory

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import click
 
-from uring.api.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.cli import exit_codes
 from uring.cli.doctor.probe import probe_all
 from uring.cli.run import Settings, Stop, progress_bar, show, with_client
 from uring.client import Client
+from uring.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.errors import Conflict, NotSupported, Unauthorized, Unavailable, UringError
 from uring.node.backup.backup_file import MAGIC, BackupDamaged, Manifest
 from uring.node.backup.directory import Draft

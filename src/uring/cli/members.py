@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import click
 
-from uring.api.diagnosis.cluster_view import Cluster, ClusterView, Outcome
 from uring.cli import exit_codes
 from uring.cli.doctor.probe import probe_all
 from uring.cli.run import (
@@ -18,6 +17,7 @@ from uring.cli.run import (
 )
 from uring.client import Client
 from uring.client.rest import RestClient
+from uring.diagnosis.cluster_view import Cluster, ClusterView, Outcome
 
 _node_id = click.argument("node_id", metavar="ID", type=click.IntRange(1, 2**63 - 1))
 

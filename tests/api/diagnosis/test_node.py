@@ -20,8 +20,8 @@ from tests.cli.doctor.results import (
     silent,
     without_leader,
 )
-from uring.api.diagnosis.conclusions import diagnose_from_node
-from uring.api.diagnosis.findings import Finding, Kind
+from uring.diagnosis.conclusions import diagnose_from_node
+from uring.diagnosis.findings import Finding, Kind
 
 NO_LEADER = "no leader at the moment; try again"
 ALONE = (line(1, age=0.0), gone(2), gone(3))

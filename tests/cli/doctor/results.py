@@ -7,10 +7,10 @@ from typing import Any
 
 from attrs import evolve
 
-from uring.api.diagnosis.cluster_view import ClusterView, Outcome, ProbeResult
-from uring.api.diagnosis.conclusions import diagnose
-from uring.api.diagnosis.findings import Finding
-from uring.api.diagnosis.procfs import Process
+from uring.diagnosis.cluster_view import ClusterView, Outcome, ProbeResult
+from uring.diagnosis.conclusions import diagnose
+from uring.diagnosis.findings import Finding
+from uring.diagnosis.procfs import Process
 
 GIB = 2**30
 ONE, TWO = "a" * 32, "b" * 32

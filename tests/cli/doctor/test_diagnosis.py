@@ -22,11 +22,11 @@ from tests.cli.doctor.results import (
     silent,
     without_leader,
 )
-from uring.api.diagnosis.cluster_view import Outcome, ProbeResult
-from uring.api.diagnosis.conclusions import HERE
-from uring.api.diagnosis.findings import Finding, Kind, ordered
-from uring.api.diagnosis.members import is_nearly_full
-from uring.api.diagnosis.procfs import Process
+from uring.diagnosis.cluster_view import Outcome, ProbeResult
+from uring.diagnosis.conclusions import HERE
+from uring.diagnosis.findings import Finding, Kind, ordered
+from uring.diagnosis.members import is_nearly_full
+from uring.diagnosis.procfs import Process
 
 
 class HealthyTests(SynchronousTestCase):

@@ -21,9 +21,9 @@ from tests.cli.doctor.results import (
     silent,
     without_leader,
 )
-from uring.api.diagnosis.cluster_view import Outcome, ProbeResult
-from uring.api.diagnosis.findings import Finding
-from uring.api.diagnosis.procfs import Process
+from uring.diagnosis.cluster_view import Outcome, ProbeResult
+from uring.diagnosis.findings import Finding
+from uring.diagnosis.procfs import Process
 
 ELSEWHERE = "10.0.0.99:8080"
 PROXY = Process(42, "docker-proxy -host-port 8080", "S")

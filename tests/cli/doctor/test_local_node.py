@@ -15,12 +15,12 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.cli.doctor.results import answer, dead, gone, line, silent
-from uring.api.diagnosis.cluster_view import ClusterView
-from uring.api.diagnosis.findings import Finding, Kind
-from uring.api.diagnosis.procfs import Machine, Process, is_here
 from uring.cli.doctor import local_node as module
 from uring.cli.doctor.command import doctor
 from uring.cli.doctor.local_node import LocalNode, endpoints, parse_command
+from uring.diagnosis.cluster_view import ClusterView
+from uring.diagnosis.findings import Finding, Kind
+from uring.diagnosis.procfs import Machine, Process, is_here
 from uring.peers.address import listening
 from uring.store.directory import JOURNAL, LOCK
 

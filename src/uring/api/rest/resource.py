@@ -120,8 +120,8 @@ class Rest(KeyspaceRoutes, RingRoutes, ClusterRoutes, Dashboard):
     @app.route("/cluster/findings", methods=["GET"])
     def findings(self, request: Request) -> bytes:
         # Imported when needed, to save memory.
-        from uring.api.diagnosis.cluster_view import SECURE
-        from uring.api.diagnosis.conclusions import diagnose_from_node
+        from uring.diagnosis.cluster_view import SECURE
+        from uring.diagnosis.conclusions import diagnose_from_node
 
         scheme = SECURE if request.isSecure() else ""
         found = diagnose_from_node(self.gateway.status(), self.gateway.cluster(), scheme)

@@ -8,15 +8,15 @@ import click
 from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThread
 
-from uring.api.diagnosis.cluster_view import ClusterView
-from uring.api.diagnosis.conclusions import diagnose
-from uring.api.diagnosis.findings import Finding, ordered
-from uring.api.diagnosis.procfs import Machine
 from uring.cli import exit_codes
 from uring.cli.doctor.local_node import LocalNode, endpoints, listener_of, parse_command
 from uring.cli.doctor.probe import probe_again, probe_all
 from uring.cli.doctor.report import show_diagnosis
 from uring.cli.run import Settings, Stop, in_reactor
+from uring.diagnosis.cluster_view import ClusterView
+from uring.diagnosis.conclusions import diagnose
+from uring.diagnosis.findings import Finding, ordered
+from uring.diagnosis.procfs import Machine
 
 AGAIN_SECONDS = 1.5
 """The pause between two probes.  Members report once a second."""

@@ -16,12 +16,12 @@ from typing import Any
 from attrs import define, evolve
 from twisted.python.usage import UsageError
 
-from uring.api.diagnosis.cluster_view import SECURE, Cluster, ClusterView, Member, Outcome, plain
-from uring.api.diagnosis.findings import Finding, Kind, port_taken, start_again
-from uring.api.diagnosis.members import MIB, SLOW_MS, disk_full, is_nearly_full
-from uring.api.diagnosis.procfs import Machine, Process, is_here
 from uring.cli.doctor.probe import is_address
 from uring.cli.local.cluster import PortTaken, require_free
+from uring.diagnosis.cluster_view import SECURE, Cluster, ClusterView, Member, Outcome, plain
+from uring.diagnosis.findings import Finding, Kind, port_taken, start_again
+from uring.diagnosis.members import MIB, SLOW_MS, disk_full, is_nearly_full
+from uring.diagnosis.procfs import Machine, Process, is_here
 from uring.node.disk_probe import measure
 from uring.peers.address import advertised, format_address, listening, parse
 from uring.server.options import Options, Settings

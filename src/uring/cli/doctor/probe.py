@@ -13,11 +13,11 @@ from twisted.internet import error as network
 from twisted.internet.defer import CancelledError, Deferred, gatherResults
 
 from uring import errors
-from uring.api.diagnosis.cluster_view import SECURE, Outcome, ProbeResult, plain
 from uring.cli.run import Settings
 from uring.client import Client
 from uring.client.endpoints import endpoint
 from uring.client.errors import ProtocolError, TlsFailed
+from uring.diagnosis.cluster_view import SECURE, Outcome, ProbeResult, plain
 from uring.errors import UringError
 
 T = TypeVar("T")

@@ -7,10 +7,10 @@ from typing import Any
 
 import click
 
-from uring.api.diagnosis.cluster_view import NEVER, Cluster, ClusterView, Member, plain
-from uring.api.diagnosis.conclusions import clocks
-from uring.api.diagnosis.findings import Finding
 from uring.cli.run import Settings, fields, one_line, show_json, show_table
+from uring.diagnosis.cluster_view import NEVER, Cluster, ClusterView, Member, plain
+from uring.diagnosis.conclusions import clocks
+from uring.diagnosis.findings import Finding
 
 GIB = 2**30
 

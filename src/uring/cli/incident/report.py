@@ -8,10 +8,10 @@ from typing import Any
 
 from attrs import define, field, frozen
 
-from uring.api.diagnosis.cluster_view import ClusterView, ProbeResult
-from uring.api.diagnosis.findings import Finding
 from uring.cli.doctor.probe import PROBE_SECONDS, gather
 from uring.cli.run import Settings, fields
+from uring.diagnosis.cluster_view import ClusterView, ProbeResult
+from uring.diagnosis.findings import Finding
 from uring.errors import UringError
 
 SAME_SECONDS = 5.0

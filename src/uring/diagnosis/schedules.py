@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from uring.api.diagnosis.findings import Finding, Kind
+from uring.diagnosis.findings import Finding, Kind
 
 
 def check_schedules(schedules: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:

@@ -9,8 +9,8 @@ from typing import Any
 
 from attrs import field, frozen
 
-from uring.api.diagnosis.cluster_view import Cluster, Member, plain
-from uring.api.diagnosis.procfs import Process
+from uring.diagnosis.cluster_view import Cluster, Member, plain
+from uring.diagnosis.procfs import Process
 
 
 class Kind(StrEnum):

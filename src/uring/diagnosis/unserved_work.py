@@ -6,9 +6,9 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from uring.api.diagnosis.cluster_view import ProbeResult
-from uring.api.diagnosis.findings import Finding, Kind
-from uring.api.diagnosis.schedules import check_schedules
+from uring.diagnosis.cluster_view import ProbeResult
+from uring.diagnosis.findings import Finding, Kind
+from uring.diagnosis.schedules import check_schedules
 
 STOP_SECONDS = 10.0
 """The time after which work that should stop, but has not ended, is reported."""

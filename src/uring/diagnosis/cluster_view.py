@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 from attrs import define, field, frozen
 
-from uring.api.diagnosis.procfs import Process
+from uring.diagnosis.procfs import Process
 
 SECURE = "https://"
 """Prefix of the addresses of nodes that use TLS."""

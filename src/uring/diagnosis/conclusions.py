@@ -6,11 +6,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from statistics import median
 from typing import Any
 
-from uring.api.diagnosis.cluster_view import ClusterView, Outcome, ProbeResult, plain
-from uring.api.diagnosis.findings import Finding, Kind, ordered, port_taken, start_again
-from uring.api.diagnosis.members import check_member, check_quorum
-from uring.api.diagnosis.refused_nodes import RefusedNodes
-from uring.api.diagnosis.unserved_work import check_work
+from uring.diagnosis.cluster_view import ClusterView, Outcome, ProbeResult, plain
+from uring.diagnosis.findings import Finding, Kind, ordered, port_taken, start_again
+from uring.diagnosis.members import check_member, check_quorum
+from uring.diagnosis.refused_nodes import RefusedNodes
+from uring.diagnosis.unserved_work import check_work
 from uring.errors import TlsRequired
 
 CLOCK_SECONDS = 2.0

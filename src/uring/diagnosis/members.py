@@ -6,8 +6,8 @@ import shlex
 from collections.abc import Iterator
 from statistics import median
 
-from uring.api.diagnosis.cluster_view import NEVER, SECURE, Cluster, ClusterView, Member, Outcome
-from uring.api.diagnosis.findings import Finding, Kind, bring_back, check_connection, last_resort
+from uring.diagnosis.cluster_view import NEVER, SECURE, Cluster, ClusterView, Member, Outcome
+from uring.diagnosis.findings import Finding, Kind, bring_back, check_connection, last_resort
 
 SLOW_MS = 25.0
 """A median of synced writes above this makes a whole cluster slow."""

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from attrs import define, field
 
-from uring.api.diagnosis.cluster_view import (
+from uring.diagnosis.cluster_view import (
     Cluster,
     ClusterView,
     Member,
@@ -14,7 +14,7 @@ from uring.api.diagnosis.cluster_view import (
     ProbeResult,
     plain,
 )
-from uring.api.diagnosis.findings import Finding, Kind, replace_member
+from uring.diagnosis.findings import Finding, Kind, replace_member
 
 _NOT_TRUSTED = frozenset({"secret", "certificate", "tls", "version"})
 """Codes of problems with peers."""
