@@ -18,7 +18,6 @@ from tests.engine.contract import EventRecorder, until
 from tests.engine.test_engines import EtcdTestCase, make_engine
 from tests.etcd_clients.servers import Server, cluster, locate
 from tests.integration.base import free_ports
-from uring.api.etcd import messages as m
 from uring.auth import tokens
 from uring.client import Client
 from uring.client.transport import Answer, Request
@@ -33,6 +32,7 @@ from uring.errors import (
 )
 from uring.etcd import engine as engines
 from uring.etcd.address import parse
+from uring.etcd_protocol import messages as m
 from uring.keyspace.commands import Once, Put, Range
 from uring.watch import Watch
 

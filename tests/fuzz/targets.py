@@ -23,18 +23,9 @@ from tests.support.commands import cas, delete, get, put
 from tests.support.gateway import FakeGateway
 from tests.support.memory_state import MemoryState
 from uring.api.client_limits import Limits
-from uring.api.etcd import encoding as etcd
 from uring.api.etcd.auth import Login
 from uring.api.etcd.grpc import GrpcCall
 from uring.api.etcd.http2 import Http2Protocol
-from uring.api.etcd.http2_frames import END_HEADERS, END_STREAM, PREFACE, Kind, frame
-from uring.api.etcd.messages import (
-    PutRequest,
-    RequestOp,
-    TxnRequest,
-    WatchCreateRequest,
-    WatchRequest,
-)
 from uring.api.schema import decode as json_decode
 from uring.api.schema import kv
 from uring.api.schema.decode import decode_list
@@ -42,6 +33,15 @@ from uring.api.site import make_site
 from uring.api.websocket.fast_frames import parse_text_frames, text_frames
 from uring.api.websocket.session import Session
 from uring.errors import BadRequest
+from uring.etcd_protocol import encoding as etcd
+from uring.etcd_protocol.http2_frames import END_HEADERS, END_STREAM, PREFACE, Kind, frame
+from uring.etcd_protocol.messages import (
+    PutRequest,
+    RequestOp,
+    TxnRequest,
+    WatchCreateRequest,
+    WatchRequest,
+)
 from uring.keyspace import changes
 from uring.keyspace.changes import Change
 from uring.keyspace.commands import Command, Compare, Grant, Once, Put, Txn

@@ -18,7 +18,6 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 import uring
-from uring.api.etcd import messages as m
 from uring.auth.permissions import Permission
 from uring.auth.tokens import Access
 from uring.client.reactor import monotonic_clock
@@ -37,6 +36,7 @@ from uring.etcd.state import State
 from uring.etcd.translation import Translation
 from uring.etcd.transport import Calls, EtcdTransport, Refusal, to_refused
 from uring.etcd.watches import EtcdWatch
+from uring.etcd_protocol import messages as m
 from uring.keyspace.commands import (
     Command,
     Compact,

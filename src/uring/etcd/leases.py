@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, gatherResults
 
-from uring.api.etcd import messages as m
 from uring.engine.requests import read as read_keys
 from uring.etcd.transport import Refusal
+from uring.etcd_protocol import messages as m
 from uring.keyspace.commands import (
     GetLease,
     GetLeases,

@@ -7,7 +7,7 @@ from typing import Any
 
 from attrs import frozen
 
-from uring.api.etcd import messages as m
+from uring.etcd_protocol import messages as m
 from uring.keyspace import commands
 from uring.keyspace.commands import KEEP_LEASE, Op, OpResult, Range, Txn
 from uring.keyspace.records import CLIENT, SYSTEM, KeyValue, make_record

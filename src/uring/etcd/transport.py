@@ -11,12 +11,12 @@ from twisted.internet.defer import CancelledError
 from twisted.internet.interfaces import IProtocol
 from twisted.web.client import _HTTP11ClientFactory
 
-from uring.api.etcd.encoding import Message, to_json
 from uring.client.endpoints import SECURE
 from uring.client.http import TwistedTransport
 from uring.client.reactor import cancellable
 from uring.client.transport import Answer, Request
 from uring.errors import BadRequest, DiskFull, Forbidden, Unavailable, UringError
+from uring.etcd_protocol.encoding import Message, to_json
 from uring.keyspace.commands import Refused
 
 M = TypeVar("M", bound=Message)

@@ -12,12 +12,12 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.protocols.basic import LineOnlyReceiver
 
-from uring.api.etcd import messages as m
-from uring.api.etcd.encoding import Message, to_json
 from uring.errors import InternalError, Overloaded, Unavailable, UringError
 from uring.etcd import paging
 from uring.etcd.state import State
 from uring.etcd.transport import Refusal
+from uring.etcd_protocol import messages as m
+from uring.etcd_protocol.encoding import Message, to_json
 from uring.keyspace.changes import Change
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after

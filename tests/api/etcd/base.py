@@ -10,8 +10,9 @@ from urllib.parse import unquote
 from hpack import Decoder, Encoder
 
 from tests.support.http import RawClient, SiteTestCase
-from uring.api.etcd.encoding import Message, decode, encode
-from uring.api.etcd.http2_frames import (
+from uring.api.etcd.server import EtcdFactory
+from uring.etcd_protocol.encoding import Message, decode, encode
+from uring.etcd_protocol.http2_frames import (
     END_HEADERS,
     END_STREAM,
     HEAD,
@@ -19,7 +20,6 @@ from uring.api.etcd.http2_frames import (
     Kind,
     frame,
 )
-from uring.api.etcd.server import EtcdFactory
 
 T = TypeVar("T", bound=Message)
 

@@ -9,8 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.api.etcd import messages as m
-from uring.api.etcd.encoding import (
+from uring.api.etcd.methods import METHODS
+from uring.etcd_protocol import messages as m
+from uring.etcd_protocol.encoding import (
     DecodingError,
     Message,
     Unsigned,
@@ -20,7 +21,6 @@ from uring.api.etcd.encoding import (
     from_json,
     to_json,
 )
-from uring.api.etcd.methods import METHODS
 
 RECORDED: list[tuple[str, Message]] = [
     ("0a03666f6f12036261722001", m.PutRequest(b"foo", b"bar", prev_kv=True)),

@@ -12,10 +12,11 @@ from twisted.internet import reactor
 from tests.api.etcd.base import EtcdTestCase, GrpcClient, b64
 from uring.api.client_limits import Limits
 from uring.api.etcd import grpc
-from uring.api.etcd import messages as m
 from uring.api.etcd.calls import ELECTION_SECONDS
 from uring.api.etcd.http2 import PONG_SECONDS
-from uring.api.etcd.http2_frames import (
+from uring.errors import NoLeader, OutcomeUnknown
+from uring.etcd_protocol import messages as m
+from uring.etcd_protocol.http2_frames import (
     ACK,
     END_HEADERS,
     END_STREAM,
@@ -29,7 +30,6 @@ from uring.api.etcd.http2_frames import (
     Reason,
     frame,
 )
-from uring.errors import NoLeader, OutcomeUnknown
 from uring.keyspace.limits import KEY_BYTES_MAX
 
 PUT = m.PutRequest(b"a", b"1")

@@ -6,10 +6,11 @@ from functools import partial
 
 from tests.api.etcd.base import EtcdTestCase, b64
 from tests.support.commands import put
-from uring.api.etcd import encoding, large_responses
-from uring.api.etcd import messages as m
+from uring.api.etcd import large_responses
 from uring.auth import tokens
 from uring.engine.requests import update, write
+from uring.etcd_protocol import encoding
+from uring.etcd_protocol import messages as m
 from uring.keyspace import keys
 from uring.keyspace.commands import Put
 

@@ -13,11 +13,11 @@ from tests.api.etcd.test_watch import FakeStream
 from tests.support.commands import get
 from tests.support.gateway import FakeGateway
 from uring.api.etcd import locks
-from uring.api.etcd import messages as m
 from uring.api.etcd.errors import EtcdError
 from uring.api.etcd.lease import revoke
 from uring.engine.requests import read, write
 from uring.errors import DiskFull, NoLeader, OutcomeUnknown, Unauthorized
+from uring.etcd_protocol import messages as m
 from uring.keyspace.commands import Grant, Revoke
 
 

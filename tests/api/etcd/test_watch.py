@@ -13,16 +13,16 @@ from tests.support.commands import delete, put
 from tests.support.gateway import FakeGateway
 from uring.api.etcd.calls import receive
 from uring.api.etcd.errors import EtcdError
-from uring.api.etcd.messages import (
+from uring.api.etcd.watch import NO_WATCH, PROGRESS_SECONDS, WATCHES_MAX, WatchStream
+from uring.engine.requests import write
+from uring.errors import NoLeader
+from uring.etcd_protocol.messages import (
     Empty,
     WatchCancelRequest,
     WatchCreateRequest,
     WatchRequest,
     WatchResponse,
 )
-from uring.api.etcd.watch import NO_WATCH, PROGRESS_SECONDS, WATCHES_MAX, WatchStream
-from uring.engine.requests import write
-from uring.errors import NoLeader
 from uring.keyspace.commands import Command, Compact, Txn
 from uring.watch.history import PIECE_BYTES
 from uring.watch.hub import STALL_SECONDS

@@ -11,15 +11,15 @@ from attrs import define
 from uring.api.authentication import Authenticator
 from uring.api.etcd import errors
 from uring.api.etcd.headers import header
-from uring.api.etcd.messages import (
+from uring.api.guard import Guard
+from uring.engine.interface import Engine
+from uring.errors import Unauthorized
+from uring.etcd_protocol.messages import (
     AuthenticateRequest,
     AuthenticateResponse,
     AuthStatusResponse,
     Empty,
 )
-from uring.api.guard import Guard
-from uring.engine.interface import Engine
-from uring.errors import Unauthorized
 
 
 @define(eq=False)

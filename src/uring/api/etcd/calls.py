@@ -9,11 +9,11 @@ from twisted.internet.defer import CancelledError
 
 from uring.api.etcd.auth import Login
 from uring.api.etcd.errors import NO_LEADER, translate
-from uring.api.etcd.messages import Response
 from uring.api.etcd.methods import Method
 from uring.api.etcd.streams import Receiver, Stream
 from uring.api.etcd.waiting import until_served
 from uring.errors import NoLeader
+from uring.etcd_protocol.messages import Response
 
 ELECTION_SECONDS = 2.0
 """The time for the election of a leader.  Clients that give up earlier use another node."""

@@ -9,7 +9,12 @@ from urllib.parse import urlsplit
 
 from uring.api.etcd import errors
 from uring.api.etcd.headers import header
-from uring.api.etcd.messages import (
+from uring.api.schema.decode import check_address
+from uring.api.schema.members import RemoveNode
+from uring.engine.interface import Engine
+from uring.engine.requests import read, update
+from uring.errors import BadRequest, Conflict, NotFound
+from uring.etcd_protocol.messages import (
     Member,
     MemberAddRequest,
     MemberAddResponse,
@@ -18,11 +23,6 @@ from uring.api.etcd.messages import (
     MembersResponse,
     MemberUpdateRequest,
 )
-from uring.api.schema.decode import check_address
-from uring.api.schema.members import RemoveNode
-from uring.engine.interface import Engine
-from uring.engine.requests import read, update
-from uring.errors import BadRequest, Conflict, NotFound
 from uring.keyspace.commands import Compare, Put, Range, RangeResult, Txn
 from uring.keyspace.keys import after
 from uring.keyspace.records import MISSING, SYSTEM

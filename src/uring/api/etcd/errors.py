@@ -8,8 +8,8 @@ from typing import ClassVar
 from twisted.logger import Logger
 
 from uring import errors
-from uring.api.etcd.encoding import DecodingError, TooManyFields
 from uring.errors import UringError
+from uring.etcd_protocol.encoding import DecodingError, TooManyFields
 
 _log = Logger(namespace="uring.etcd")
 

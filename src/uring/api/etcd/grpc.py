@@ -15,16 +15,16 @@ from twisted.python.failure import Failure
 
 from uring.api.etcd.auth import Login
 from uring.api.etcd.calls import open_stream, receive, respond
-from uring.api.etcd.encoding import decode_request, encode
 from uring.api.etcd.errors import TOO_LARGE, TOO_MANY_REQUESTS, Code, EtcdError, translate
 from uring.api.etcd.http2_stream import Connection, Stream
 from uring.api.etcd.kv import SingleCommand
 from uring.api.etcd.large_responses import encode_in_pieces, is_large
-from uring.api.etcd.messages import RangeResponse, Response, TxnResponse
 from uring.api.etcd.methods import BY_NAME, unsupported
 from uring.api.etcd.streams import Receiver
 from uring.engine.interface import Engine
 from uring.errors import Conflict, NoLeader, UringError
+from uring.etcd_protocol.encoding import decode_request, encode
+from uring.etcd_protocol.messages import RangeResponse, Response, TxnResponse
 from uring.keyspace.commands import Refused
 from uring.keyspace.limits import RANGE_BYTES_MAX
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from uring.api.etcd.messages import ResponseHeader
 from uring.engine.interface import Engine
+from uring.etcd_protocol.messages import ResponseHeader
 
 
 def header(engine: Engine, revision: int | None = None) -> ResponseHeader:

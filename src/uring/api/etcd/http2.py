@@ -18,7 +18,9 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from uring.api.client_limits import Limits
-from uring.api.etcd.http2_frames import (
+from uring.api.etcd.http2_stream import Connection, Stream
+from uring.api.site import UringSite
+from uring.etcd_protocol.http2_frames import (
     ACK,
     END_HEADERS,
     END_STREAM,
@@ -42,8 +44,6 @@ from uring.api.etcd.http2_frames import (
     frame,
     without_padding,
 )
-from uring.api.etcd.http2_stream import Connection, Stream
-from uring.api.site import UringSite
 from uring.peers.sockets import write_now
 
 Headers: TypeAlias = dict[bytes, bytes]

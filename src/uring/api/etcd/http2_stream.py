@@ -6,7 +6,7 @@ from collections import deque
 from typing import Protocol
 
 from uring.api.client_limits import Limits
-from uring.api.etcd.http2_frames import (
+from uring.etcd_protocol.http2_frames import (
     END_HEADERS,
     END_STREAM,
     FRAME_BYTES,

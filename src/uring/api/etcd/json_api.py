@@ -13,17 +13,17 @@ from zope.interface import implementer
 
 from uring.api.etcd.auth import Login
 from uring.api.etcd.calls import open_stream, receive, respond
-from uring.api.etcd.encoding import request_from_json, to_json
 from uring.api.etcd.errors import HTTP_STATUS, EtcdError, translate
 from uring.api.etcd.large_responses import encode_in_pieces, is_large
 from uring.api.etcd.maintenance import VERSION
-from uring.api.etcd.messages import Response
 from uring.api.etcd.methods import BY_PATH, unsupported
 from uring.api.etcd.streams import Receiver
 from uring.api.http.large_bodies import send_pieces
 from uring.api.http.request import UringRequest
 from uring.api.schema import replies
 from uring.errors import UringError
+from uring.etcd_protocol.encoding import request_from_json, to_json
+from uring.etcd_protocol.messages import Response
 
 VERSIONS = msgspec.json.encode({"etcdserver": VERSION, "etcdcluster": VERSION})
 T = TypeVar("T")

@@ -9,10 +9,14 @@ from attrs import frozen
 from msgspec.structs import replace
 
 from uring.api.etcd import errors
-from uring.api.etcd.encoding import LongList
 from uring.api.etcd.errors import Code, EtcdError
 from uring.api.etcd.headers import header
-from uring.api.etcd.messages import (
+from uring.auth.permissions import ADMIN
+from uring.engine.interface import Engine
+from uring.engine.requests import read, write
+from uring.errors import BadRequest, Conflict, TooLarge
+from uring.etcd_protocol.encoding import LongList
+from uring.etcd_protocol.messages import (
     CompactionRequest,
     Compare,
     DeleteRangeRequest,
@@ -29,10 +33,6 @@ from uring.api.etcd.messages import (
     TxnRequest,
     TxnResponse,
 )
-from uring.auth.permissions import ADMIN
-from uring.engine.interface import Engine
-from uring.engine.requests import read, write
-from uring.errors import BadRequest, Conflict, TooLarge
 from uring.keyspace import commands, validation
 from uring.keyspace.commands import IMPORT, KEEP_LEASE, Command, GetLease, Op, OpResult
 from uring.keyspace.keys import after

@@ -13,14 +13,14 @@ from attrs import define, field
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from uring.api.etcd.encoding import (
+from uring.etcd_protocol.encoding import (
     Field,
     LongList,
     Message,
     encode_number,
     fields_of,
 )
-from uring.api.etcd.messages import (
+from uring.etcd_protocol.messages import (
     DeleteRangeResponse,
     LeaseLeasesResponse,
     RangeResponse,

@@ -5,9 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 from uring.api.etcd import errors
-from uring.api.etcd.encoding import LongList
 from uring.api.etcd.headers import header
-from uring.api.etcd.messages import (
+from uring.engine.interface import Engine
+from uring.engine.requests import read, write
+from uring.errors import Conflict
+from uring.etcd_protocol.encoding import LongList
+from uring.etcd_protocol.messages import (
     Empty,
     LeaseGrantRequest,
     LeaseGrantResponse,
@@ -19,9 +22,6 @@ from uring.api.etcd.messages import (
     LeaseTimeToLiveResponse,
     Response,
 )
-from uring.engine.interface import Engine
-from uring.engine.requests import read, write
-from uring.errors import Conflict
 from uring.keyspace.commands import GetLease, GetLeases, Grant, KeepAlive, Revoke
 from uring.keyspace.limits import LEASE_TTL_MS_MAX, LEASES_SHOWN
 from uring.keyspace.records import CLIENT

@@ -16,7 +16,12 @@ from uring.api.etcd import errors
 from uring.api.etcd.errors import translate
 from uring.api.etcd.headers import header
 from uring.api.etcd.kv import bounds, change, check_size, to_kv, to_put
-from uring.api.etcd.messages import (
+from uring.api.etcd.streams import Stream
+from uring.api.etcd.waiting import until_served
+from uring.engine.interface import Engine
+from uring.engine.requests import read, write
+from uring.errors import UringError
+from uring.etcd_protocol.messages import (
     CampaignRequest,
     CampaignResponse,
     LeaderKey,
@@ -30,11 +35,6 @@ from uring.api.etcd.messages import (
     Response,
     UnlockRequest,
 )
-from uring.api.etcd.streams import Stream
-from uring.api.etcd.waiting import until_served
-from uring.engine.interface import Engine
-from uring.engine.requests import read, write
-from uring.errors import UringError
 from uring.keyspace.commands import Compare, DeleteRange, Grant, Range, Txn
 from uring.keyspace.keys import after
 from uring.keyspace.records import KeyValue

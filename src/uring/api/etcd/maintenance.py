@@ -7,7 +7,10 @@ from zlib import crc32
 from uring.api.etcd.errors import BAD_TRANSFEREE
 from uring.api.etcd.headers import header
 from uring.api.etcd.kv import ALL_KEYS_END
-from uring.api.etcd.messages import (
+from uring.engine.interface import Engine
+from uring.engine.requests import read, write
+from uring.errors import NotFound
+from uring.etcd_protocol.messages import (
     AlarmMember,
     AlarmRequest,
     AlarmResponse,
@@ -18,9 +21,6 @@ from uring.api.etcd.messages import (
     Response,
     StatusResponse,
 )
-from uring.engine.interface import Engine
-from uring.engine.requests import read, write
-from uring.errors import NotFound
 from uring.keyspace.commands import DeleteRange, Put, Range
 from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT, SYSTEM

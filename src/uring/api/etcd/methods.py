@@ -8,13 +8,13 @@ from typing import Any, TypeAlias
 from attrs import frozen
 
 from uring.api.etcd import auth, cluster, counters, kv, lease, locks, maintenance
-from uring.api.etcd import messages as m
-from uring.api.etcd.encoding import Message
 from uring.api.etcd.errors import Code, EtcdError
 from uring.api.etcd.snapshot import SnapshotStream
 from uring.api.etcd.streams import Receiver, Stream
 from uring.api.etcd.watch import WatchStream
 from uring.engine.interface import Engine
+from uring.etcd_protocol import messages as m
+from uring.etcd_protocol.encoding import Message
 
 Call: TypeAlias = Callable[[Engine, Any], Awaitable[m.Response]]
 

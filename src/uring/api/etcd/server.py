@@ -15,12 +15,12 @@ from uring.api.etcd.auth import Login
 from uring.api.etcd.cluster import publish
 from uring.api.etcd.grpc import GrpcCall
 from uring.api.etcd.http2 import Http2Protocol
-from uring.api.etcd.http2_frames import PREFACE
 from uring.api.etcd.json_api import JsonRequest
 from uring.api.http.connection import UringChannel
 from uring.api.site import UringSite
 from uring.engine.interface import Engine
 from uring.errors import UringError
+from uring.etcd_protocol.http2_frames import PREFACE
 
 
 class EtcdChannel(UringChannel):

@@ -7,10 +7,10 @@ from twisted.internet.defer import Deferred
 
 from uring.api.etcd.errors import translate
 from uring.api.etcd.headers import header
-from uring.api.etcd.messages import Empty, SnapshotResponse
 from uring.api.etcd.streams import Stream
 from uring.engine.interface import BackupSource, Engine
 from uring.errors import Unavailable, UringError
+from uring.etcd_protocol.messages import Empty, SnapshotResponse
 
 
 @define(eq=False)

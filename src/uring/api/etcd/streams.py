@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Protocol
 
 from uring.api.etcd.errors import EtcdError
-from uring.api.etcd.messages import Response
+from uring.etcd_protocol.messages import Response
 
 
 class Stream(Protocol):

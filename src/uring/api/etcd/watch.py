@@ -12,16 +12,16 @@ from attrs import define, field
 from uring.api.etcd.errors import Code, EtcdError, translate
 from uring.api.etcd.headers import header
 from uring.api.etcd.kv import bounds, to_kv
-from uring.api.etcd.messages import (
+from uring.api.etcd.streams import Stream
+from uring.engine.interface import Engine
+from uring.errors import Forbidden, Unavailable, UringError
+from uring.etcd_protocol.messages import (
     Event,
     KeyValue,
     WatchCreateRequest,
     WatchRequest,
     WatchResponse,
 )
-from uring.api.etcd.streams import Stream
-from uring.engine.interface import Engine
-from uring.errors import Forbidden, Unavailable, UringError
 from uring.keyspace.changes import Change
 from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Literal, TypeAlias
 
-from uring.api.etcd.encoding import Message, Unsigned, Unsigned32
+from uring.etcd_protocol.encoding import Message, Unsigned, Unsigned32
 
 Order: TypeAlias = Literal["NONE", "ASCEND", "DESCEND"]
 Target: TypeAlias = Literal["KEY", "VERSION", "CREATE", "MOD", "VALUE"]
