@@ -14,8 +14,8 @@ from twisted.trial.unittest import TestCase
 from tests.engine.contract import EngineContract, turn
 from tests.etcd_clients.servers import Server, cluster, locate
 from uring.engine.requests import read
-from uring.etcd.address import parse
-from uring.etcd.engine import EtcdEngine
+from uring.etcd_engine.address import parse
+from uring.etcd_engine.engine import EtcdEngine
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
 from uring.keyspace.records import SYSTEM

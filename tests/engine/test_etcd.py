@@ -30,8 +30,8 @@ from uring.errors import (
     Unavailable,
     UringError,
 )
-from uring.etcd import engine as engines
-from uring.etcd.address import parse
+from uring.etcd_engine import engine as engines
+from uring.etcd_engine.address import parse
 from uring.etcd_protocol import messages as m
 from uring.keyspace.commands import Once, Put, Range
 from uring.watch import Watch

@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from uring.client.blocking import run
-from uring.etcd.paging import FIRST_KEYS, PAGE_BYTES, PAGE_KEYS, read_all
+from uring.etcd_engine.paging import FIRST_KEYS, PAGE_BYTES, PAGE_KEYS, read_all
 from uring.keyspace.commands import Range, RangeResult
 from uring.keyspace.records import KeyValue, make_record
 

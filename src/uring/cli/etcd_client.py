@@ -22,7 +22,7 @@ from uring.client.endpoints import SECURE, endpoint
 from uring.client.errors import parsing
 from uring.client.transport import Limits, Request
 from uring.errors import Unauthorized, UringError
-from uring.etcd.address import SCHEMES, EtcdAddress, parse
+from uring.etcd_engine.address import SCHEMES, EtcdAddress, parse
 
 PAGE_KEYS = 100
 """The number of keys that are read together, fewer than the operations of a transaction."""

@@ -58,6 +58,6 @@ class Client(BaseClient):
         etcd = None
         if given.etcd is not None:
             # The package builds on this one, so it cannot be imported at the top.
-            package = import_module("uring.etcd.embedded")
+            package = import_module("uring.etcd_engine.embedded")
             etcd = package.EmbeddedApi(given.etcd, self.reactor, given.ca)
         super().__init__(TwistedRuntime(self.reactor, http), given, etcd)

@@ -45,7 +45,7 @@ class _Child:
                 listener.listen(128)
                 arguments = [address, ca or "", self.path, str(listener.fileno())]
                 self.process = subprocess.Popen(
-                    [interpreter(), "-P", "-m", "uring.etcd.embedded", *arguments],
+                    [interpreter(), "-P", "-m", "uring.etcd_engine.embedded", *arguments],
                     cwd=working_directory,
                     env={**os.environ, "PYTHONPATH": os.pathsep.join(_search_path())},
                     stdin=other.fileno(),
@@ -85,7 +85,7 @@ class EtcdProcess:
     def __init__(self, runtime: Runtime, address: str, ca: str | None) -> None:
         """Raises ValueError for a malformed address, ImportError without the whole package."""
         try:
-            self._place: Any = import_module("uring.etcd.address").parse(address)
+            self._place: Any = import_module("uring.etcd_engine.address").parse(address)
         except ModuleNotFoundError:
             raise ImportError(
                 "an etcd:// address needs the whole package uring, and only the client is "

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from functools import partial
 
-from uring.etcd.address import parse
-from uring.etcd.engine import EtcdEngine
-from uring.etcd.keepers import Keepers
+from uring.etcd_engine.address import parse
+from uring.etcd_engine.engine import EtcdEngine
+from uring.etcd_engine.keepers import Keepers
 from uring.server.api_service import ApiService
 from uring.server.process import Process
 

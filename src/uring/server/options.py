@@ -331,7 +331,7 @@ class Options(usage.Options):
         )
 
     def _check_engine(self, address: str) -> None:
-        from uring.etcd.address import parse as parse_engine
+        from uring.etcd_engine.address import parse as parse_engine
 
         try:
             parse_engine(address)

@@ -25,9 +25,9 @@ from uring.client.etcd_process import STARTED
 from uring.client.runtime.base import Runtime
 from uring.client.runtime.twisted import TwistedRuntime
 from uring.client.witness import WatchedLease, Witness
-from uring.etcd.address import parse
-from uring.etcd.engine import EtcdEngine
-from uring.etcd.keepers import TTL_MS, Keepers
+from uring.etcd_engine.address import parse
+from uring.etcd_engine.engine import EtcdEngine
+from uring.etcd_engine.keepers import TTL_MS, Keepers
 
 
 class EmbeddedApi:

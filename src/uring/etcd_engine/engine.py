@@ -27,15 +27,15 @@ from uring.engine.callbacks import Check, Done, call_back
 from uring.engine.interface import Position
 from uring.engine.metrics import Measures
 from uring.errors import InternalError, Overloaded, Unavailable, UringError
-from uring.etcd import leases, paging
-from uring.etcd.address import EtcdAddress
-from uring.etcd.batches import batches
-from uring.etcd.members import WithoutMembers, not_supported
-from uring.etcd.ordering import Ordering
-from uring.etcd.state import State
-from uring.etcd.translation import Translation
-from uring.etcd.transport import Calls, EtcdTransport, Refusal, to_refused
-from uring.etcd.watches import EtcdWatch
+from uring.etcd_engine import leases, paging
+from uring.etcd_engine.address import EtcdAddress
+from uring.etcd_engine.batches import batches
+from uring.etcd_engine.members import WithoutMembers, not_supported
+from uring.etcd_engine.ordering import Ordering
+from uring.etcd_engine.state import State
+from uring.etcd_engine.translation import Translation
+from uring.etcd_engine.transport import Calls, EtcdTransport, Refusal, to_refused
+from uring.etcd_engine.watches import EtcdWatch
 from uring.etcd_protocol import messages as m
 from uring.keyspace.commands import (
     Command,

@@ -13,9 +13,9 @@ from twisted.logger import Logger
 from twisted.protocols.basic import LineOnlyReceiver
 
 from uring.errors import InternalError, Overloaded, Unavailable, UringError
-from uring.etcd import paging
-from uring.etcd.state import State
-from uring.etcd.transport import Refusal
+from uring.etcd_engine import paging
+from uring.etcd_engine.state import State
+from uring.etcd_engine.transport import Refusal
 from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.encoding import Message, to_json
 from uring.keyspace.changes import Change
@@ -26,7 +26,7 @@ from uring.watch.history import notifications
 from uring.watch.subscription import Mode
 
 if TYPE_CHECKING:
-    from uring.etcd.engine import EtcdEngine
+    from uring.etcd_engine.engine import EtcdEngine
 
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 1.0
 LINE_BYTES_MAX = 1 << 30

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from twisted.internet.defer import Deferred, gatherResults
 
 from uring.engine.requests import read as read_keys
-from uring.etcd.transport import Refusal
+from uring.etcd_engine.transport import Refusal
 from uring.etcd_protocol import messages as m
 from uring.keyspace.commands import (
     GetLease,
@@ -28,7 +28,7 @@ from uring.keyspace.limits import LEASE_KEYS_SHOWN
 from uring.keyspace.records import KeyValue
 
 if TYPE_CHECKING:
-    from uring.etcd.engine import EtcdEngine
+    from uring.etcd_engine.engine import EtcdEngine
 
 LEASES_READ_MAX = 127 // LEASE_KEYS_SHOWN
 """Leases in one answer.  Their keys are read in one transaction, together with the tokens."""
