@@ -6,7 +6,7 @@ import re
 from typing import Any
 
 from tests.support.http import SiteTestCase, complete, masked
-from uring.peers.fair_share import SLICE_SECONDS
+from uring.net.fair_share import SLICE_SECONDS
 
 HOST = b"Host: localhost\r\n"
 CHUNKED = (

@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.peers.fair_share import ITERATION_SECONDS, SLICE_SECONDS, WAITING_SECONDS, FairShare
+from uring.net.fair_share import ITERATION_SECONDS, SLICE_SECONDS, WAITING_SECONDS, FairShare
 
 
 class Busy:

@@ -12,7 +12,7 @@ from twisted.trial.unittest import TestCase
 
 from contrib.certificates import Authority
 from tests.support.http import RawClient
-from uring.peers.sockets import write_now
+from uring.net.sockets import write_now
 from uring.peers.tls import ClientTls, Files
 
 WORD = b"a word in the clear"

@@ -24,7 +24,7 @@ from uring.api.schema.replies import Response
 from uring.api.websocket.protocol import SessionFactory
 from uring.engine.interface import Engine
 from uring.errors import UpgradeRequired, UringError
-from uring.peers.fair_share import FairShare
+from uring.net.fair_share import FairShare
 
 SWEEP_SECONDS = 1.0
 

@@ -13,6 +13,7 @@ from twisted.internet.protocol import Protocol, connectionDone
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from uring.net.sockets import write_now
 from uring.peers.codec import PeerMessage, decode_messages, encode_messages
 from uring.peers.framing import FrameDecoder, FrameError, encode_frame
 from uring.peers.hello import (
@@ -29,7 +30,6 @@ from uring.peers.hello import (
     encode_hello,
 )
 from uring.peers.shared_secret import Secret, Side
-from uring.peers.sockets import write_now
 from uring.raft.encoding import DecodeError
 
 UNACKNOWLEDGED_MILLISECONDS = 5000

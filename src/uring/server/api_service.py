@@ -19,8 +19,8 @@ from uring.api.etcd.server import EtcdFactory
 from uring.api.site import UringSite, make_site
 from uring.engine.interface import Engine
 from uring.errors import UringError
+from uring.net.fair_share import FairShare
 from uring.peers.address import advertised
-from uring.peers.fair_share import FairShare
 from uring.ring.rings import Rings
 from uring.server.file_descriptors import fit_limits, present_limit
 from uring.server.log_observers import RecentWarnings

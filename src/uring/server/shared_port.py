@@ -12,7 +12,7 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 
 from uring.errors import BadRequest, TlsRequired
-from uring.peers.fair_share import FairShare
+from uring.net.fair_share import FairShare
 from uring.peers.framing import PeerLimits
 from uring.peers.hello import MAGIC
 

@@ -44,7 +44,7 @@ from uring.etcd_protocol.http2_frames import (
     frame,
     without_padding,
 )
-from uring.peers.sockets import write_now
+from uring.net.sockets import write_now
 
 Headers: TypeAlias = dict[bytes, bytes]
 

@@ -19,8 +19,8 @@ from uring.api.websocket.fast_frames import parse_text_frames, text_frames
 from uring.api.websocket.large_replies import LargeReplies
 from uring.api.websocket.session import Session
 from uring.errors import BadRequest, UringError, error_class
-from uring.peers.fair_share import FairShare
-from uring.peers.sockets import write_now
+from uring.net.fair_share import FairShare
+from uring.net.sockets import write_now
 
 _log = Logger(namespace="uring.websocket")
 
