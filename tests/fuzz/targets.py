@@ -50,7 +50,7 @@ from uring.keyspace.encoding import decode as decode_proposal
 from uring.keyspace.encoding import encode as encode_proposal
 from uring.keyspace.records import CLIENT, new_record
 from uring.keyspace.state_machine import StateMachine
-from uring.node.member import Member, decode_member, encode_member
+from uring.node.members.member import Member, decode_member, encode_member
 from uring.peers import codec, messages
 from uring.peers.address import parse as parse_address
 from uring.peers.framing import FrameDecoder, FrameError, encode_frame

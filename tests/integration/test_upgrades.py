@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contrib import RaftClient, UringServer
 from tests.integration.base import ProcessTestCase, free_ports
-from uring.node.cluster_version import VERSION
+from uring.node.members.cluster_version import VERSION
 
 NEWER = VERSION + 1
 
@@ -19,7 +19,7 @@ class Program(UringServer):
         words = super().command()
         place = words.index("-m")
         program = (
-            f"import runpy, uring.node.cluster_version as it; it.VERSION = {self.version}; "
+            f"import runpy, uring.node.members.cluster_version as it; it.VERSION = {self.version}; "
             f"runpy.run_module({words[place + 1]!r}, run_name='__main__')"
         )
         return [*words[:place], "-c", program, *words[place + 2 :]]

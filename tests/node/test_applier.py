@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.node import make_bench
-from uring.node.member import Member, encode_member
+from uring.node.members.member import Member, encode_member
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change
 from uring.raft.messages import Append, Heartbeat, InstallSnapshot

@@ -20,7 +20,7 @@ from uring.keyspace.records import CLIENT
 from uring.keyspace.state_machine import StateMachine
 from uring.node.backup import backup_file, running
 from uring.node.backup.backup_file import BackupDamaged, BackupReader
-from uring.node.cluster_version import VERSION
+from uring.node.members.cluster_version import VERSION
 from uring.server import restore
 from uring.store.directory import open_directory
 

@@ -17,7 +17,7 @@ from uring.node.backup import backup_file, running
 from uring.node.backup.backup_file import BackupReader
 from uring.node.backup.directory import Archive, ArchiveError, Draft
 from uring.node.backup.schedule import RETRY_SECONDS, PeriodicBackups
-from uring.node.member import Member
+from uring.node.members.member import Member
 
 NOW = 1_800_000_000.0
 """A whole hour, as it happens."""

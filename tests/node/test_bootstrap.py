@@ -13,7 +13,7 @@ from tests.peers.base import MeshBench
 from tests.support.commands import put, values
 from tests.support.node import make_bench, make_core
 from uring.errors import Unavailable
-from uring.node.bootstrap import REMINDER_SECONDS, Bootstrap
+from uring.node.members.bootstrap import REMINDER_SECONDS, Bootstrap
 from uring.peers.hello import HelloRefused
 from uring.raft.messages import Append
 

@@ -10,7 +10,7 @@ from tests.support.commands import put
 from tests.support.disk import JOURNAL_BYTES
 from tests.support.node import TICK, make_bench
 from uring.keyspace.commands import PutResult
-from uring.node.compaction import THROTTLE_SECONDS
+from uring.node.upkeep.log_compaction import THROTTLE_SECONDS
 from uring.raft.messages import Vote, VoteResponse
 
 VALUE = "v" * (JOURNAL_BYTES // 64)

@@ -9,7 +9,7 @@ from tests.node.test_membership import MembershipTestCase
 from tests.node.test_serving import Follower, ServingTestCase, change
 from tests.support.node import make_bench
 from uring.errors import Conflict, NotFound, NotMember
-from uring.node.member import Member, encode_member
+from uring.node.members.member import Member, encode_member
 from uring.peers.messages import AdminReply, AdminRequest
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change

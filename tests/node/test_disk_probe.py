@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.gateway import at_once
 from uring.errors import Unavailable
-from uring.node.disk_probe import KEPT_SECONDS, NAME, WRITES, DiskProbe, measure
+from uring.node.monitoring.disk_probe import KEPT_SECONDS, NAME, WRITES, DiskProbe, measure
 
 
 class MeasureTests(SynchronousTestCase):

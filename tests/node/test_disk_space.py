@@ -25,7 +25,7 @@ from uring.keyspace.commands import (
     Txn,
 )
 from uring.keyspace.keys import AUTH
-from uring.node.disk_space import CHECK_SECONDS, grows
+from uring.node.upkeep.disk_space import CHECK_SECONDS, grows
 from uring.peers.messages import Report
 from uring.raft.messages import Heartbeat
 from uring.store import leveldb

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.node import Bench, make_bench
 from uring.engine.metrics import Histogram, Recent
-from uring.node.health import BODY_BYTES_MAX, EVERY_SECONDS
+from uring.node.monitoring.health import BODY_BYTES_MAX, EVERY_SECONDS
 from uring.peers.messages import Report
 
 

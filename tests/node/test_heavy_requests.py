@@ -25,7 +25,9 @@ from uring.keyspace.commands import (
 )
 from uring.keyspace.encoding import decode
 from uring.keyspace.keys import AUTH
-from uring.node import applier, bootstrap, queries
+from uring.node import applier
+from uring.node.members import bootstrap
+from uring.node.requests import queries
 from uring.raft.types import EntryKind
 
 ALL = Range(b"k", b"l")

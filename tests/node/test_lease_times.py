@@ -9,7 +9,7 @@ from uring.keyspace.changes import Change
 from uring.keyspace.commands import Grant, Lease, Put, Revoke
 from uring.keyspace.leases import lock_suffix
 from uring.keyspace.records import CLIENT
-from uring.node.lease_times import LOCKS_MAX, RELEASES_MAX, LeaseTimes, Since
+from uring.node.upkeep.lease_times import LOCKS_MAX, RELEASES_MAX, LeaseTimes, Since
 
 
 class LeaseTimesTests(SynchronousTestCase):

@@ -12,8 +12,8 @@ from tests.peers import base
 from tests.support.commands import put, values
 from tests.support.node import Bench, make_bench
 from uring.errors import Conflict, NotFound, OutcomeUnknown, Unavailable
-from uring.node.cluster_version import VERSION
-from uring.node.member import Member, decode_member, encode_member, load_member
+from uring.node.members.cluster_version import VERSION
+from uring.node.members.member import Member, decode_member, encode_member, load_member
 from uring.peers.hello import Hello
 from uring.peers.messages import AdminReply, AdminRequest, Announce
 from uring.raft.encoding import seal

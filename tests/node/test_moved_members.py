@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from tests.node.test_membership import MembershipTestCase, hello
-from uring.node.member import Member, encode_member
+from uring.node.members.member import Member, encode_member
 from uring.peers.messages import Announce
 from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle
 

@@ -16,8 +16,8 @@ from uring.keyspace.encoding import Proposal, encode
 from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT
 from uring.node import raft_loop
-from uring.node.member import Member
-from uring.node.membership import MembershipChanges
+from uring.node.members.member import Member
+from uring.node.members.membership import MembershipChanges
 from uring.node.node import ANSWER_SECONDS
 from uring.node.raft_loop import RaftLoop
 from uring.peers.messages import Forward, ForwardRefused, Report

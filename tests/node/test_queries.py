@@ -12,8 +12,8 @@ from uring.errors import Unavailable
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT
-from uring.node import queries
-from uring.node.queries import QUICK_KEYS, SWITCH_SECONDS, short_switch_interval
+from uring.node.requests import queries
+from uring.node.requests.queries import QUICK_KEYS, SWITCH_SECONDS, short_switch_interval
 from uring.store.failures import StoreFailed
 
 ALL = Range(CLIENT, after(CLIENT))

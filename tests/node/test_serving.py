@@ -21,7 +21,7 @@ from uring.keyspace.commands import Grant, Lease, Put, RangeResult
 from uring.keyspace.encoding import Proposal, encode
 from uring.keyspace.keys import AUTH
 from uring.keyspace.records import CLIENT
-from uring.node.member import Member, encode_member
+from uring.node.members.member import Member, encode_member
 from uring.peers.messages import AdminReply, AdminRequest, Forward, ForwardRefused, Report
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change

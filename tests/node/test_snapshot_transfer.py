@@ -15,7 +15,7 @@ from uring.auth.tokens import Token
 from uring.errors import StillLearning
 from uring.keyspace.commands import RangeResult
 from uring.node import snapshot_transfer
-from uring.node.cluster_version import VERSION
+from uring.node.members.cluster_version import VERSION
 from uring.peers.framing import PeerLimits
 from uring.peers.hello import Hello
 from uring.peers.messages import SnapshotAck, SnapshotChunk

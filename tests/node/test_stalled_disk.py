@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.commands import get, put, values
 from tests.support.node import TICK, make_bench
 from uring.keyspace.state_machine import StateMachine
-from uring.node.cluster_version import VERSION
+from uring.node.members.cluster_version import VERSION
 from uring.peers.hello import Hello
 
 

@@ -7,7 +7,7 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.node import Bench, make_bench
-from uring.node.timeline import EVENTS_MAX, KEPT_SECONDS, SILENT_SECONDS, Seen, Timeline
+from uring.node.monitoring.timeline import EVENTS_MAX, KEPT_SECONDS, SILENT_SECONDS, Seen, Timeline
 
 
 class TimelineTests(SynchronousTestCase):

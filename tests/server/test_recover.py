@@ -18,7 +18,7 @@ from uring.cli.recover import recover as command
 from uring.keyspace.commands import Command, Grant, Lease
 from uring.keyspace.encoding import Proposal, encode
 from uring.keyspace.state_machine import StateMachine
-from uring.node.member import Member, encode_member
+from uring.node.members.member import Member, encode_member
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change
 from uring.raft.types import (

@@ -24,7 +24,7 @@ from uring.keyspace.commands import (
     Revoke,
 )
 from uring.keyspace.records import KeyValue
-from uring.node import proposals
+from uring.node.requests import proposals
 
 if TYPE_CHECKING:
     from tests.sim.process import Life

@@ -12,7 +12,10 @@ from tests.sim import stores
 from uring.api.schema import events
 from uring.keyspace import history as records
 from uring.keyspace import idempotency, sessions, state_machine
-from uring.node import applier, compaction, lease_expiry, proposals, queries, snapshot_transfer
+from uring.node import applier, snapshot_transfer
+from uring.node.requests import proposals, queries
+from uring.node.upkeep import lease_expiry
+from uring.node.upkeep import log_compaction as compaction
 from uring.ring import handoffs
 from uring.store import database, state, value_log
 from uring.watch import history, hub

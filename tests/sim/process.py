@@ -16,8 +16,8 @@ from tests.sim.network import SimMesh
 from tests.sim.properties import Violation
 from tests.sim.replicas import WatchedNode, WatchedStateMachine
 from tests.sim.stores import Crashed, Files, open_files
-from uring.node.cluster_version import VERSION
 from uring.node.context import Context
+from uring.node.members.cluster_version import VERSION
 from uring.node.runner import ProgramTooOld
 from uring.node.settings import NodeSettings
 from uring.partitions.keeper import Keeper

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from uring.node.cluster_version import VERSION
-from uring.node.member import decode_member
+from uring.node.members.cluster_version import VERSION
+from uring.node.members.member import decode_member
 from uring.raft.membership import decode_conf_change
 from uring.raft.types import Entry
 

@@ -35,7 +35,7 @@ from tests.sim.stores import Crashed, Files, open_files, simulated_files
 from tests.sim.tokens import Registrar
 from tests.sim.versions import Upgrade
 from tests.sim.watchers import Watcher
-from uring.node.member import Member, encode_member
+from uring.node.members.member import Member, encode_member
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change
 from uring.raft.types import (

@@ -10,9 +10,9 @@ from attrs import define, field
 from twisted.internet.task import Clock
 
 from tests.support.disk import JOURNAL_BYTES, ManualDisk
-from uring.node.bootstrap import found_cluster
-from uring.node.cluster_version import VERSION
 from uring.node.context import Context
+from uring.node.members.bootstrap import found_cluster
+from uring.node.members.cluster_version import VERSION
 from uring.node.node import Node
 from uring.node.settings import NodeSettings
 from uring.peers.codec import PeerMessage

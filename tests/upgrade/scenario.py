@@ -16,7 +16,7 @@ from tests.upgrade.programs import CURRENT, MixedCluster
 from uring.client import Client
 from uring.errors import UringError
 from uring.keyspace.state_machine import StateMachine
-from uring.node.cluster_version import VERSION
+from uring.node.members.cluster_version import VERSION
 from uring.store.directory import open_directory
 
 PATIENCE_SECONDS = 120

@@ -21,7 +21,7 @@ from pathlib import Path
 from uring.format1 import reader
 from uring.format1.reader import LOG, STATE, STATE_NEW, STATE_OLD, OldDirectory
 from uring.format1.state import UnknownEntry, write_directory
-from uring.node.member import Member
+from uring.node.members.member import Member
 from uring.raft.types import ConfState
 from uring.store.binding import plyvel
 from uring.store.directory import (

@@ -21,7 +21,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from uring.node.member import Member, load_member
+from uring.node.members.member import Member, load_member
 from uring.raft.encoding import DecodeError, decode_entry
 from uring.raft.types import ConfChangeKind, Entry, EntryKind
 from uring.store.binding import plyvel

@@ -13,9 +13,9 @@ from typing import Any
 from attrs import define, field
 
 from uring.keyspace.state_machine import Applied
-from uring.node.cluster_version import ClusterVersion
 from uring.node.context import Context
-from uring.node.member import decode_member
+from uring.node.members.cluster_version import ClusterVersion
+from uring.node.members.member import decode_member
 from uring.raft.membership import decode_conf_change
 from uring.raft.ready import StorageApply
 from uring.raft.types import Entry, EntryKind

@@ -14,7 +14,7 @@ from twisted.logger import Logger
 from uring.auth.tokens import Access
 from uring.engine.metrics import Measures
 from uring.keyspace.state_machine import StateMachine
-from uring.node.member import Member
+from uring.node.members.member import Member
 from uring.node.runner import Runner
 from uring.node.settings import NodeSettings
 from uring.peers.hello import Hello

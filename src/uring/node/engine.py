@@ -21,8 +21,8 @@ from uring.node.backup.running import Backup
 from uring.node.backup.schedule import PeriodicBackups
 from uring.node.components import Components
 from uring.node.context import Context
-from uring.node.disk_probe import DiskProbe
-from uring.node.pending_change import Action
+from uring.node.members.pending_change import Action
+from uring.node.monitoring.disk_probe import DiskProbe
 from uring.peers.hello import NEWEST, OLDEST
 from uring.watch import Sink, Subscription, Watch
 

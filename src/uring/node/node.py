@@ -13,9 +13,9 @@ from twisted.internet.task import deferLater
 from uring.errors import Unavailable, UringError
 from uring.node.components import Components
 from uring.node.context import Context
-from uring.node.disk_probe import DiskProbe
 from uring.node.engine import NodeEngine
 from uring.node.leadership import Leadership
+from uring.node.monitoring.disk_probe import DiskProbe
 from uring.node.peer_events import PeerEvents
 from uring.node.raft_loop import RaftLoop
 from uring.raft.rawnode import RawNode

@@ -13,7 +13,7 @@ class NodeSettings:
     address: str
     version: str
     cluster_version: int
-    """The cluster version that the program supports (see uring.node.cluster_version)."""
+    """The cluster version that the program supports (see uring.node.members.cluster_version)."""
     cluster_name: str = ""
     """The name of the cluster; empty if it has none."""
     tick: float = 0.05

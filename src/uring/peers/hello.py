@@ -35,7 +35,7 @@ class Hello(Struct, frozen=True, array_like=True, tag="H"):
     :mod:`uring.keyspace.levels`).  ``cluster_id`` is empty on a node that was never added;
     ``instance_id`` identifies the data directory; ``address`` is the "host:port" of the sender;
     ``applied`` its applied index; ``nonce`` is empty without a shared secret; ``bootstraps`` is set
-    while the sender may create a cluster (see :mod:`uring.node.bootstrap`).
+    while the sender may create a cluster (see :mod:`uring.node.members.bootstrap`).
     """
 
     version: _Version

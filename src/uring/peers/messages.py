@@ -120,7 +120,7 @@ class SnapshotAck(_Addressed, frozen=True, kw_only=True):
 
 
 class Report(_Addressed, frozen=True, kw_only=True):
-    """The health of the sender (``body``, see :mod:`uring.node.health`) and its clock.
+    """The health of the sender (``body``, see :mod:`uring.node.monitoring.health`) and its clock.
 
     ``stamp`` is the time at the sender, ``echo`` the last stamp that it received from the receiver,
     and ``held`` the time since then, all in microseconds: each side can calculate the round trip.

@@ -13,7 +13,7 @@ import time
 from uring.keyspace.counters import REVISION_MAX, clock_revision
 from uring.keyspace.state import Readable, Transaction
 from uring.keyspace.state_machine import StateMachine
-from uring.node.member import Member
+from uring.node.members.member import Member
 from uring.raft.types import ConfState, HardState
 from uring.server.former_owners import replace_owners
 from uring.store.directory import DataDirectory

@@ -6,7 +6,7 @@ import socket
 from pathlib import Path
 
 import uring
-from uring.node.cluster_version import VERSION
+from uring.node.members.cluster_version import VERSION
 from uring.node.settings import NodeSettings
 from uring.raft.settings import Settings as RaftSettings
 from uring.server.options import Settings

@@ -15,7 +15,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.error import ReactorNotRunning
 from twisted.logger import globalLogPublisher
 
-from uring.node.queries import allow_short_switch_interval
+from uring.node.requests.queries import allow_short_switch_interval
 from uring.server import logs, memory
 from uring.server.api_service import ApiService
 from uring.server.file_descriptors import raise_limit

@@ -16,8 +16,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from uring.keyspace.state_machine import StateMachine
-from uring.node.cluster_version import VERSION, require_support
-from uring.node.member import decode_member, load_member
+from uring.node.members.cluster_version import VERSION, require_support
+from uring.node.members.member import decode_member, load_member
 from uring.peers.address import parse
 from uring.raft.membership import decode_conf_change
 from uring.raft.types import ConfChangeKind, Entry, EntryKind

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from uring.node.backup.backup_file import BackupReader, Manifest
-from uring.node.cluster_version import VERSION
+from uring.node.members.cluster_version import VERSION
 from uring.peers.address import parse
 from uring.raft.types import ConfState, SnapshotMeta
 from uring.server import new_cluster

@@ -15,10 +15,10 @@ from twisted.internet.defer import DeferredList
 from uring.api.etcd.server import Publication
 from uring.node.backup.directory import Archive
 from uring.node.backup.schedule import PeriodicBackups
-from uring.node.bootstrap import Bootstrap, found_cluster
-from uring.node.cluster_version import VERSION
 from uring.node.context import Context
-from uring.node.disk_probe import DiskProbe
+from uring.node.members.bootstrap import Bootstrap, found_cluster
+from uring.node.members.cluster_version import VERSION
+from uring.node.monitoring.disk_probe import DiskProbe
 from uring.node.node import Node
 from uring.partitions.keeper import Keeper
 from uring.peers.address import client_endpoint, client_url

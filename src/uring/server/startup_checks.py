@@ -17,7 +17,7 @@ from twisted.python.failure import Failure
 
 from uring.diagnosis.procfs import Machine, Process
 from uring.node.backup.directory import Archive, ArchiveError
-from uring.node.cluster_version import VERSION, require_support
+from uring.node.members.cluster_version import VERSION, require_support
 from uring.peers.address import advertised, listener, listening
 from uring.server import admin_token
 from uring.server.new_cluster import require_finished

@@ -22,7 +22,7 @@ from uring.diagnosis.cluster_view import SECURE, Cluster, ClusterView, Member, O
 from uring.diagnosis.findings import Finding, Kind, port_taken, start_again
 from uring.diagnosis.members import MIB, SLOW_MS, disk_full, is_nearly_full
 from uring.diagnosis.procfs import Machine, Process, is_here
-from uring.node.disk_probe import measure
+from uring.node.monitoring.disk_probe import measure
 from uring.peers.address import advertised, format_address, listening, parse
 from uring.server.options import Options, Settings
 from uring.server.security import secure

@@ -9,10 +9,10 @@ from attrs import define, field, frozen
 from msgspec import Struct
 
 from uring.node.context import Context
-from uring.node.disk_space import DiskSpace
-from uring.node.proposals import Proposals
-from uring.node.serving import ServingStatus
-from uring.node.timeline import Seen, Timeline
+from uring.node.monitoring.timeline import Seen, Timeline
+from uring.node.requests.proposals import Proposals
+from uring.node.requests.serving import ServingStatus
+from uring.node.upkeep.disk_space import DiskSpace
 from uring.peers.messages import Report
 from uring.watch import Hub
 

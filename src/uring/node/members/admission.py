@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from attrs import define, field
 
-from uring.node.cluster_version import ClusterVersion
 from uring.node.context import Context
-from uring.node.member import Member, load_member
+from uring.node.members.cluster_version import ClusterVersion
+from uring.node.members.member import Member, load_member
 from uring.peers.hello import Hello, HelloRefused
 from uring.peers.messages import Announce
 

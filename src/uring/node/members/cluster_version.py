@@ -17,7 +17,7 @@ from typing import Any
 from attrs import define
 
 from uring.node.context import Context
-from uring.node.member import encode_member
+from uring.node.members.member import encode_member
 from uring.node.runner import ProgramTooOld
 from uring.peers.hello import Hello, HelloRefused
 from uring.raft.errors import ProposalDropped

@@ -22,12 +22,12 @@ from uring.errors import (
     UringError,
     error_class,
 )
-from uring.node.admission import Admission, other_data_directory
-from uring.node.cluster_version import ClusterVersion
 from uring.node.context import Context
-from uring.node.member import Member, encode_member
-from uring.node.pending_change import NEVER, Action, PendingChange
-from uring.node.serving import ServingStatus
+from uring.node.members.admission import Admission, other_data_directory
+from uring.node.members.cluster_version import ClusterVersion
+from uring.node.members.member import Member, encode_member
+from uring.node.members.pending_change import NEVER, Action, PendingChange
+from uring.node.requests.serving import ServingStatus
 from uring.peers.messages import AdminReply, AdminRequest
 from uring.raft.errors import ProposalDropped
 from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle

@@ -16,10 +16,10 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from uring.node.admission import Admission
-from uring.node.cluster_version import VERSION
 from uring.node.context import Context
-from uring.node.member import Member, encode_member
+from uring.node.members.admission import Admission
+from uring.node.members.cluster_version import VERSION
+from uring.node.members.member import Member, encode_member
 from uring.peers.hello import Hello, HelloRefused
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change
@@ -95,7 +95,7 @@ class Bootstrap:
             self._reminder.cancel()
 
     def check(self, hello: Hello) -> HelloRefused | None:
-        """Judge a hello, as :meth:`uring.node.admission.Admission.check` does."""
+        """Judge a hello, as :meth:`uring.node.members.admission.Admission.check` does."""
         if self.is_waiting and hello.bootstraps and hello.node_id < self.node.id:
             self._refuse(f"{hello.address} is started with --bootstrap, too, and has a lower --id")
         return self.admission.check(hello)

@@ -16,9 +16,9 @@ from attrs import define, field
 from twisted.internet.defer import Deferred, fail
 
 from uring.errors import NoLeader, NotMember, Unavailable
-from uring.node.admission import Admission
 from uring.node.context import Context
-from uring.node.reads import LinearizableReads
+from uring.node.members.admission import Admission
+from uring.node.requests.reads import LinearizableReads
 from uring.peers.messages import AdminReply, AdminRequest, Forward, ForwardRefused
 from uring.raft.messages import ReadIndex
 from uring.raft.types import Role

@@ -32,7 +32,7 @@ from uring.keyspace.budget import Budget, OverBudget
 from uring.keyspace.commands import Op, Query, Range, RangeResult, Txn, TxnResult
 from uring.keyspace.validation import count_parts
 from uring.node.context import Context
-from uring.node.reads import WaitingRead
+from uring.node.requests.reads import WaitingRead
 from uring.store.failures import StoreFailed
 
 T = TypeVar("T")

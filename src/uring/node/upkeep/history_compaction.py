@@ -13,7 +13,7 @@ from uring.engine.callbacks import Done
 from uring.keyspace import history
 from uring.keyspace.commands import Compact
 from uring.node.context import Context
-from uring.node.queries import QueryRunner
+from uring.node.requests.queries import QueryRunner
 
 
 @define(eq=False)

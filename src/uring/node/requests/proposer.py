@@ -10,8 +10,8 @@ from attrs import define, field
 from uring.errors import NotLeader, NotMember, Overloaded
 from uring.node.commit_notices import CommitNotices
 from uring.node.context import Context
-from uring.node.proposals import Proposals
-from uring.node.serving import ServingStatus
+from uring.node.requests.proposals import Proposals
+from uring.node.requests.serving import ServingStatus
 from uring.peers.messages import Forward, ForwardRefused
 from uring.raft.errors import ProposalDropped
 
