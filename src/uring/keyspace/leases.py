@@ -1,8 +1,8 @@
 """Leases: keys that are deleted when nobody renews their lease.
 
 The state contains no time.  A lease is a record of its length and of the number of its renewals.
-The leader measures the time (uring.node.upkeep.lease_expiry) and proposes the end, naming the renewal from
-which it measured, so that a later renewal wins.
+The leader measures the time (uring.node.upkeep.lease_expiry) and proposes the end, naming the
+renewal from which it measured, so that a later renewal wins.
 
 The record is stored under ``l`` and the ID: length in milliseconds, renewals, number of keys.  For
 each attached key there is an empty record under ``a``, the ID and the key's name.  ``n`` holds the

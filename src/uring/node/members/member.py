@@ -32,7 +32,7 @@ def load_member(line: str) -> Member:
 def encode_member(node_id: int, member: Member, cluster_version: int = 0) -> bytes:
     """Return the context of a configuration change that concerns ``node_id``.
 
-    A ``cluster_version`` above 0 raises that of the cluster (see uring.node.members.cluster_version).
+    A ``cluster_version`` above 0 raises that of the cluster (see cluster_version.py).
     """
     return msgspec.msgpack.encode((node_id, member, cluster_version))
 
