@@ -266,7 +266,7 @@ class TableTests(SiteTestCase):
             self.assertNotIn(b"Traceback", received, name)
             self.assertNotIn(b"\r\nX-A:", received, name)
             await self.alive()
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)
         self.assertEqual(self.flushLoggedErrors(), [])
 
     async def test_hosts(self) -> None:
@@ -372,7 +372,7 @@ class ExactTests(SiteTestCase):
             client = await self.connect()
             client.write(framed(fields, b"0\r\n\r\n" + inner))
             await client.until_closed()
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)
 
 
 class SlowTests(SiteTestCase):

@@ -170,7 +170,7 @@ class FrameTests(SiteTestCase):
             await self.closed(name, data, codes)
             reply = await witness.ask({"Version": {"rid": 1}})
             self.assertEqual(reply["rid"], 1, name)
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)
         self.assertEqual(self.flushLoggedErrors(), [])
 
     async def test_too_large(self) -> None:
@@ -195,7 +195,7 @@ class FrameTests(SiteTestCase):
         await socket.raw.until(lambda received: socket.close_code is not None)
         socket.raw.write(put)
         await socket.raw.until_closed()  # the client does not close: the node does, in a second
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)
 
     async def test_binary(self) -> None:
         """W17: a binary frame gets an error reply; the socket lives."""
@@ -249,7 +249,7 @@ class TextTests(SiteTestCase):
             self.assertEqual(reply["code"], 400, (name, text[:60]))
             self.assertTrue(reply["error"]["detail"])
             self.assertEqual((await socket.ask({"Version": {"rid": 3}}))["rid"], 3)
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)
         self.assertEqual(self.flushLoggedErrors(), [])
 
 

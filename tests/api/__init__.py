@@ -1,1 +1,1 @@
-"""The doors, with a gateway that is no node."""
+"""The doors, with an engine that is no node."""

@@ -45,7 +45,7 @@ class BadBodyTests(SiteTestCase):
             response = await self.request("POST", "/kv/k", body)
             self.assertEqual(response.code, 400, body[:40])
             self.assertTrue(response.json()["detail"])
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)
         await self.alive()
 
     async def test_sizes(self) -> None:
@@ -137,7 +137,7 @@ class BadRequestTests(SiteTestCase):
             b"Transfer-Encoding: chunked, identity\r\n",
         ):
             self.assertIn(await self.code(head + fields + body), (400, 413, 501), fields[:60])
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)
         await self.alive()
 
     async def test_hosts(self) -> None:
@@ -158,7 +158,7 @@ class BadRequestTests(SiteTestCase):
         ):
             response = await self.request("POST", "/kv/k", {"value": "v"}, Host=host)
             self.assertIn(response.code, (400, 403, 421), host)
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)
         for host in ("localhost", "LOCALHOST:1", "127.0.0.1", "[::1]:8080", "uring.example:8080"):
             self.assertEqual((await self.request("GET", "/status", Host=host)).code, 200, host)
         foreign = b"GET http://evil.example/status HTTP/1.1\r\nHost: localhost\r\n\r\n"
@@ -180,7 +180,7 @@ class BadRequestTests(SiteTestCase):
                     method, path, {"value": "v"}, Content_Type="text/plain", **headers
                 )
                 self.assertEqual(response.code, 403, headers)
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)
         own = f"http://127.0.0.1:{self.number}"
         response = await self.request("POST", "/kv/k", {"value": "v"}, Origin=own)
         self.assertEqual(response.code, 201)
@@ -297,7 +297,7 @@ class SlowClientTests(SiteTestCase):
             self.assertFalse(client.closed)
             await self.wait(self.limits.body_seconds)
             await client.until_closed()
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)
 
     async def test_connections_are_bounded(self) -> None:
         """Beyond the limit newcomers are closed; those who were there are served."""

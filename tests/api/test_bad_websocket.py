@@ -93,7 +93,7 @@ class BadMessageTests(SiteTestCase):
         await self.refused(b"[" * 100_000)
         await self.refused(b'{"Get":' * 5000 + b"1" + b"}" * 5000)
         await self.refused(b'{"Get":{"rid":1e999,"key":"k"}}')
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)
 
     async def test_sizes(self) -> None:
         """A ring's size is a whole number in range."""

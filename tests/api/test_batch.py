@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from tests.support.http import SiteTestCase
 from uring.api.client_limits import Limits
 from uring.api.schema.messages import CONTROL
@@ -35,14 +35,14 @@ class Conversation:
     """A session without a socket."""
 
     limits: Limits = field(factory=Limits)
-    gateway: FakeGateway = field(factory=FakeGateway)
+    engine: FakeEngine = field(factory=FakeEngine)
     sent: list[Any] = field(factory=list)
     busy: list[bool] = field(factory=list)
     session: Session = field(init=False)
 
     def __attrs_post_init__(self) -> None:
         session = Session(
-            self.gateway,
+            self.engine,
             self.limits,
             "1.2.3",
             lambda reply: self.sent.append(orjson.loads(reply)),
@@ -65,10 +65,10 @@ class ArrayTests(SynchronousTestCase):
     def test_in_the_order_of_the_commands(self) -> None:
         """One array answers an array, whichever command was answered first."""
         talk = Conversation()
-        talk.gateway.holding = True
+        talk.engine.holding = True
         self.assertIsNone(talk.ask([put(1, "a", "x"), get(2, "a"), put(3, "b"), get(4, "c")]))
-        talk.gateway.held.reverse()
-        talk.gateway.release()
+        talk.engine.held.reverse()
+        talk.engine.release()
         (answers,) = talk.sent[1:]
         self.assertEqual([each["rid"] for each in answers], [1, 2, 3, 4])
         self.assertEqual([each["code"] for each in answers], [201, 404, 201, 404])
@@ -114,7 +114,7 @@ class ArrayTests(SynchronousTestCase):
         ]
         answers = talk.ask([put(1, "a"), *bad, put(2, "b")])
         self.assertEqual([each["code"] for each in answers], [201, *([400] * len(bad)), 201])
-        self.assertEqual(talk.gateway.applied, 2)
+        self.assertEqual(talk.engine.applied, 2)
         self.assertEqual(answers[6]["rid"], None)
         self.assertEqual(answers[7]["rid"], 1)
         self.assertTrue(all(each["error"]["detail"] for each in answers[1:-1]))
@@ -122,7 +122,7 @@ class ArrayTests(SynchronousTestCase):
     def test_errors_of_the_node(self) -> None:
         """What the node refuses is refused for each command."""
         talk = Conversation()
-        talk.gateway.error = Overloaded("too much")
+        talk.engine.error = Overloaded("too much")
         answers = talk.ask([put(1), get(2), {"Delete": {"rid": 3, "key": "k"}}])
         self.assertEqual(
             [(each["rid"], each["code"]) for each in answers], [(1, 503), (2, 503), (3, 503)]
@@ -140,7 +140,7 @@ class ArrayTests(SynchronousTestCase):
         ]
         answers = talk.ask([*alone, put(9)])
         self.assertEqual([each["code"] for each in answers], [400] * 5 + [201])
-        self.assertEqual(talk.gateway.hub.count(CLIENT), 0)
+        self.assertEqual(talk.engine.hub.count(CLIENT), 0)
         self.assertEqual(talk.ask(get(3))["data"], "v")
 
     def test_nothing_selected(self) -> None:
@@ -163,7 +163,7 @@ class ArrayTests(SynchronousTestCase):
         for message in refused:
             answer = talk.ask(message)
             self.assertEqual((answer["rid"], answer["code"]), (None, 400))
-        self.assertEqual(talk.gateway.applied, 0)
+        self.assertEqual(talk.engine.applied, 0)
         longest = [{"As": {"protocol": "KV", "cmd": put(2**63 + n)}} for n in range(limit)]
         for taken in ([put(n) for n in range(limit)], longest):
             answers = talk.ask(taken)
@@ -184,11 +184,11 @@ class ArrayTests(SynchronousTestCase):
         gets = [orjson.dumps(get(n)) for n in range(100)]
         sizes: list[int] = []
 
-        def query(gateway: FakeGateway, queries: Sequence[Any], done: Done, stale: bool) -> None:
+        def query(engine: FakeEngine, queries: Sequence[Any], done: Done, stale: bool) -> None:
             sizes.append(len(queries))
             done([RangeResult(1, (), 0)] * len(queries))
 
-        self.patch(FakeGateway, "query", query)
+        self.patch(FakeEngine, "query", query)
         talk = Conversation()
         talk.session.received(*gets)
         talk.session.received(b"[%b]" % b",".join(gets))
@@ -200,7 +200,7 @@ class ArrayTests(SynchronousTestCase):
         """Of reads that came together, only those that ask for it are stale."""
         talk = Conversation()
         talk.ask(put(1))
-        talk.gateway.error = Overloaded("no leader")
+        talk.engine.error = Overloaded("no leader")
         stale = {"Get": {"rid": 3, "key": "k", "consistency": "stale"}}
         unknown = {"Get": {"rid": 4, "key": "k", "consistency": "maybe"}}
         talk.session.received(*map(orjson.dumps, (get(2), stale, unknown, get(5))))
@@ -211,21 +211,21 @@ class ArrayTests(SynchronousTestCase):
         """Each command of an array counts: beyond the limit the socket is not read from."""
         for message in ([put(n) for n in range(8)], [{"Delete": {"rid": 1, "key": "k"}}] * 8):
             talk = Conversation(limits=evolve(Limits(), in_flight=8))
-            talk.gateway.holding = True
+            talk.engine.holding = True
             talk.ask(message)
             self.assertEqual((talk.session.in_flight, talk.busy), (8, [True]))
-            talk.gateway.release()
+            talk.engine.release()
             self.assertEqual((talk.session.in_flight, talk.busy), (0, [True, False]))
 
     def test_a_closed_session_keeps_its_commands(self) -> None:
         """An array whose socket has gone is carried out."""
         talk = Conversation()
-        talk.gateway.holding = True
+        talk.engine.holding = True
         talk.ask([put(1), {"Delete": {"rid": 2, "key": "other"}}])
         talk.session.close()
-        talk.gateway.holding = False
-        talk.gateway.release()
-        self.assertEqual(talk.gateway.applied, 2)
+        talk.engine.holding = False
+        talk.engine.release()
+        self.assertEqual(talk.engine.applied, 2)
 
     @given(
         st.lists(
@@ -311,15 +311,15 @@ class ListTests(SiteTestCase):
             self.assertTrue(response.json()["detail"])
         response = await self.request("POST", "/kv?consistency=maybe", [command])
         self.assertEqual(response.code, 400)
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)
         foreign = await self.request("POST", "/kv", [command], Origin="http://evil.example")
         self.assertEqual(foreign.code, 403)
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)
 
     async def test_stale_reads(self) -> None:
         """The query says how all reads of the list are done that do not say it themselves."""
         await self.ask([{"Put": {"key": "k", "store": "v"}}])
-        self.gateway.error = Overloaded("no leader")
+        self.engine.error = Overloaded("no leader")
         commands = [
             {"Get": {"key": "k"}},
             {"Get": {"key": "k", "consistency": "linearizable"}},
@@ -345,16 +345,16 @@ class ListTests(SiteTestCase):
 
     async def test_hanging_up(self) -> None:
         """A client that goes before its answer has its commands applied."""
-        self.gateway.holding = True
+        self.engine.holding = True
         client = await self.connect()
         body = orjson.dumps([{"Put": {"key": "k", "store": "v"}}] * 2)
         head = f"POST /kv HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n\r\n"
         client.write(head.encode() + body)
-        while not self.gateway.held:
+        while not self.engine.held:
             await self.alive()
         client.transport.abortConnection()  # type: ignore[union-attr]
         await client.until_closed()
         await self.alive()
-        self.gateway.holding = False
-        self.gateway.release()
-        self.assertEqual(self.gateway.applied, 2)
+        self.engine.holding = False
+        self.engine.release()
+        self.assertEqual(self.engine.applied, 2)

@@ -10,7 +10,7 @@ from twisted.internet.testing import StringTransport
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from tests.support.http import masked
 from uring.api.client_limits import Limits
 from uring.api.http.connection import ABORT_SECONDS
@@ -38,8 +38,8 @@ class ConnectionTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.clock = Clock()
-        self.gateway = FakeGateway(clock=self.clock)
-        self.site = make_site(self.gateway, LIMITS, frozenset(), self.clock, "1.2.3")
+        self.engine = FakeEngine(clock=self.clock)
+        self.site = make_site(self.engine, LIMITS, frozenset(), self.clock, "1.2.3")
         self.site.startFactory()
 
     def send(self, data: bytes) -> TcpTransport:
@@ -90,9 +90,9 @@ class ConnectionTests(SynchronousTestCase):
             b"Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\nSec-WebSocket-Version: 13\r\n\r\n"
         )
         transport.protocol.dataReceived(masked(b'{"Subscribe":{"rid":1,"channel":"kv"}}'))
-        self.assertEqual(len(self.gateway.hub._all), 1)
+        self.assertEqual(len(self.engine.hub._all), 1)
         transport.protocol.dataReceived(masked(b"", 0x88))
-        self.assertEqual(len(self.gateway.hub._all), 0)
+        self.assertEqual(len(self.engine.hub._all), 0)
         self.assertFalse(transport.disconnected)
         self.advance(ABORT_SECONDS)
         self.assertTrue(transport.disconnected)

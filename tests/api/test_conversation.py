@@ -19,7 +19,7 @@ from hypothesis.stateful import (
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import put
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from tests.support.watching import Recorder
 from uring.api.client_limits import Limits
 from uring.api.schema.events import event_texts
@@ -62,7 +62,7 @@ BAD = st.sampled_from(
 
 
 class Conversation(RuleBasedStateMachine):
-    """A client that does not wait, a gateway that answers when it likes, and what must hold.
+    """A client that does not wait, an engine that answers when it likes, and what must hold.
 
     Every command is answered once, under its own rid, whatever comes between; commands of one
     socket are applied in their order; a subscriber sees every change, in order, and no others.
@@ -70,13 +70,13 @@ class Conversation(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.gateway = FakeGateway(holding=True)
+        self.engine = FakeEngine(holding=True)
         self.busy = False
         self.told: list[bool] = []
         self.replies: list[Any] = []
         self.changes: list[Any] = []
         self.session = Session(
-            self.gateway, Limits(in_flight=LIMIT, batch_commands=3), "1", self.send, self.tell
+            self.engine, Limits(in_flight=LIMIT, batch_commands=3), "1", self.send, self.tell
         )
         self.rid = 0
         self.protocol = ""
@@ -85,7 +85,7 @@ class Conversation(RuleBasedStateMachine):
         self.expected: list[Any] = []
         other = Recorder()
         other.on_told = self.expect
-        self.gateway.watch(Watch(prefix=CLIENT), other)
+        self.engine.watch(Watch(prefix=CLIENT), other)
         self.closed = False
 
     def send(self, text: bytes) -> None:
@@ -187,7 +187,7 @@ class Conversation(RuleBasedStateMachine):
     def subscribe(self) -> None:
         self.rid += 1
         said = {"rid": self.rid, "channel": "kv"}
-        revision = self.gateway.hub.history.next - 1
+        revision = self.engine.hub.history.next - 1
         self.control({"Subscribe": said}, {**said, "revision": revision})
         self.subscribed = True
 
@@ -201,29 +201,29 @@ class Conversation(RuleBasedStateMachine):
 
     # -- what the node does ----------------------------------------------------------------------
 
-    @precondition(lambda self: self.gateway.held)
+    @precondition(lambda self: self.engine.held)
     @rule(data=st.data())
     def answer(self, data: Any) -> None:
         """Answer some of what waits, the oldest first, as a log does."""
-        count = data.draw(st.integers(1, len(self.gateway.held)))
-        now, self.gateway.held = self.gateway.held[:count], self.gateway.held[count:]
+        count = data.draw(st.integers(1, len(self.engine.held)))
+        now, self.engine.held = self.engine.held[:count], self.engine.held[count:]
         for act in now:
             act()
 
     @rule(error=st.sampled_from((None, Unavailable("no leader"), Overloaded("too much"))))
     def mood(self, error: Any) -> None:
         """From now on everything is refused, or nothing."""
-        self.gateway.error = error
+        self.engine.error = error
 
     @rule(value=VALUES)
     def somebody_else_writes(self, value: str) -> None:
-        self.gateway._apply([put("z", value)], lambda result: None)
+        self.engine._apply([put("z", value)], lambda result: None)
 
     # -- what must hold --------------------------------------------------------------------------
 
     @invariant()
     def nothing_is_forgotten(self) -> None:
-        waiting, in_flight = len(self.gateway.held), self.session.in_flight
+        waiting, in_flight = len(self.engine.held), self.session.in_flight
         # Commands of one kind that arrive together are answered together, after the last of them.
         assert waiting <= in_flight <= len(self.open) + 3
         assert (len(self.open) > 0) == (in_flight > 0) == (waiting > 0)
@@ -241,9 +241,9 @@ class Conversation(RuleBasedStateMachine):
         self.session.close()
         seen = len(self.changes)
         self.subscribed = False
-        while self.gateway.held:
-            self.gateway.release()
-        self.gateway._apply([put("z", "end")], lambda result: None)
+        while self.engine.held:
+            self.engine.release()
+        self.engine._apply([put("z", "end")], lambda result: None)
         assert len(self.changes) == seen
         assert not self.open
 

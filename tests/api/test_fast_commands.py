@@ -39,7 +39,7 @@ class FastCommandsTests(SessionTestCase):
     def replies(self, runs: list[list[Any]]) -> list[Any]:
         self.setUp()
         self.select("KV")
-        self.gateway.submit([Put(b"kbinary", b"\xff")], lambda results: None)
+        self.engine.submit([Put(b"kbinary", b"\xff")], lambda results: None)
         for run in filter(None, runs):
             self.session.received(*[json.dumps(each).encode() for each in run])
         self.assertEqual(self.session.in_flight, 0)

@@ -10,13 +10,13 @@ from uring.keyspace.commands import DeleteRange, Grant, Put
 class LockTests(PeerTestCase):
     def lock(self, lease, **fields):
         """Return a new client that has asked for the lock, and the data of its reply."""
-        peer = Peer(self.gateway)
+        peer = Peer(self.engine)
         code, data = peer.ask("Lock", name="jobs", lease=lease, **(fields or {"ttl": 5}))
         self.assertEqual(code, 200)
         return peer, data
 
     def news(self, peer):
-        self.gateway.clock.advance(0)
+        self.engine.clock.advance(0)
         return [name for message in peer.take() for name in message]
 
     def test_free_lock(self):
@@ -26,7 +26,7 @@ class LockTests(PeerTestCase):
         self.assertEqual((item["value"], item["lease"], item["created"]), ("me", 2**52, 2))
         self.assertEqual(self.ask("Revoke", lease=2**52)[1]["ttl"], 5)
         self.assertEqual(self.news(peer), ["Lost"])
-        self.assertEqual((self.gateway.hub.count(b"k"), peer.session.in_flight), (0, 0))
+        self.assertEqual((self.engine.hub.count(b"k"), peer.session.in_flight), (0, 0))
 
     def test_order_of_arrival(self):
         peers = [self.lock(lease)[0] for lease in (9, 3, 7, 5)]
@@ -40,7 +40,7 @@ class LockTests(PeerTestCase):
     def test_waiter_that_is_deleted_with_the_holder(self):
         self.lock(1)
         waiter, _ = self.lock(2)
-        self.gateway.submit([DeleteRange(b"kjobs/", b"kjobs0")], list)
+        self.engine.submit([DeleteRange(b"kjobs/", b"kjobs0")], list)
         self.assertEqual(self.news(waiter), ["Lost"])
 
     def test_repeat_and_resume(self):
@@ -71,7 +71,7 @@ class LockTests(PeerTestCase):
 
     def test_keys_that_count(self):
         """Those of locks by hand and of etcd's clients do; data and nested locks do not."""
-        self.gateway.submit([Grant(5000, 0xAB), Put(b"kjobs/ab", b"", 0xAB)], list)
+        self.engine.submit([Grant(5000, 0xAB), Put(b"kjobs/ab", b"", 0xAB)], list)
         for key in ("jobs/1", "jobs/a/0000000000000001", "jobs/0000000000000001"):
             self.ask("Put", key=key, store="")
         self.assertEqual(self.lock(2)[1]["ahead"], 2)
@@ -91,19 +91,19 @@ class LockTests(PeerTestCase):
         self.assertEqual(self.news(last), ["Acquired"])
 
     def test_cancel_before_the_reply(self):
-        self.gateway.holding = True
+        self.engine.holding = True
         self.peer.send("Lock", name="jobs", lease=1, ttl=5)
         self.peer.send("Cancel")
-        self.gateway.holding = False
-        self.gateway.release()
-        self.assertEqual((self.news(self.peer), self.gateway.hub.count(b"k")), ([], 0))
+        self.engine.holding = False
+        self.engine.release()
+        self.assertEqual((self.news(self.peer), self.engine.hub.count(b"k")), ([], 0))
         self.assertEqual(self.lock(2)[1]["ahead"], 1)
 
     def test_node_that_cannot_serve(self):
         peer, _ = self.lock(1)
-        self.gateway.hub.stop()
+        self.engine.hub.stop()
         self.assertEqual(self.news(peer), ["Ended"])
-        self.gateway.error = NoLeader("none")
+        self.engine.error = NoLeader("none")
         self.assertEqual(peer.ask("Lock", name="jobs", lease=1, token=2), (503, "no_leader"))
         self.assertEqual(peer.ask("Lock", name="jobs", lease=2, ttl=5), (503, "no_leader"))
 
@@ -116,4 +116,4 @@ class LockTests(PeerTestCase):
         for wrong in ({"name": "a/"}, {"name": "a" * 4090}, {"lease": 0}, {"token": 2}):
             reply = self.ask("Lock", **{"name": "jobs", "lease": 1, "ttl": 5, **wrong})
             self.assertEqual(reply, (400, "bad_request"))
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)

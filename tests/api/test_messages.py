@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.api.permissions import COMMANDS
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from uring.api.client_limits import Limits
 from uring.api.websocket.session import Session
 
@@ -57,7 +57,7 @@ class MessageTests(SynchronousTestCase):
         """Send a message on a new connection; return its only reply."""
         sent: list[Any] = []
         session = Session(
-            FakeGateway(), Limits(), "1", lambda text: sent.append(json.loads(text)), lambda _: None
+            FakeEngine(), Limits(), "1", lambda text: sent.append(json.loads(text)), lambda _: None
         )
         for each, before in (*BEFORE, (protocol, None)):
             session.received(json.dumps({"Select": {"rid": 0, "protocol": each}}).encode())

@@ -5,7 +5,7 @@ from attrs import evolve
 from twisted.internet.task import deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from tests.support.http import SiteTestCase, WebSocketClient, masked
 from uring.api.client_limits import Limits
 from uring.api.schema import replies
@@ -18,11 +18,11 @@ BINARY = {"base64": "/w=="}
 class Peer:
     """A session with the subprotocol, whose socket is full after ``room`` more messages."""
 
-    def __init__(self, gateway, **limits):
+    def __init__(self, engine, **limits):
         self.sent = []
         self.room = 1 << 30
         self.session = Session(
-            gateway,
+            engine,
             evolve(Limits(), **limits),
             "1",
             self._send,
@@ -53,8 +53,8 @@ class Peer:
 
 class PeerTestCase(SynchronousTestCase):
     def setUp(self):
-        self.gateway = FakeGateway()
-        self.peer = Peer(self.gateway)
+        self.engine = FakeEngine()
+        self.peer = Peer(self.engine)
         self.ask = self.peer.ask
 
 
@@ -88,9 +88,9 @@ class WriteTests(PeerTestCase):
             ("Delete", {"key": "k"}),
         ):
             first = self.ask(name, **fields, idempotency_key=name)
-            revision = self.gateway.position().revision
+            revision = self.engine.position().revision
             self.assertEqual(self.ask(name, **fields, idempotency_key=name), first)
-            self.assertEqual(self.gateway.position().revision, revision)
+            self.assertEqual(self.engine.position().revision, revision)
         self.assertEqual(revision, 5)
         reply = self.ask("Put", key="k", store="other", idempotency_key="Put")
         self.assertEqual(reply, (422, "idempotency_key_reused"))
@@ -116,22 +116,22 @@ class WatchTests(PeerTestCase):
         self.assertEqual(self.peer.take(), [])
         self.assertEqual(self.rids(), [8])
         self.peer.session.close()
-        self.assertEqual(self.gateway.hub.count(b"k"), 0)
+        self.assertEqual(self.engine.hub.count(b"k"), 0)
 
     def test_changes_of_one_revision(self):
         self.ask("Txn", then=[{"Put": {"key": key, "store": ""}} for key in "ab"])
         self.peer.send("Watch", rid=7, channel="kv", **{"from": 2})
-        self.gateway.clock.advance(0)
+        self.engine.clock.advance(0)
         found = [each["Msg"] for each in self.peer.take()[1:]]
         self.assertEqual([(m["rid"], m.get("more")) for m in found], [(7, True), (7, None)])
 
     def test_limits(self):
-        peer = Peer(self.gateway, streams=2)
+        peer = Peer(self.engine, streams=2)
         peer.send("Watch", rid=7, channel="kv")
         self.assertEqual(peer.ask("Watch", rid=7, channel="kv"), (400, "bad_request"))
         peer.send("Watch", rid=8, channel="kv")
         self.assertEqual(peer.ask("Watch", rid=9, channel="kv"), (400, "bad_request"))
-        self.gateway.hub.stop()
+        self.engine.hub.stop()
         self.assertEqual([each["Ended"]["rid"] for each in peer.take()[2:]], [7, 8])
         peer.send("Watch", rid=7, channel="kv")
         self.assertIn("Subscribed", peer.take()[0])
@@ -139,8 +139,8 @@ class WatchTests(PeerTestCase):
 
 class ListTests(PeerTestCase):
     def test_replies_that_cannot_fit_are_not_encoded(self):
-        self.gateway.submit([Put(b"kk", b"\xff" * 3000)], list)
-        peer, encoded, encode = Peer(self.gateway, batch_answer_bytes=200_000), [], replies.reply
+        self.engine.submit([Put(b"kk", b"\xff" * 3000)], list)
+        peer, encoded, encode = Peer(self.engine, batch_answer_bytes=200_000), [], replies.reply
         self.patch(replies, "reply", lambda *given: encoded.append(given) or encode(*given))
         gets = [{"Get": {"rid": 1, "key": key}} for key in "k" * 300]
         peer.session.received(orjson.dumps(gets))
@@ -150,7 +150,7 @@ class ListTests(PeerTestCase):
 
 class PacingTests(PeerTestCase):
     def test_a_renewal_overtakes_reads(self):
-        self.gateway.submit([Put(b"kk", b"v"), Grant(5000)], list)
+        self.engine.submit([Put(b"kk", b"v"), Grant(5000)], list)
         self.peer.room = 0
         for rid in range(40):
             self.peer.send("Get", rid=rid, key="k")
@@ -185,29 +185,29 @@ class SocketTests(SiteTestCase):
 
     async def test_a_client_that_does_not_read_can_renew(self):
         socket = await self.multiplexed()
-        self.gateway.submit([Put(b"kk", b"v" * 1_000_000), Grant(5000)], list)
+        self.engine.submit([Put(b"kk", b"v" * 1_000_000), Grant(5000)], list)
         socket.raw.transport.pauseProducing()
         socket.raw.write(masked(b'{"Get":{"rid":1,"key":"k"}}') * 100)
         (protocol,) = self.site.websockets.open
         while not protocol.session.full():
             await deferLater(self.reactor, 0.01)
-        applied = self.gateway.applied
+        applied = self.engine.applied
         socket.send({"KeepAlive": {"rid": 2, "lease": 1}})
-        while self.gateway.applied == applied:
+        while self.engine.applied == applied:
             await deferLater(self.reactor, 0.01)
         self.assertIsNotNone(protocol.session)
 
     async def test_many_large_reads(self):
         """They exceed the backlog many times, but the client gets them all."""
         socket = await self.multiplexed()
-        self.gateway.submit([Put(b"kk", b"v" * 100_000)], list)
+        self.engine.submit([Put(b"kk", b"v" * 100_000)], list)
         socket.raw.write(masked(b'{"Get":{"rid":1,"key":"k"}}') * 100)
         await socket.raw.until(lambda received: len(received) > 100 * 100_000)
         self.assertEqual([len(each["data"]) for each in await socket.receive(100)], [100_000] * 100)
 
     async def test_large_transaction(self):
         """Its result is the same if it is sent in pieces, and no other reply gets between them."""
-        self.gateway.submit([Put(b"kk", b"\xff" * 200_000)], list)
+        self.engine.submit([Put(b"kk", b"\xff" * 200_000)], list)
         txn = {"then": [{"Get": {"key": key}} for key in "kmk"]}
         expected = (await self.request("POST", "/txn", txn)).json()
         self.patch(replies, "PIECES_BYTES", 1000)

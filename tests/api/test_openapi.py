@@ -223,11 +223,11 @@ class ResponseTests(SiteTestCase):
         for operation in OPERATIONS:
             await self.tearDown()
             await self.setUp()
-            self.gateway.submit([put("k", "v"), Grant(60_000)], lambda results: None)
-            await Rings(self.gateway).create(8, "minimal", 1)
-            await Rings(self.gateway).add(NewNode("n1"))
+            self.engine.submit([put("k", "v"), Grant(60_000)], lambda results: None)
+            await Rings(self.engine).create(8, "minimal", 1)
+            await Rings(self.engine).add(NewNode("n1"))
             if operation[0] == "delete":
-                self.gateway.known[2] = "127.0.0.1:8082"
+                self.engine.known[2] = "127.0.0.1:8082"
             for code, path, body, headers in CASES.get(operation, [case(200, operation[1])]):
                 if isinstance(body, dict) and body.get("plan") == "made":
                     made = await self.request("POST", "/mring/plan", {"add": ["n2"]})

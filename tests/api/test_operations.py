@@ -51,8 +51,8 @@ class MetricsTests(SiteTestCase):
     async def test_same_series_afterwards(self) -> None:
         """And none appears later: only values change."""
         before = await self.scraped()
-        self.gateway.submit([put("a", "1")], lambda result: None)
-        self.gateway.measures.log_write.observe(0.0003)
+        self.engine.submit([put("a", "1")], lambda result: None)
+        self.engine.measures.log_write.observe(0.0003)
         await self.request("GET", "/kv/none")
         after = await self.scraped()
         self.assertEqual(
@@ -84,7 +84,7 @@ class HealthTests(SiteTestCase):
 
     async def test_without_a_leader(self) -> None:
         """Without a leader it is alive, but not ready."""
-        self.gateway.leader = 0
+        self.engine.leader = 0
         self.assertEqual((await self.answered("/livez"))[0], 200)
         code, text = await self.answered("/readyz")
         self.assertEqual(code, 503)
@@ -92,9 +92,9 @@ class HealthTests(SiteTestCase):
 
     async def test_what_else_is_wrong(self) -> None:
         """No member, a fault, a disk nearly full: each is named."""
-        self.gateway.known.clear()
-        self.gateway.faults.append("the disk hangs")
-        self.gateway.disk_free = 1000.0
+        self.engine.known.clear()
+        self.engine.faults.append("the disk hangs")
+        self.engine.disk_free = 1000.0
         code, text = await self.answered("/readyz")
         self.assertEqual(code, 503)
         for part in (
@@ -106,9 +106,9 @@ class HealthTests(SiteTestCase):
 
     async def test_nearly_full_disk(self) -> None:
         """A node with a nearly full disk remains ready, because it serves reads and deletes."""
-        status = {**self.gateway.status(), "fault_codes": ["space"], "faults": ["no new data"]}
-        self.patch(type(self.gateway), "status", lambda gateway: status)
-        self.gateway.disk_free = 100.0 * 2**20
+        status = {**self.engine.status(), "fault_codes": ["space"], "faults": ["no new data"]}
+        self.patch(type(self.engine), "status", lambda engine: status)
+        self.engine.disk_free = 100.0 * 2**20
         self.assertEqual(await self.answered("/readyz"), (200, "ok\n"))
         code, text = await self.answered("/readyz?verbose")
         self.assertEqual(code, 200)
@@ -116,12 +116,12 @@ class HealthTests(SiteTestCase):
 
     async def test_unknown_space(self) -> None:
         """A node that does not know how much space is left is not blamed for it."""
-        checks = {name: ok for name, (ok, _) in resource.ready(self.gateway.status(), -1).items()}
+        checks = {name: ok for name, (ok, _) in resource.ready(self.engine.status(), -1).items()}
         self.assertTrue(checks["disk"])
 
     async def test_behind(self) -> None:
         """A node with much to apply is not ready."""
-        status = {**self.gateway.status(), "commit_index": resource.BEHIND_MAX + 1}
+        status = {**self.engine.status(), "commit_index": resource.BEHIND_MAX + 1}
         checks = {name: why for name, (ok, why) in resource.ready(status, -1).items() if not ok}
         self.assertEqual(list(checks), ["applied"])
 
@@ -150,7 +150,7 @@ class ClusterTests(SiteTestCase):
         """What is wrong with the cluster is told as uring doctor tells it."""
         response = await self.request("GET", "/cluster/findings")
         self.assertEqual(response.json(), {"healthy": True, "findings": []})
-        self.gateway.leader = 0
+        self.engine.leader = 0
         told = (await self.request("GET", "/cluster/findings")).json()
         self.assertEqual((told["healthy"], told["findings"][0]["name"]), (False, "no-leader"))
 
@@ -158,7 +158,7 @@ class ClusterTests(SiteTestCase):
         """The disk is measured when somebody asks; that it cannot be is said."""
         response = await self.request("POST", "/disk/probe")
         self.assertEqual((response.code, response.json()), (200, {"writes_ms": [0.5]}))
-        self.gateway.error = Unavailable("nothing can be written")
+        self.engine.error = Unavailable("nothing can be written")
         self.assertEqual((await self.request("POST", "/disk/probe")).code, 503)
 
 
@@ -204,25 +204,25 @@ class BackupTests(SiteTestCase):
         received = await client.until_closed()
         self.assertTrue(received.endswith(b"head" + b"x" * 100_000 + b"end"))
         self.assertIn(b"application/octet-stream", received)
-        self.assertEqual(self.gateway.backup.closed, 1)
+        self.assertEqual(self.engine.backup.closed, 1)
 
     async def test_refused(self) -> None:
         """Where no backup can be given the answer says why."""
-        self.gateway.error = Unavailable("two are being taken already")
+        self.engine.error = Unavailable("two are being taken already")
         self.assertEqual((await self.request("GET", "/backup")).code, 503)
 
     async def test_cut_off(self) -> None:
         """A backup that fails in the middle ends without its end, which HTTP shows."""
-        self.gateway.backup.pieces = [b"head", Unavailable("a snapshot came")]
+        self.engine.backup.pieces = [b"head", Unavailable("a snapshot came")]
         client = await self.connect()
         client.write(b"GET /backup HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")
         received = await client.until_closed()
         self.assertFalse(received.endswith(b"0\r\n\r\n"))
-        self.assertEqual((self.gateway.backup.asked, self.gateway.backup.closed), (2, 1))
+        self.assertEqual((self.engine.backup.asked, self.engine.backup.closed), (2, 1))
 
     async def test_hanging_up(self) -> None:
         """A client that goes lets the source go."""
-        self.gateway.backup.pieces = [b"head", None]
+        self.engine.backup.pieces = [b"head", None]
         client = await self.connect()
         client.write(b"GET /backup HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")
         await client.until(lambda received: b"head" in received)
@@ -230,4 +230,4 @@ class BackupTests(SiteTestCase):
         client.transport.loseConnection()  # type: ignore[union-attr]
         await closed
         await self.alive()
-        self.assertEqual(self.gateway.backup.closed, 1)
+        self.assertEqual(self.engine.backup.closed, 1)

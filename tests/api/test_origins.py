@@ -62,7 +62,7 @@ class AllowedOriginTests(SiteTestCase):
             self.assertNotIn("access-control-allow-origin", preflight.headers)
             _, response = await self.handshake(Origin=origin)
             self.assertEqual(response.code, 403, origin)
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)
 
     async def test_two_origins(self) -> None:
         """A request with two Origins is foreign, whichever they are."""

@@ -57,11 +57,11 @@ class AccessTestCase(SiteTestCase):
             role: Any
             role, prefixes = (WRITE, ("p/",)) if who == TENANT else (who, ())
             token = Token(name, digest(secret), role, prefixes, who)
-            await update(self.gateway, tokens.QUERY, partial(tokens.add, token=token))
+            await update(self.engine, tokens.QUERY, partial(tokens.add, token=token))
 
     def do(self, command: Any) -> Any:
         results: list[Any] = []
-        self.gateway.submit([command], results.extend)
+        self.engine.submit([command], results.extend)
         return results[0]
 
     def lease_with(self, key: str) -> int:
@@ -106,7 +106,7 @@ class RouteTests(AccessTestCase):
         for method, path, body, role, tenant in ROUTES:
             for who in WHO:
                 mine, other = self.lease_with("p/k"), self.lease_with("q/k")
-                before = self.gateway.applied, dict(self.gateway.known)
+                before = self.engine.applied, dict(self.engine.known)
                 asked = path.replace("{mine}", str(mine)).replace("{other}", str(other))
                 found = await self.head(method, asked, body, who)
                 wanted = expected(who, role, tenant)
@@ -115,7 +115,7 @@ class RouteTests(AccessTestCase):
                     self.assertNotIn(found.code, (401, 403, 405, 429, 500, 501), about)
                     continue
                 self.assertEqual(found.code, wanted, about)
-                self.assertEqual((self.gateway.applied, self.gateway.known), before, about)
+                self.assertEqual((self.engine.applied, self.engine.known), before, about)
                 self.assertEqual("www-authenticate" in found.headers, wanted == 401, about)
                 if wanted == 401:
                     self.assertTrue(found.headers["www-authenticate"].startswith("Bearer"))
@@ -174,7 +174,7 @@ class RouteTests(AccessTestCase):
     async def test_a_lease_of_the_ring(self) -> None:
         """Who may not change the ring ends no lease that a node of it lives by."""
         await self.head("POST", "/mring", {"size": 8}, ADMIN)
-        lease = await Rings(self.gateway).join(NewNode("n1", is_worker=True), "i", "h:1", 60_000)
+        lease = await Rings(self.engine).join(NewNode("n1", is_worker=True), "i", "h:1", 60_000)
         path = f"/lease/{lease.id}"
         self.assertEqual((await self.head("DELETE", path, None, TENANT)).code, 403)
         self.assertEqual((await self.head("DELETE", path, None, WRITE)).code, 200)
@@ -249,7 +249,7 @@ class CommandTests(AccessTestCase):
                 }
                 command = {name: {"rid": 1, **given}}
                 await socket.ask({"Select": {"rid": 0, "protocol": protocol}})
-                before = self.gateway.applied
+                before = self.engine.applied
                 if name not in ("Subscribe", "Watch", "Lock"):
                     await self._check(socket, command, wanted, who)
                     await self._check(socket, [command], wanted, who)
@@ -260,7 +260,7 @@ class CommandTests(AccessTestCase):
                 if name in ("Watch", "Lock"):
                     socket.send({"Cancel": {"rid": 1}})
                 if wanted:
-                    self.assertEqual(self.gateway.applied, before, (who, command))
+                    self.assertEqual(self.engine.applied, before, (who, command))
 
     async def _check(self, socket: Any, message: Any, wanted: int, who: str) -> None:
         count = len(socket.texts)
@@ -360,7 +360,7 @@ class LifeTests(AccessTestCase):
         """Neither the state nor what is proposed holds a secret."""
         made = (await self.ask("POST", "/tokens", {"role": "admin"})).json()
         secret = made["token"].partition(".")[2].encode()
-        state = b"".join(key + value for key, value in self.gateway.state.iterate(b""))
+        state = b"".join(key + value for key, value in self.engine.state.iterate(b""))
         self.assertIn(made["id"].encode(), state)
         self.assertNotIn(secret, state)
 
@@ -428,13 +428,13 @@ class LifeTests(AccessTestCase):
 
     async def test_a_late_node(self) -> None:
         """What a node allowed before it knew the first token is checked again, and refused."""
-        self.gateway.holding = True
+        self.engine.holding = True
         asked: Deferred[Response] = Deferred.fromCoroutine(
             self.ask("POST", "/tokens", {"role": "admin"})
         )
-        while not self.gateway.held:
+        while not self.engine.held:
             await self.ask("GET", "/version")
-        held, self.gateway.held, self.gateway.holding = self.gateway.held, [], False
+        held, self.engine.held, self.engine.holding = self.engine.held, [], False
         await self.protect()
         held[0]()
         self.assertEqual((await asked).code, 401)

@@ -145,7 +145,7 @@ class SameAnswerTests(SiteTestCase):
         for number, extra in enumerate(
             ({}, {"X_Slow": "1"}, {"Origin": f"http://127.0.0.1:{self.number}"})
         ):
-            self.gateway.state = MemoryState()
+            self.engine.state = MemoryState()
             answers.append([await self._answer(*each, **extra) for each in self.CASES])
             self.assertEqual(taken_apart[0], number * len(self.CASES))
         self.assertEqual(answers[0], answers[1])
@@ -193,7 +193,7 @@ class SameAnswerTests(SiteTestCase):
 
     async def test_every_answer_is_counted_once(self) -> None:
         """What /metrics counts does not depend on the way of a request."""
-        answers = self.gateway.measures.answers
+        answers = self.engine.measures.answers
         extras: tuple[dict[str, str], ...] = ({}, {"X_Slow": "1"}, {"Connection": "close"})
         for number, extra in enumerate(extras, 1):
             await self.request("GET", "/kv/k", **extra)
@@ -231,30 +231,30 @@ class ConversationTests(SiteTestCase):
 
     async def test_ways_may_change(self) -> None:
         """Plain and other requests in one write are answered in order."""
-        self.gateway.holding = True
+        self.engine.holding = True
         client = await self.connect()
         slow = GET.replace(b"\r\n\r\n", b"\r\nX-Slow: 1\r\n\r\n")
         version = slow.replace(b"/kv/k", b"/version")
         client.write(POST + version + GET + slow + POST + GET + version)
         while client.received.count(b"HTTP/1.1") != 7:
             await self.turn()
-            self.gateway.release()
+            self.engine.release()
         codes = [part[:3] for part in client.received.split(b"HTTP/1.1 ")[1:]]
         self.assertEqual(codes, [b"201", b"200", b"200", b"200", b"201", b"200", b"200"])
-        self.assertEqual(self.gateway.applied, 2)
+        self.assertEqual(self.engine.applied, 2)
 
     async def test_one_at_a_time(self) -> None:
         """A connection's next request waits for the answer to the one before."""
-        self.gateway.holding = True
+        self.engine.holding = True
         client = await self.connect()
         client.write(POST + POST)
-        while not self.gateway.held:
+        while not self.engine.held:
             await self.turn()
         client.write(GET)
         await self.turn()
-        self.assertEqual(len(self.gateway.held), 1)
+        self.assertEqual(len(self.engine.held), 1)
         for count in (1, 2, 3):
-            self.gateway.release()
+            self.engine.release()
             await client.until(lambda received, count=count: received.count(b"HTTP/1.1") == count)
 
     async def test_in_pieces(self) -> None:
@@ -266,21 +266,21 @@ class ConversationTests(SiteTestCase):
             await self.turn() if place % 7 == 0 or place > len(POST) - 14 else None
             client.write(POST[place:])
             self.assertEqual(parse(await client.until(complete)).code, 201, place)
-        self.assertEqual(self.gateway.applied, len(POST) - 1)
+        self.assertEqual(self.engine.applied, len(POST) - 1)
 
     async def test_what_waits_is_bounded(self) -> None:
         """While a request has no answer, its connection's next ones are not read without end."""
-        self.gateway.holding = True
+        self.engine.holding = True
         client = await self.connect()
         client.write(POST + GET * 20_000)
-        while not self.gateway.held:
+        while not self.engine.held:
             await self.turn()
         for _ in range(20):
             await self.turn()
         (channel,) = self.site.channels
         self.assertLess(len(channel._unread), EAGER_BYTES + 2**17)
-        self.gateway.holding = False
-        self.gateway.release()
+        self.engine.holding = False
+        self.engine.release()
         await client.until(lambda received: received.count(b"HTTP/1.1") == 20_001)
 
     async def test_a_client_that_does_not_read(self) -> None:
@@ -298,47 +298,47 @@ class ConversationTests(SiteTestCase):
         self.assertEqual(client.received.count(b"HTTP/1.1 200 OK"), 100)
 
     def _counted_reads(self) -> list[int]:
-        reads, query = [0], self.gateway.query
+        reads, query = [0], self.engine.query
 
         def count(*args: Any, **more: Any) -> None:
             reads[0] += 1
             query(*args, **more)
 
-        self.patch(type(self.gateway), "query", lambda gateway, *args, **more: count(*args, **more))
+        self.patch(type(self.engine), "query", lambda engine, *args, **more: count(*args, **more))
         return reads
 
     async def test_hanging_up(self) -> None:
         """A client that goes before its answer has its command applied, and harms nobody."""
-        self.gateway.holding = True
+        self.engine.holding = True
         client = await self.connect()
         client.write(POST + GET)
-        while not self.gateway.held:
+        while not self.engine.held:
             await self.turn()
         client.transport.abortConnection()  # type: ignore[union-attr]
         while self.site.channels:
             await self.turn()
-        self.gateway.holding = False
-        self.gateway.release()
-        self.assertEqual(self.gateway.applied, 1)
+        self.engine.holding = False
+        self.engine.release()
+        self.assertEqual(self.engine.applied, 1)
         await self.alive()
 
     async def test_errors_have_their_headers(self) -> None:
         """A refusal says when to try again."""
-        self.gateway.error = Unavailable("no leader at the moment")
+        self.engine.error = Unavailable("no leader at the moment")
         response = await self.request("GET", "/kv/k")
         self.assertEqual((response.code, response.headers["retry-after"]), (503, "1"))
         self.assertEqual(response.headers["content-type"], "application/problem+json")
 
     async def test_bytes_that_are_no_text(self) -> None:
         """A value that is no UTF-8 is shown as base64, by either way."""
-        self.gateway.submit([Put(CLIENT + b"k", b"\xff")], lambda result: None)
+        self.engine.submit([Put(CLIENT + b"k", b"\xff")], lambda result: None)
         for extra in ({}, {"X_Slow": "1"}):
             response = await self.request("GET", "/kv/k", **extra)
             self.assertEqual(response.json(), {"key": "k", "value": {"base64": "/w=="}})
 
     async def test_a_fault_of_ours(self) -> None:
         """What fails inside is a 500 without a word of it, logged."""
-        self.patch(type(self.gateway), "query", lambda *args: 1 / 0)
+        self.patch(type(self.engine), "query", lambda *args: 1 / 0)
         for extra in ({}, {"X_Slow": "1"}):
             response = await self.request("GET", "/kv/k", **extra)
             self.assertEqual(response.code, 500)
@@ -364,7 +364,7 @@ class TimeTests(SiteTestCase):
         self.assertFalse(client.closed)
         self.advance(self.limits.body_seconds + 1)
         await client.until_closed()
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)
 
     async def test_idle_connections(self) -> None:
         """A kept connection is closed some time after its last answer, not before."""
@@ -402,13 +402,13 @@ class TimeTests(SiteTestCase):
 
     async def test_waiting_is_not_idle(self) -> None:
         """A request that waits for its answer is not cut off by the time for idle connections."""
-        self.gateway.holding = True
+        self.engine.holding = True
         client, other = await self.connect(), await self.connect()
         client.write(GET)
         other.write(GET.replace(b"\r\n\r\n", b"\r\nX-Slow: 1\r\n\r\n"))
-        while len(self.gateway.held) < 2:
+        while len(self.engine.held) < 2:
             await self.alive()
         self.advance(self.limits.idle_seconds + ABORT_SECONDS + 1)
-        self.gateway.release()
+        self.engine.release()
         for one in (client, other):
             self.assertEqual(parse(await one.until(complete)).code, 404)

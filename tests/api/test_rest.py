@@ -12,7 +12,7 @@ class NodeRouteTests(SiteTestCase):
 
     async def test_root_status_and_version(self) -> None:
         """A newcomer's first three requests are answered, without a leader too."""
-        self.gateway.error = Unavailable("no leader")
+        self.engine.error = Unavailable("no leader")
         root = await self.request("GET", "/")
         self.assertEqual((root.code, root.json()["name"]), (200, "uring"))
         status = await self.request("GET", "/status")
@@ -36,7 +36,7 @@ class NodeRouteTests(SiteTestCase):
 
     async def test_node_that_is_asked(self) -> None:
         """A node does not remove itself, by force or not: it could not serve its own client."""
-        self.gateway.known[2] = "127.0.0.1:8082"
+        self.engine.known[2] = "127.0.0.1:8082"
         for query in ("", "?force=true"):
             response = await self.request("DELETE", f"/node/1{query}")
             self.assertEqual(response.code, 409)
@@ -45,16 +45,16 @@ class NodeRouteTests(SiteTestCase):
 
     async def test_learner(self) -> None:
         """A member that does not vote yet is accepted, not unavailable: it was added."""
-        self.gateway.error = StillLearning("node 2 is a learner")
+        self.engine.error = StillLearning("node 2 is a learner")
         response = await self.request("POST", "/node/2", {"address": "127.0.0.1:8082"})
         told = {"id": 2, "code": "still_learning", "detail": "node 2 is a learner"}
         self.assertEqual((response.code, response.json()), (202, told))
 
     async def test_leader(self) -> None:
         """Leadership can be handed to a member."""
-        self.gateway.known[2] = "127.0.0.1:8082"
+        self.engine.known[2] = "127.0.0.1:8082"
         self.assertEqual((await self.request("POST", "/leader/2")).code, 200)
-        self.assertEqual(self.gateway.leader, 2)
+        self.assertEqual(self.engine.leader, 2)
         self.assertEqual((await self.request("POST", "/leader/9")).code, 404)
 
     async def test_bad_ids_and_addresses(self) -> None:
@@ -133,7 +133,7 @@ class KeyRouteTests(SiteTestCase):
     async def test_stale_reads_need_no_leader(self) -> None:
         """Without a leader only a stale read is answered."""
         await self.request("POST", "/kv/k", {"value": "v"})
-        self.gateway.error = Unavailable("no leader at the moment")
+        self.engine.error = Unavailable("no leader at the moment")
         refused = await self.request("GET", "/kv/k")
         self.assertEqual((refused.code, refused.headers["retry-after"]), (503, "1"))
         self.assertEqual((await self.request("GET", "/kv/k?consistency=stale")).code, 200)
@@ -143,7 +143,7 @@ class KeyRouteTests(SiteTestCase):
         """Keys can be read as they were; each revision that cannot be read has its own error."""
         for value in ("a", "b", "c"):
             await self.request("POST", "/kv/k", {"value": value})
-        self.gateway.submit([Compact(3)], lambda results: None)
+        self.engine.submit([Compact(3)], lambda results: None)
         old = await self.request("GET", "/kv/k?revision=3")
         self.assertEqual((old.json()["value"], old.headers["etag"]), ("b", '"3"'))
         page = (await self.request("GET", "/kv?revision=3")).json()
@@ -169,7 +169,7 @@ class KeyRouteTests(SiteTestCase):
             (Overloaded("too much"), 503),
             (OutcomeUnknown("outcome unknown: not applied in time"), 504),
         ):
-            self.gateway.error = error
+            self.engine.error = error
             response = await self.request("POST", "/kv/k", {"value": "v"})
             self.assertEqual(response.code, code)
             self.assertEqual(response.headers["content-type"], "application/problem+json")
@@ -178,19 +178,19 @@ class KeyRouteTests(SiteTestCase):
 
     async def test_hanging_up_does_not_cancel(self) -> None:
         """A client that goes before its answer has its command applied, and harms nobody."""
-        self.gateway.holding = True
+        self.engine.holding = True
         client = await self.connect()
         client.write(
             b'POST /kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 13\r\n\r\n{"value":"v"}'
         )
-        while not self.gateway.held:
+        while not self.engine.held:
             await self.clock_turn()
         assert client.transport is not None
         client.transport.loseConnection()
         await client.until_closed()
         await self.clock_turn()
-        self.gateway.holding = False
-        self.gateway.release()
+        self.engine.holding = False
+        self.engine.release()
         self.assertEqual((await self.request("GET", "/kv/k")).json()["value"], "v")
 
     async def clock_turn(self) -> None:

@@ -114,7 +114,7 @@ class RingRestTests(SiteTestCase):
     async def test_stale_reads(self) -> None:
         """Without a leader, a node still shows the ring to those who ask for that."""
         await self.begin("n1", "n2")
-        self.gateway.error = Unavailable("no leader")
+        self.engine.error = Unavailable("no leader")
         for path in ("/mring", "/mring/node", "/mring/vnode/0", "/mring/handoff"):
             codes = [
                 (await self.request("GET", path + query)).code

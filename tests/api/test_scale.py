@@ -8,7 +8,7 @@ from typing import Any, cast
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from tests.support.http import SiteTestCase
 from uring.api.authentication import Authenticator
 from uring.api.client_limits import Limits
@@ -35,7 +35,7 @@ class Receiver:
 
 def make_factory(clock: Clock) -> SessionFactory:
     routes = cast(Any, (None, None))
-    authenticator = Authenticator(FakeGateway(), Limits(), clock, lambda engine: routes)
+    authenticator = Authenticator(FakeEngine(), Limits(), clock, lambda engine: routes)
     return SessionFactory(authenticator, Limits(), clock, "1.2.3", FairShare(clock))
 
 

@@ -138,7 +138,7 @@ class IdempotencyTests(ServiceTestCase):
             again = await self.request(method, "/kv/a", body, **once)
             self.assertEqual((first.code, first.body), (again.code, again.body))
             once = {"Idempotency-Key": "order-2"}
-        self.assertEqual(self.gateway.state_machine.revision(self.gateway.state), 3)
+        self.assertEqual(self.engine.state_machine.revision(self.engine.state), 3)
 
     async def test_other_request(self) -> None:
         """The same key for another request is refused."""

@@ -19,21 +19,21 @@ class WaitingTestCase(SiteTestCase):
 
     async def setUp(self) -> None:  # type: ignore[override]
         await super().setUp()
-        self.gateway.submit([put("k", "v")], lambda result: None)
-        self.gateway.access.is_current = False
-        self.gateway.holding = True
+        self.engine.submit([put("k", "v")], lambda result: None)
+        self.engine.access.is_current = False
+        self.engine.holding = True
 
     async def waiting(self, count: int = 1) -> None:
         """Wait until so many requests wait for the node."""
-        while len(self.gateway.held) < count:
+        while len(self.engine.held) < count:
             await self.request("GET", "/version")
 
     async def catch_up(self) -> None:
         """Let the node learn of a first token, and serve those who waited."""
-        held, self.gateway.held, self.gateway.holding = self.gateway.held, [], False
+        held, self.engine.held, self.engine.holding = self.engine.held, [], False
         token = Token(TOKEN, digest("secret"), "admin")
-        await update(self.gateway, tokens.QUERY, lambda found: tokens.recover(found, token))
-        self.gateway.access.is_current = True
+        await update(self.engine, tokens.QUERY, lambda found: tokens.recover(found, token))
+        self.engine.access.is_current = True
         for each in held:
             each()
 
@@ -58,7 +58,7 @@ class WaitingTests(WaitingTestCase):
             await self.catch_up()
             found = [(await each).code for each in asked]
             self.assertEqual(found, [wanted] * len(asked))
-            self.gateway.access.is_current, self.gateway.holding = False, True
+            self.engine.access.is_current, self.engine.holding = False, True
 
     async def test_pipelined(self) -> None:
         """Requests that follow on the same connection are answered after it, in order."""
@@ -83,7 +83,7 @@ class WaitingTests(WaitingTestCase):
 
     async def test_in_vain(self) -> None:
         """Where a node cannot catch up, requests are refused; what is about the node is shown."""
-        self.gateway.holding, self.gateway.error = False, Unavailable("no leader")
+        self.engine.holding, self.engine.error = False, Unavailable("no leader")
         codes = {
             path: (await self.request("GET", path)).code
             for path in ("/kv/k", "/watch?channel=kv", "/backup", "/status", "/cluster", "/node/1")
@@ -101,7 +101,7 @@ class WaitingTests(WaitingTestCase):
         socket = WebSocketClient(client, client.received.index(b"\r\n\r\n") + 4)
         await socket.ask({"Select": {"rid": 0, "protocol": "KV"}})
         self.assertEqual((await socket.ask({"Get": {"rid": 1, "key": "k"}}))["data"], "v")
-        self.gateway.access.is_current = False
+        self.engine.access.is_current = False
         told = await socket.ask({"Auth": {"rid": 2, "token": "new.token"}})
         self.assertEqual(told["code"], 503)  # it may exist, and be unknown here
         told = await socket.ask({"Subscribe": {"rid": 3, "channel": "kv"}})
@@ -112,7 +112,7 @@ class WaitingTests(WaitingTestCase):
 
     async def test_websocket_in_vain(self) -> None:
         """A WebSocket is opened all the same where a node cannot catch up: it shows the status."""
-        self.gateway.holding, self.gateway.error = False, Unavailable("no leader")
+        self.engine.holding, self.engine.error = False, Unavailable("no leader")
         socket = await self.websocket()
         await socket.ask({"Select": {"rid": 0, "protocol": "KV"}})
         self.assertEqual((await socket.ask({"Get": {"rid": 1, "key": "k"}}))["code"], 503)
@@ -121,7 +121,7 @@ class WaitingTests(WaitingTestCase):
     async def test_new_token(self) -> None:
         """A token that was created at another node a moment ago is valid at once."""
         await self.catch_up()
-        self.gateway.holding = True
+        self.engine.holding = True
         new = Token("b" * 16, digest("secret"), "admin")
         bearer = {"Authorization": f"Bearer {new.id}.secret"}
         asked = [
@@ -130,8 +130,8 @@ class WaitingTests(WaitingTestCase):
         ]
         opened = Deferred.fromCoroutine(self.websocket())
         await self.waiting(3)
-        held, self.gateway.held, self.gateway.holding = self.gateway.held, [], False
-        await update(self.gateway, tokens.QUERY, lambda found: tokens.add(found, new))
+        held, self.engine.held, self.engine.holding = self.engine.held, [], False
+        await update(self.engine, tokens.QUERY, lambda found: tokens.add(found, new))
         for each in held:
             each()
         self.assertEqual([(await each).code for each in asked], [200, 200])
@@ -146,9 +146,9 @@ class MemberTests(WaitingTestCase):
         """It cannot check tokens, but must be able to say why it serves nobody."""
         await self.catch_up()
         self.assertEqual((await self.request("GET", "/status")).code, 401)
-        self.gateway.known.clear()
-        self.gateway.access.is_current = False
-        self.gateway.error = Unavailable("node 1 is not a member")
+        self.engine.known.clear()
+        self.engine.access.is_current = False
+        self.engine.error = Unavailable("node 1 is not a member")
         found = await self.request("GET", "/status")
         self.assertEqual((found.code, found.json()["role"]), (200, "NonMember"))
         refused = await self.request("GET", "/kv/k", Authorization=f"Bearer {TOKEN}.secret")

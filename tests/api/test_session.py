@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from tests.support.http import SiteTestCase, masked
 from uring.api.client_limits import Limits
 from uring.api.rest.keys import PutBody
@@ -27,11 +27,11 @@ class SessionTestCase(SynchronousTestCase):
     """A session whose replies are kept in a list."""
 
     def setUp(self) -> None:
-        self.gateway = FakeGateway()
+        self.engine = FakeEngine()
         self.sent: list[Any] = []
         self.busy: list[bool] = []
         self.session = Session(
-            self.gateway,
+            self.engine,
             evolve(Limits(), in_flight=4),
             "1.2.3",
             lambda reply: self.sent.append(orjson.loads(reply)),
@@ -57,7 +57,7 @@ class ConversationTests(SessionTestCase):
         reply = self.ask({"Put": {"rid": 7, "key": "k", "store": "v"}})
         self.assertEqual((reply["rid"], reply["code"]), (7, 400))
         self.assertIn("select a protocol first", reply["error"]["detail"])
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)
 
     def test_both_ways_of_reading_agree(self) -> None:
         """A message is answered alike whether the short or the long way takes it."""
@@ -91,7 +91,7 @@ class ConversationTests(SessionTestCase):
         for address in ("", "host", ":1", "host:", "host:0", "host:65536", "a b:1", "h\n:1"):
             reply = self.ask({"AddNode": {"rid": 1, "id": 2, "address": address}})
             self.assertEqual(reply["code"], 400, address)
-        self.assertEqual(list(self.gateway.known), [1])
+        self.assertEqual(list(self.engine.known), [1])
         reply = self.ask({"AddNode": {"rid": 1, "id": 2, "address": "[::1]:8082"}})
         self.assertEqual(reply["code"], 200)
 
@@ -104,14 +104,14 @@ class ConversationTests(SessionTestCase):
         self.assertEqual(reply["code"], 400)
         cas = {"rid": 1, "key": "k", "check": "c" * (2**20 + 1), "store": "v"}
         self.assertEqual(self.ask({"As": {"protocol": "KV", "cmd": {"Cas": cas}}})["code"], 400)
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)
 
     def test_errors_of_the_node(self) -> None:
         """No leader is 503; a time-out is 504 and says that the outcome is unknown."""
         self.select("KV")
-        self.gateway.error = Unavailable("no leader")
+        self.engine.error = Unavailable("no leader")
         self.assertEqual(self.ask({"Put": {"rid": 1, "key": "k", "store": "v"}})["code"], 503)
-        self.gateway.error = OutcomeUnknown("outcome unknown: not applied in time")
+        self.engine.error = OutcomeUnknown("outcome unknown: not applied in time")
         reply = self.ask({"Delete": {"rid": 1, "key": "k"}})
         self.assertEqual(reply["code"], 504)
         self.assertIn("outcome unknown", reply["error"]["detail"])
@@ -120,10 +120,10 @@ class ConversationTests(SessionTestCase):
         """What breaks inside is answered with 500 and logged once; the session goes on."""
         self.select("KV")
 
-        def broken(gateway: FakeGateway, commands: Sequence[Command], *others: Any) -> None:
+        def broken(engine: FakeEngine, commands: Sequence[Command], *others: Any) -> None:
             raise RuntimeError("broken")
 
-        self.patch(FakeGateway, "submit", broken)
+        self.patch(FakeEngine, "submit", broken)
         reply = self.ask({"Delete": {"rid": 1, "key": "k"}})
         self.assertEqual((reply["rid"], reply["code"]), (1, 500))
         self.assertEqual(len(self.flushLoggedErrors(RuntimeError)), 1)
@@ -136,29 +136,29 @@ class FlowTests(SessionTestCase):
     def test_busy(self) -> None:
         """The bound of waiting commands is told once, and once more when half are answered."""
         self.select("KV")
-        self.gateway.holding = True
+        self.engine.holding = True
         for rid in range(6):
             self.session.received(b'{"Put":{"rid":%d,"key":"k","store":"v"}}' % rid)
         self.assertEqual((self.session.in_flight, self.busy), (6, [True]))
-        self.gateway.release()
+        self.engine.release()
         self.assertEqual((self.session.in_flight, self.busy), (0, [True, False]))
 
     def test_a_closed_session_keeps_its_commands(self) -> None:
         """What was asked before the socket closed is still done; nobody is called back."""
         self.select("KV")
-        self.gateway.holding = True
+        self.engine.holding = True
         for rid in range(4):
             self.session.received(b'{"Put":{"rid":%d,"key":"k","store":"v"}}' % rid)
         self.session.close()
-        self.gateway.release()
-        self.assertEqual(self.gateway.applied, 4)
+        self.engine.release()
+        self.assertEqual(self.engine.applied, 4)
         self.assertEqual(self.busy, [True])
 
     @settings(max_examples=200, deadline=None)
     @given(st.binary(max_size=80))
     def test_any_bytes(self, data: bytes) -> None:
         """Whatever the bytes, there is an answer or a change, and no exception."""
-        session = Session(FakeGateway(), Limits(), "1", self.sent.append, self.busy.append)
+        session = Session(FakeEngine(), Limits(), "1", self.sent.append, self.busy.append)
         self.sent.clear()
         session.received(data)
         self.assertEqual(len(self.sent), 1)
@@ -180,7 +180,7 @@ class DecodeTests(SynchronousTestCase):
             b'{"then":[' + b"{}," * 600_000 + b"{}]}",
             b'{"add":[' + b'"",' * 600_000 + b'""]}',
         ):
-            session = Session(FakeGateway(), Limits(), "1", sent.append, lambda is_busy: None)
+            session = Session(FakeEngine(), Limits(), "1", sent.append, lambda is_busy: None)
             for shape in (*kv.COMMANDS, *ring.COMMANDS):
                 start = time.process_time()
                 self.assertRaises(BadRequest, decode.decode, text, shape)
@@ -233,11 +233,11 @@ class SocketBoundTests(SiteTestCase):
         change: Deferred[None] = Deferred(cancelled.append)
         asked: Deferred[None] = Deferred()
 
-        def add(gateway: FakeGateway, node_id: int, address: str | None) -> Deferred[None]:
+        def add(engine: FakeEngine, node_id: int, address: str | None) -> Deferred[None]:
             asked.callback(None)
             return change
 
-        self.patch(FakeGateway, "add_member", add)
+        self.patch(FakeEngine, "add_member", add)
         client = await self.connect()
         client.write(
             b"POST /node/2 HTTP/1.1\r\nHost: 127.0.0.1:%d\r\nContent-Length: 0\r\n\r\n"

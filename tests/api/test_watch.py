@@ -9,7 +9,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import cas, put
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from tests.support.http import RawClient, SiteTestCase, parse
 from uring.api.client_limits import Limits
 from uring.api.schema.events import CHANNELS, read_keys, read_ring
@@ -23,7 +23,7 @@ from uring.watch.hub import WAIT_SECONDS
 class WatchTestCase(SiteTestCase):
     def do(self, *commands: Command) -> None:
         for command in commands:
-            self.gateway.submit([command], lambda result: None)
+            self.engine.submit([command], lambda result: None)
 
     def puts(self, first: int, last: int) -> None:
         """Store a key at each of these revisions; the first change ever has revision 2."""
@@ -35,7 +35,7 @@ class WatchTestCase(SiteTestCase):
 
     def sweep(self, seconds: float) -> None:
         self.clock.advance(seconds)
-        self.gateway.hub.sweep()
+        self.engine.hub.sweep()
 
 
 class SocketTests(WatchTestCase):
@@ -74,7 +74,7 @@ class SocketTests(WatchTestCase):
 
     async def test_snapshot(self) -> None:
         """A watch can begin with all there is; of the ring, too."""
-        await Rings(self.gateway).create(8, "minimal", 1)
+        await Rings(self.engine).create(8, "minimal", 1)
         self.do(put("a", "1"))
         socket = await self.websocket(None)
         for rid, channel in ((1, "kv"), (2, "mring")):
@@ -93,7 +93,7 @@ class SocketTests(WatchTestCase):
         for rid, channel in enumerate(("kv", "mring")):
             await socket.ask({"Subscribe": {"rid": rid, "channel": channel}})
         self.do(Txn((), (put("a", "1"), put("b", "1"))), cas("a", "x", "y"))
-        rings = Rings(self.gateway)
+        rings = Rings(self.engine)
         await rings.create(8, "minimal", 1)
         await rings.join(NewNode("n1", is_worker=True), "i", "h:1", 60_000)
         found = [each["Msg"] for each in (await socket.receive(8))[2:]]
@@ -120,7 +120,7 @@ class SocketTests(WatchTestCase):
         revisions = [each["Msg"]["revision"] for each in (await socket.receive(6))[4:]]
         self.assertEqual(revisions, [2, 4])
         await socket.ask({"Unsubscribe": {"rid": 9, "channel": "kv"}})
-        self.assertEqual(self.gateway.hub.count(CLIENT), 0)
+        self.assertEqual(self.engine.hub.count(CLIENT), 0)
         reply = await socket.ask({"Unsubscribe": {"rid": 9, "channel": "kv"}})
         self.assertEqual(reply["code"], 404)
 
@@ -150,7 +150,7 @@ class SocketTests(WatchTestCase):
         socket = await self.websocket(None)
         socket.send({"Subscribe": {"channel": "kv"}})
         await socket.ask({"Version": {"rid": 1}})
-        self.gateway.hub.stop()
+        self.engine.hub.stop()
         await socket.raw.until_closed()
         self.assertEqual(socket.close_code, 1008)
 
@@ -162,7 +162,7 @@ class SocketTests(WatchTestCase):
         await socket.ask({"Subscribe": {"rid": 2, "channel": "kv", "from": 2}})
         messages = (await socket.receive(4))[2:]
         self.assertEqual([each["Msg"]["revision"] for each in messages], [2, 3])
-        self.assertEqual(self.gateway.hub.count(CLIENT), 1)
+        self.assertEqual(self.engine.hub.count(CLIENT), 1)
 
     async def test_refused(self) -> None:
         """What cannot be watched is answered, and the socket stays open."""
@@ -187,7 +187,7 @@ class SocketTests(WatchTestCase):
         self.assertIn("rid", str(reply["error"]))
         reply = await socket.ask({"Subscribe": {"channel": "kv", "progress": 0.1}})
         self.assertIn("progress", str(reply["error"]))
-        self.assertEqual(self.gateway.hub.count(CLIENT), 0)
+        self.assertEqual(self.engine.hub.count(CLIENT), 0)
 
     async def test_bound(self) -> None:
         """A connection has so many subscriptions and no more."""
@@ -196,7 +196,7 @@ class SocketTests(WatchTestCase):
             reply = await socket.ask(
                 {"Subscribe": {"rid": number, "channel": "kv", "prefix": f"p{number}"}}
             )
-        self.assertEqual((reply["code"], self.gateway.hub.count(CLIENT)), (400, 64))
+        self.assertEqual((reply["code"], self.engine.hub.count(CLIENT)), (400, 64))
 
 
 class Events:
@@ -250,7 +250,7 @@ class StreamTests(WatchTestCase):
 
     async def test_events_of_one_revision(self) -> None:
         """The last of several events has the id, so that a client that resumes misses none."""
-        rings = Rings(self.gateway)
+        rings = Rings(self.engine)
         await rings.create(8, "minimal", 1)
         client = await self.stream("channel=mring")
         await self.events(client, 1)
@@ -297,11 +297,11 @@ class StreamTests(WatchTestCase):
         """When the client hangs up nothing is left."""
         client = await self.stream("channel=kv")
         await self.events(client, 1)
-        self.assertEqual(self.gateway.hub.count(CLIENT), 1)
+        self.assertEqual(self.engine.hub.count(CLIENT), 1)
         assert client.transport is not None
         client.transport.loseConnection()
         await client.until_closed()
-        while self.gateway.hub.count(CLIENT):
+        while self.engine.hub.count(CLIENT):
             await self.alive()
 
     async def test_ended(self) -> None:
@@ -309,7 +309,7 @@ class StreamTests(WatchTestCase):
         self.puts(2, 2)
         client = await self.stream("channel=kv", "Connection: close")
         await self.events(client, 1)
-        self.gateway.hub.stop()
+        self.engine.hub.stop()
         await client.until_closed()
         _, _, data = Events(client.received).events[-1]
         self.assertEqual((data["from"], data["code"]), (3, 503))
@@ -324,7 +324,7 @@ class StreamTests(WatchTestCase):
             self.do(put("k", "v" * 20_000))
             if number % 20 == 0:
                 await self.alive()
-        (subscription,) = self.gateway.hub._all
+        (subscription,) = self.engine.hub._all
         self.assertIsNotNone(subscription.missing)
         transport.resumeProducing()
         marker = b'"revision":201,'
@@ -357,7 +357,7 @@ class StreamTests(WatchTestCase):
             self.assertTrue(response.json()["detail"], query)
         response = await self.request("GET", "/watch?channel=kv", Last_Event_ID="x")
         self.assertEqual(response.code, 400)
-        self.gateway.stopping = True
+        self.engine.stopping = True
         self.assertEqual((await self.request("GET", "/watch?channel=kv")).code, 503)
 
     async def test_head(self) -> None:
@@ -366,20 +366,20 @@ class StreamTests(WatchTestCase):
         client.write(b"HEAD /watch?channel=kv HTTP/1.1\r\nHost: localhost\r\n\r\n")
         received = await client.until(lambda data: b"\r\n\r\n" in data)
         self.assertEqual(parse(received).code, 200)
-        self.assertEqual(self.gateway.hub.count(CLIENT), 0)
+        self.assertEqual(self.engine.hub.count(CLIENT), 0)
 
 
 class SnapshotTests(SynchronousTestCase):
     """The pieces of snapshots."""
 
     def setUp(self) -> None:
-        self.gateway = FakeGateway()
+        self.engine = FakeEngine()
 
     def test_keys(self) -> None:
         """Large values come a few at a time."""
         for number in range(50):
-            self.gateway.submit([put(f"k{number:02}", "x" * 100_000)], lambda result: None)
-        pieces = list(read_keys(CLIENT, self.gateway.state))
+            self.engine.submit([put(f"k{number:02}", "x" * 100_000)], lambda result: None)
+        pieces = list(read_keys(CLIENT, self.engine.state))
         self.assertEqual([is_last for _, is_last in pieces], [False] * (len(pieces) - 1) + [True])
         self.assertLess(max(len(items) for items, _ in pieces), 12)
         found = [item["key"] for items, _ in pieces for item in items]
@@ -387,11 +387,11 @@ class SnapshotTests(SynchronousTestCase):
 
     def test_ring(self) -> None:
         """A snapshot of the ring has its size, and the vnodes of each node."""
-        rings = Rings(self.gateway)
+        rings = Rings(self.engine)
         self.successResultOf(rings.create(40_000, "minimal", 1))
         for name in ("n1", "n2"):
             self.successResultOf(rings.add(NewNode(name)))
-        pieces = list(read_ring(CHANNELS["mring"], self.gateway.state))
+        pieces = list(read_ring(CHANNELS["mring"], self.engine.state))
         self.assertGreater(len(pieces), 2)
         size, *nodes = [item for items, _ in pieces for item in items]
         self.assertEqual(size, {"size": 40_000})

@@ -31,7 +31,7 @@ class ControlTests(SiteTestCase):
     async def test_status_and_version(self) -> None:
         """Status and Version are control messages and protocols of their own."""
         socket = await self.websocket(None)
-        status = {"rid": 7, "code": 200, "data": self.gateway.status()}
+        status = {"rid": 7, "code": 200, "data": self.engine.status()}
         version = {"rid": 8, "code": 200, "data": "1.2.3"}
         self.assertEqual(await socket.ask({"Status": {"rid": 7}}), status)
         self.assertEqual(await socket.ask({"Version": {"rid": 8}}), version)
@@ -86,18 +86,18 @@ class KvTests(SiteTestCase):
     async def test_replies_come_when_they_can(self) -> None:
         """A reply does not wait for that of an earlier command."""
         socket = await self.websocket()
-        self.gateway.holding = True
+        self.engine.holding = True
         socket.send({"Put": {"rid": 1, "key": "k", "store": "v"}})
         reply = await socket.ask({"Version": {"rid": 2}})
         self.assertEqual(reply["rid"], 2)
-        self.gateway.release()
+        self.engine.release()
         self.assertEqual((await socket.receive(3))[-1], {"rid": 1, "code": 201, "data": None})
 
     async def test_errors_of_the_node(self) -> None:
         """What the node cannot do is an error reply with the code of REST."""
         socket = await self.websocket()
         for error, code in ((Unavailable("no leader"), 503), (OutcomeUnknown("unknown"), 504)):
-            self.gateway.error = error
+            self.engine.error = error
             for message in (
                 {"Put": {"rid": 1, "key": "k", "store": "v"}},
                 {"Get": {"rid": 1, "key": "k"}},
@@ -167,7 +167,7 @@ class MemberTests(SiteTestCase):
         ):
             reply = await socket.ask(message)
             self.assertEqual((reply["rid"], reply["code"]), (1, code), message)
-        self.assertEqual(self.gateway.leader, 2)
+        self.assertEqual(self.engine.leader, 2)
         nodes = await socket.ask({"GetNodes": {"rid": 1}})
         self.assertEqual(nodes["data"], [{"id": 1, "address": "127.0.0.1:8081"}])
 
@@ -219,11 +219,11 @@ class SubscriptionTests(SiteTestCase):
         """When a subscriber goes nothing is left of it."""
         listener = await self.websocket(None)
         await listener.ask({"Subscribe": {"rid": 1, "channel": "uring"}})
-        self.assertEqual(len(self.gateway.hub._all), 1)
+        self.assertEqual(len(self.engine.hub._all), 1)
         listener.raw.write(masked(b"\x03\xe8", 0x88))
         await listener.raw.until_closed()
-        self.gateway.hub.publish_local({"StateChange": {}})
-        self.assertEqual(len(self.gateway.hub._all), 0)
+        self.engine.hub.publish_local({"StateChange": {}})
+        self.assertEqual(len(self.engine.hub._all), 0)
 
     async def test_unknown_channel(self) -> None:
         """An unknown channel is answered by the known ones."""
@@ -240,17 +240,17 @@ class BoundTests(SiteTestCase):
 
     async def test_commands_in_flight_are_bounded(self) -> None:
         """Beyond the bound a socket is not read from, until answers leave; nothing is lost."""
-        self.gateway.holding = True
+        self.engine.holding = True
         socket = await self.websocket()
         for number in range(200):
             socket.send({"Put": {"rid": number, "key": "k", "store": "v" * 5000}})
         other = await self.websocket()
         await other.ask({"Version": {"rid": 1}})
-        while len(self.gateway.held) < 8:
+        while len(self.engine.held) < 8:
             await other.ask({"Version": {"rid": 1}})
-        self.assertLess(len(self.gateway.held), 200)
+        self.assertLess(len(self.engine.held), 200)
         while len(socket.texts) < 201:
-            self.gateway.release()
+            self.engine.release()
             await other.ask({"Version": {"rid": 1}})
         self.assertEqual([reply["rid"] for reply in socket.texts[1:]], list(range(200)))
 

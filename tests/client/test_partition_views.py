@@ -25,12 +25,12 @@ class ViewTests(PartitionsTestCase):
     def look(self) -> dict[str, Any]:
         """Return the view of the only partitions, and check that the metrics agree."""
         (keys,) = self.successResultOf(
-            Deferred.fromCoroutine(read(self.cluster.gateway, Range(PREFIX, after(PREFIX))))
+            Deferred.fromCoroutine(read(self.cluster.engine, Range(PREFIX, after(PREFIX))))
         )
         (found,) = view_all(keys.items, self.clock.seconds())
         self.pass_time(1.2)
         unserved = sum(last - first + 1 for first, last in found["unserved"])
-        metrics = self.cluster.gateway.measures.partitions
+        metrics = self.cluster.engine.measures.partitions
         self.assertEqual(metrics["jobs"], (found["count"], len(found["workers"]), unserved))
         return found
 

@@ -20,7 +20,7 @@ TTL = 3.0
 class PartitionsTestCase(NearbyTestCase):
     def setUp(self) -> None:
         super().setUp()
-        self.keeper = Keeper(self.cluster.gateway, self.clock, lambda: True, self.clock.seconds)
+        self.keeper = Keeper(self.cluster.engine, self.clock, lambda: True, self.clock.seconds)
         self.keeper.start()
         self.working: dict[int, tuple[str, Partition]] = {}
         """The worker that works on each partition."""

@@ -53,7 +53,7 @@ class SecureClientTests(SiteTestCase):
             self.assertIn(text, str(raised.exception))
             self.assertTrue(raised.exception.definite)
         self.assertLess(self.reactor.seconds() - began, client.timeout)
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)
 
     async def test_rest_and_websocket(self) -> None:
         """REST and the WebSocket work with a certificate of the authority."""

@@ -20,7 +20,7 @@ from twisted.internet.testing import StringTransport
 from websockets.utils import apply_mask
 
 from tests.support.commands import cas, delete, get, put
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from tests.support.memory_state import MemoryState
 from uring.api.client_limits import Limits
 from uring.api.etcd.auth import Login
@@ -165,8 +165,8 @@ def _ignore(busy: bool) -> None:
 def _conversation(data: bytes) -> None:
     """Each line is a message; each is answered, and none with an internal error."""
     sent: list[Any] = []
-    gateway = FakeGateway()
-    session = Session(gateway, Limits(), "0", lambda text: sent.append(json.loads(text)), _ignore)
+    engine = FakeEngine()
+    session = Session(engine, Limits(), "0", lambda text: sent.append(json.loads(text)), _ignore)
     for protocol in ("KV", "MRing", "URing"):
         session.received(b'{"Select":{"rid":0,"protocol":"%b"}}' % protocol.encode())
         for line in data.split(b"\n"):
@@ -268,7 +268,7 @@ def _call(name: str) -> bytes:
     return Encoder().encode([path, ("content-type", "application/grpc")])
 
 
-_SITE = make_site(FakeGateway(), Limits(), frozenset(), Clock(), "0")
+_SITE = make_site(FakeEngine(), Limits(), frozenset(), Clock(), "0")
 _ETCD_PUT = etcd.encode(PutRequest(b"k", b"v", 7))
 _ETCD_WATCH = etcd.encode(WatchRequest(WatchCreateRequest(b"k", b"l", 1)))
 

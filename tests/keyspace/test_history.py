@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from tests.keyspace.base import KeyspaceTestCase
 from tests.keyspace.etcd import Uring, commands, random_range
-from tests.support.gateway import copy_of
+from tests.support.fake_engine import copy_of
 from tests.support.memory_state import MemoryState
 from uring.auth.permissions import ADMIN, needed
 from uring.keyspace import history, keys

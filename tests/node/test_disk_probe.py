@@ -11,7 +11,7 @@ from typing import Any
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.gateway import at_once
+from tests.support.fake_engine import at_once
 from uring.errors import Unavailable
 from uring.node.monitoring.disk_probe import KEPT_SECONDS, NAME, WRITES, DiskProbe, measure
 

@@ -82,7 +82,7 @@ class RepairTests(RegistrationTestCase):
         self.delete(self.stored())
         self.put("partitions/never/workers/7", "{}")
         self.pass_time(0.2)
-        keeper, metrics = self.keeper, self.cluster.gateway.measures.partitions
+        keeper, metrics = self.keeper, self.cluster.engine.measures.partitions
         self.assertEqual([keeper._settled, keeper._joining, keeper._later, metrics], [{}] * 4)
 
 
@@ -92,7 +92,7 @@ class DoctorTests(RegistrationTestCase):
         self.pass_time(1.0)  # the time 0 stands for an unknown one
 
     def findings(self):
-        stored = keys.iterate(self.cluster.gateway.state, PREFIX, keys.after(PREFIX))
+        stored = keys.iterate(self.cluster.engine.state, PREFIX, keys.after(PREFIX))
         views = view_all((KeyValue(*each) for each in stored), self.clock.seconds())
         return list(check_work([ProbeResult("n1:8080", True, partitions=views)]))
 

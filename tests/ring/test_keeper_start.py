@@ -8,15 +8,15 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import put
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from uring.partitions.keeper import TICK_SECONDS, Keeper
 
 
 class StartTests(SynchronousTestCase):
     def test_watch_that_begins_late(self):
         """On etcd, a worker can join after the first read, and before the watch has begun."""
-        clock, engine = Clock(), FakeGateway()
-        self.patch(FakeGateway, "watch", lambda engine, watch, sink: Mock())
+        clock, engine = Clock(), FakeEngine()
+        self.patch(FakeEngine, "watch", lambda engine, watch, sink: Mock())
         keeper = Keeper(engine, clock, lambda: True, clock.seconds)
         keeper.start()
         joining = put("partitions/jobs/count", "2"), put("partitions/jobs/workers/7", "{}")

@@ -10,7 +10,7 @@ import msgspec
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from uring.engine.requests import write
 from uring.keyspace.commands import Put, Revoke
 from uring.ring.model import Ring, decode_definition, decode_owners
@@ -21,7 +21,7 @@ from uring.ring.take_over import TakeOver
 
 class TakeOverTests(SynchronousTestCase):
     def setUp(self) -> None:
-        self.engine: Any = FakeGateway()
+        self.engine: Any = FakeEngine()
         self.rings = Rings(self.engine)
         self.is_leader = True
         self.keeper = TakeOver(self.engine, lambda: self.is_leader)

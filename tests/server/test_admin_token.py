@@ -11,7 +11,7 @@ from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.disk import JOURNAL_BYTES
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from tests.support.node import make_bench
 from uring.auth import tokens
 from uring.auth.tokens import Token, digest
@@ -91,23 +91,23 @@ class RescueTests(SynchronousTestCase):
         """It is asked for until there is an answer; the file goes only then."""
         path = Path(self.mktemp())
         path.write_text("x")
-        gateway = FakeGateway(error=Unavailable("no leader"))
-        clock, token = gateway.clock, Token("0" * 16, bytes(32), "admin")
-        submit = FakeGateway.submit
+        engine = FakeEngine(error=Unavailable("no leader"))
+        clock, token = engine.clock, Token("0" * 16, bytes(32), "admin")
+        submit = FakeEngine.submit
 
-        def lose_answer(gateway: FakeGateway, commands: Any, done: Any) -> None:
-            submit(gateway, commands, lambda results: done([OutcomeUnknown("who knows")]))
+        def lose_answer(engine: FakeEngine, commands: Any, done: Any) -> None:
+            submit(engine, commands, lambda results: done([OutcomeUnknown("who knows")]))
 
-        TokenRecovery(gateway, clock, path, token).start()
+        TokenRecovery(engine, clock, path, token).start()
         self.assertTrue(path.exists())
-        gateway.error = None
-        patched = self.patch(FakeGateway, "submit", lose_answer)
+        engine.error = None
+        patched = self.patch(FakeEngine, "submit", lose_answer)
         clock.advance(admin_token.RETRY_SECONDS)
         self.assertTrue(path.exists())
         patched.restore()
         clock.advance(admin_token.RETRY_SECONDS)
         self.assertFalse(path.exists())
-        found = gateway.state_machine.query(gateway.state, tokens.QUERY)
+        found = engine.state_machine.query(engine.state, tokens.QUERY)
         self.assertEqual([each.id for each in tokens.load(found)], [token.id])
         self.assertEqual(clock.getDelayedCalls(), [])
 

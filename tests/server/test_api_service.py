@@ -9,7 +9,7 @@ from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.certificates import Authority
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from uring.server.api_service import RELOAD_SECONDS, ApiService
 from uring.server.options import Options
 
@@ -18,7 +18,7 @@ class Service(ApiService):
     """Has a site, but no data."""
 
     def _create(self) -> None:
-        self.site = self._create_site(FakeGateway())
+        self.site = self._create_site(FakeEngine())
 
 
 class CertificateTests(SynchronousTestCase):

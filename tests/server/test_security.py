@@ -10,7 +10,7 @@ from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.certificates import Authority
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from uring.auth import tokens
 from uring.auth.tokens import Token
 from uring.engine.requests import update
@@ -84,14 +84,14 @@ class ExposureTests(SecurityTestCase):
             (("-e", self.ssl("10.0.0.7"), *self.peer_tls), 0),
             (("-e", "127.0.0.1:1", "--http", "10.0.0.7:2", "--insecure"), 1),
         ):
-            found, gateway = self.secure(*words), FakeGateway()
+            found, engine = self.secure(*words), FakeEngine()
             said.clear()
             options = Options()
             options.parseOptions(list(words))
-            found.warn_of_tokens(options.settings, gateway.access)
+            found.warn_of_tokens(options.settings, engine.access)
             self.assertEqual(said, [])
             for change in (add, remove, add):
-                done = Deferred.fromCoroutine(update(gateway, tokens.QUERY, change))
+                done = Deferred.fromCoroutine(update(engine, tokens.QUERY, change))
                 self.successResultOf(done)
             self.assertEqual(len(said), count, words)
             self.assertTrue(all("10.0.0.7:2" in each for each in said))

@@ -18,7 +18,7 @@ from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import SkipTest, SynchronousTestCase, TestCase
 
 from contrib import SOURCE
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from uring.api.rest.metrics import make_registry
 from uring.peers.address import advertised
 from uring.server.options import Options
@@ -91,7 +91,7 @@ class FileTests(TestCase):
         return text
 
     def series(self) -> set[str]:
-        text = generate_latest(make_registry(FakeGateway(), lambda: (0, 0), {})).decode()
+        text = generate_latest(make_registry(FakeEngine(), lambda: (0, 0), {})).decode()
         return set(re.findall(r"^([a-z_]+)", text, re.MULTILINE)) | {"up"}
 
     def used(self, text: str) -> set[str]:

@@ -78,7 +78,7 @@ class JsonSession:
         self.session.received(b'{"Select":{"rid":0,"protocol":"KV"}}')
 
     def ask(self, operation: Operation, done: Callable[[Any], None]) -> None:
-        """Send a request; ``done`` gets the answer as the gateway would have given it."""
+        """Send a request; ``done`` gets the answer as the engine would have given it."""
         rid = len(self._asked) + 1
         self._asked[rid] = operation, done
         fields: dict[str, Any] = {"rid": rid, "key": operation.key}

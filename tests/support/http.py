@@ -16,7 +16,7 @@ from twisted.internet.task import Clock
 from twisted.python.failure import Failure
 from twisted.trial.unittest import TestCase
 
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from tests.support.patience import TEST_SECONDS
 from uring.api.client_limits import Limits
 from uring.api.site import make_site
@@ -183,7 +183,7 @@ class WebSocketClient:
 
 
 class SiteTestCase(TestCase):
-    """Runs a site with a fake gateway; its clock stands still unless it is advanced."""
+    """Runs a site with a fake engine; its clock stands still unless it is advanced."""
 
     limits = Limits()
     origins: frozenset[str] = frozenset()
@@ -194,9 +194,9 @@ class SiteTestCase(TestCase):
 
         self.reactor: Any = reactor
         self.clock = HybridClock(reactor)
-        self.gateway = FakeGateway(clock=self.clock)
+        self.engine = FakeEngine(clock=self.clock)
         self.site = make_site(
-            self.gateway,
+            self.engine,
             self.limits,
             frozenset({"uring.example"}),
             self.clock,

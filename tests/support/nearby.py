@@ -14,7 +14,7 @@ from twisted.internet import error
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.task import Clock, LoopingCall
 
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from tests.support.rest import as_command, as_message, as_response
 from uring.api.client_limits import Limits
 from uring.api.websocket.session import Session
@@ -50,10 +50,10 @@ class Nearby:
     def __init__(self, clock: Clock) -> None:
         self.clock = clock
         machine: Any = MeasuredStateMachine(lambda leases: self.lessor.on_applied(leases))
-        self.gateway = FakeGateway(clock=clock, state_machine=machine)
+        self.engine = FakeEngine(clock=clock, state_machine=machine)
         self.lessor = LeaseExpiry(
-            read=lambda after, count: leases.list_all(self.gateway.state, after, count),
-            submit=self.gateway.submit,
+            read=lambda after, count: leases.list_all(self.engine.state, after, count),
+            submit=self.engine.submit,
             step=2 * TICK,
         )
         self.lessor.tick(True, 0.0)
@@ -107,7 +107,7 @@ class Nearby:
     def _carry_out(self, name: str, fields: dict[str, Any]) -> Any:
         replies: list[Any] = []
         session = Session(
-            self.gateway, Limits(), "0", lambda text: replies.append(json.loads(text)), print
+            self.engine, Limits(), "0", lambda text: replies.append(json.loads(text)), print
         )
         session.received(as_message(name, fields))
         (reply,) = replies
@@ -135,6 +135,6 @@ class Nearby:
                 here.text_received(text)
 
         here = WebSocketSession(self.clock, send, hang_up, 5.0)
-        there = Session(self.gateway, Limits(), "0", receive, lambda busy: None)
+        there = Session(self.engine, Limits(), "0", receive, lambda busy: None)
         self._sockets.append(here)
         return here

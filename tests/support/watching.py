@@ -10,7 +10,7 @@ from attrs import define, field
 from twisted.internet.task import Clock
 
 from tests.support.disk import ManualDisk
-from tests.support.gateway import View, copy_of
+from tests.support.fake_engine import View, copy_of
 from tests.support.memory_state import MemoryState
 from uring.errors import UringError
 from uring.keyspace.changes import Change

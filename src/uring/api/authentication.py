@@ -105,7 +105,7 @@ class Failures:
 class Authenticator:
     """Finds the routes for each request by its token."""
 
-    gateway: Engine
+    engine: Engine
     limits: Limits
     clock: Any
     make_routes: MakeRoutes
@@ -117,17 +117,17 @@ class Authenticator:
     _by_token: dict[Token, TokenRoutes] = field(factory=dict, init=False)
 
     def __attrs_post_init__(self) -> None:
-        guard = Guard(self.gateway)
+        guard = Guard(self.engine)
         self.anonymous = TokenRoutes(guard, *self.make_routes(guard))
-        self.public = TokenRoutes(guard, *self.make_routes(self.gateway))
+        self.public = TokenRoutes(guard, *self.make_routes(self.engine))
         self.failures = Failures(self.limits, self.clock)
-        self.gateway.access.on_change.append(self._tokens_changed)
+        self.engine.access.on_change.append(self._tokens_changed)
 
     def authenticate_request(self, request: Any) -> TokenRoutes:
         """Return the routes for a request.  Raises Unauthorized, TooManyFailures, Unavailable."""
-        if request.path in PUBLIC or (request.path == STATUS and not self.gateway.is_member):
+        if request.path in PUBLIC or (request.path == STATUS and not self.engine.is_member):
             return self.public
-        if not self.gateway.access.required:
+        if not self.engine.access.required:
             return self.anonymous
         given = request.requestHeaders.getRawHeaders(b"authorization", [])
         is_websocket = request.path == b"/uring" and request.requestHeaders.hasHeader(b"upgrade")
@@ -140,7 +140,7 @@ class Authenticator:
 
     def authenticate_header(self, authorization: str | None, address: str) -> TokenRoutes:
         """Return the routes for an Authorization header; raises like :meth:`authenticate`."""
-        if authorization is None or not self.gateway.access.required:
+        if authorization is None or not self.engine.access.required:
             return self.anonymous
         scheme, _, text = authorization.strip().partition(" ")
         if scheme.lower() != "bearer":
@@ -152,9 +152,9 @@ class Authenticator:
 
         As long as no token exists, any text is accepted.
         """
-        access = self.gateway.access
+        access = self.engine.access
         token = access.find(text)
-        if token is None and not self.gateway.is_current():
+        if token is None and not self.engine.is_current():
             raise Unavailable(
                 "this node cannot check tokens now: it may not know the newest ones; try again, or "
                 "ask another node"
@@ -170,7 +170,7 @@ class Authenticator:
 
         The token may have been created at another node a moment ago.  A WebSocket may send it next.
         """
-        if request.path in PUBLIC or not self.gateway.access.required:
+        if request.path in PUBLIC or not self.engine.access.required:
             return False
         given = request.requestHeaders.getRawHeaders(b"authorization", [b""])
         return self.keys_of(given[0]) is None
@@ -180,7 +180,7 @@ class Authenticator:
 
         If anything is wrong with it, return None: :meth:`authenticate_request` refuses it later.
         """
-        access = self.gateway.access
+        access = self.engine.access
         if not access.is_current or authorization[:7].lower() != b"bearer ":
             return None
         token = access.find(authorization[7:].decode("latin-1").strip())
@@ -189,7 +189,7 @@ class Authenticator:
     def _routes_of(self, token: Token) -> TokenRoutes:
         found = self._by_token.get(token)
         if found is None:
-            guard = Guard(self.gateway, token)
+            guard = Guard(self.engine, token)
             found = self._by_token[token] = TokenRoutes(guard, *self.make_routes(guard))
         return found
 
@@ -203,5 +203,5 @@ class Authenticator:
             why = routes.guard.check_token()
             if why is not None:
                 routes.guard.end_streams(why, partial(self.clock.callLater, 0))
-        knows = self.gateway.access.knows
+        knows = self.engine.access.knows
         self._by_token = {token: each for token, each in self._by_token.items() if knows(token)}

@@ -47,7 +47,7 @@ def _readable(name: str) -> Any:
 
     def call(self: Guard, *args: Any) -> Any:
         self.require(READ)
-        return getattr(self.gateway, name)(*args)
+        return getattr(self.engine, name)(*args)
 
     return call
 
@@ -61,9 +61,9 @@ def _administrative(name: str) -> Any:
     def call(self: Guard, *args: Any) -> Deferred[None]:
         def caught_up(result: None) -> Deferred[None]:
             self.require(ADMIN)
-            return getattr(self.gateway, name)(*args)
+            return getattr(self.engine, name)(*args)
 
-        return self.gateway.catch_up().addCallback(caught_up)
+        return self.engine.catch_up().addCallback(caught_up)
 
     return call
 
@@ -72,7 +72,7 @@ def _administrative(name: str) -> Any:
 class Guard:
     """Implements :class:`Engine` for the holder of ``token``; None if there was no token."""
 
-    gateway: Engine
+    engine: Engine
     token: Token | None = None
     access: Access = field(init=False)
     measures: Measures = field(init=False)
@@ -83,9 +83,9 @@ class Guard:
     _backups: WeakSet[BackupSource] = field(factory=WeakSet, init=False)
 
     def __attrs_post_init__(self) -> None:
-        self.access = self.gateway.access
-        self.measures = self.gateway.measures
-        self.locks = self.gateway.locks
+        self.access = self.engine.access
+        self.measures = self.engine.measures
+        self.locks = self.engine.locks
 
     def check_token(self) -> UringError | None:
         """Return why the token allows nothing, or None if it is valid or not needed."""
@@ -143,7 +143,7 @@ class Guard:
             if type(command) is Revoke and self.token is not None and self.token.prefixes:
                 self._revoke(command, self.token, done, client)
                 return
-        self.gateway.submit(commands, done, self.check_again, client)
+        self.engine.submit(commands, done, self.check_again, client)
 
     def query(
         self, queries: Sequence[Query], done: Done, stale: bool = False, check: Check | None = None
@@ -158,7 +158,7 @@ class Guard:
                 return
             if self.token is not None and self.token.prefixes:
                 done = _without_other_keys(self.token, queries, done)
-        self.gateway.query(queries, done, stale, self.check_again)
+        self.engine.query(queries, done, stale, self.check_again)
 
     def _revoke(self, command: Revoke, token: Token, done: Done, client: object) -> None:
         """End a lease if the token has access to all of its keys, and no ring node holds it.
@@ -176,26 +176,26 @@ class Guard:
             else:
                 prefixes = tuple(CLIENT + prefix.encode() for prefix in token.prefixes)
                 within = RevokeWithin(command.lease, prefixes)
-                self.gateway.submit([within], done, self.check_again, client)
+                self.engine.submit([within], done, self.check_again, client)
 
         queries = [GetLease(command.lease)]
-        self.gateway.query(queries, _without_other_keys(token, queries, single(on_lease)))
+        self.engine.query(queries, _without_other_keys(token, queries, single(on_lease)))
 
     def compute(self, work: Callable[[], T]) -> Deferred[T]:
-        return self.gateway.compute(work)
+        return self.engine.compute(work)
 
     # -- watches and backups ---------------------------------------------------------------------
 
     def watch(self, watch: Watch, sink: Sink) -> Subscription:
         keys = ((watch.prefix, after(watch.prefix)),) if watch.prefix else ()
         self.require(Permission("read", keys))
-        subscription = self.gateway.watch(watch, sink)
+        subscription = self.engine.watch(watch, sink)
         self._watching.add(subscription)
         return subscription
 
     def begin_backup(self) -> BackupSource:
         self.require(ADMIN)
-        backup = self.gateway.begin_backup()
+        backup = self.engine.begin_backup()
         self._backups.add(backup)
         return backup
 
@@ -224,7 +224,7 @@ class Guard:
 
     def probe_disk(self) -> Deferred[dict[str, Any]]:
         why = self._objection(READ)
-        return self.gateway.probe_disk() if why is None else fail(why)
+        return self.engine.probe_disk() if why is None else fail(why)
 
     # -- members ---------------------------------------------------------------------------------
 
@@ -236,16 +236,16 @@ class Guard:
 
     @property
     def is_member(self) -> bool:
-        return self.gateway.is_member
+        return self.engine.is_member
 
     def position(self) -> Position:
-        return self.gateway.position()
+        return self.engine.position()
 
     def is_current(self, elections: int = 1) -> bool:
-        return self.gateway.is_current(elections)
+        return self.engine.is_current(elections)
 
     def catch_up(self) -> Deferred[None]:
-        return self.gateway.catch_up()
+        return self.engine.catch_up()
 
 
 def _without_other_keys(token: Token, queries: Sequence[Query], done: Done) -> Done:

@@ -47,13 +47,13 @@ class Root(Resource):
         self._websocket = websocket
 
     def render(self, request: Any) -> Any:
-        gateway = self._authenticator.gateway
+        engine = self._authenticator.engine
         if not request.has_waited and (
             self._authenticator.is_unknown(request)
-            if gateway.is_current()
+            if engine.is_current()
             else not is_about_the_node(request)
         ):
-            gateway.catch_up().addBoth(self._caught_up, request)
+            engine.catch_up().addBoth(self._caught_up, request)
             return NOT_DONE_YET
         try:
             routes = self._authenticator.authenticate_request(request)
@@ -117,8 +117,8 @@ class UringSite(Site):
         self.authenticator = authenticator
         self.keys = authenticator.anonymous.keys
         self.limits = authenticator.limits
-        self.gateway = authenticator.gateway
-        self.access = authenticator.gateway.access
+        self.engine = authenticator.engine
+        self.access = authenticator.engine.access
         self.websockets = websockets
         self.turns = websockets.turns
         self.banner = f"uring/{websockets.version}".encode()
@@ -156,7 +156,7 @@ class UringSite(Site):
         self.count(request.code)
 
     def count(self, code: int) -> None:
-        self.gateway.measures.answers[code] += 1
+        self.engine.measures.answers[code] += 1
 
     def startFactory(self) -> None:
         self._sweep()
@@ -186,7 +186,7 @@ class UringSite(Site):
 
 
 def make_site(
-    gateway: Engine,
+    engine: Engine,
     limits: Limits,
     allowed_hosts: frozenset[str],
     reactor: Any,
@@ -195,7 +195,7 @@ def make_site(
     allowed_origins: frozenset[str] = frozenset(),
     turns: FairShare | None = None,
 ) -> UringSite:
-    """Return the site that serves ``gateway``.
+    """Return the site that serves ``engine``.
 
     Clients may use the names ``allowed_hosts`` for this node, besides loopback names and the
     address that they connected to.  Web pages of ``allowed_origins`` have the same access as pages
@@ -213,7 +213,7 @@ def make_site(
         )
         return Keys(engine), rest.app.resource()
 
-    authenticator = Authenticator(gateway, limits, reactor, make_routes)
+    authenticator = Authenticator(engine, limits, reactor, make_routes)
     sessions = SessionFactory(authenticator, limits, reactor, version, turns)
     root = Root(authenticator, WebSocketResource(sessions))
     site = UringSite(root, authenticator, sessions, allowed_hosts, allowed_origins)

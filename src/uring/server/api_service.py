@@ -118,7 +118,7 @@ class ApiService(MultiService):
         settings, self.engine = self.settings, engine
         own_host = self._address.rpartition(":")[0].strip("[]").lower()
         self._site = make_site(
-            gateway=engine,
+            engine=engine,
             limits=self._limits.clients,
             allowed_hosts=self.security.names() | {own_host, *settings.allow_hosts},
             reactor=self.reactor,

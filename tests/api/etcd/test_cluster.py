@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.api.etcd.base import EtcdTestCase, b64
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from uring.api.etcd.cluster import members, publish
 from uring.api.etcd.server import Publication
 from uring.errors import NoLeader
@@ -19,7 +19,7 @@ from uring.etcd_protocol.http2_frames import END_STREAM, NUMBER, Kind, frame
 class MemberTests(EtcdTestCase):
     async def test_add_and_remove(self) -> None:
         """A new member gets the next ID, with which it is then started."""
-        await publish(self.gateway, 1, "http://a:2379")
+        await publish(self.engine, 1, "http://a:2379")
         added = await self.ask("cluster/member/add", {"peerURLs": ["http://b:8080"]})
         new = {"ID": "2", "peerURLs": ["http://b:8080"]}
         self.assertEqual(added["member"], new)
@@ -67,9 +67,9 @@ class MaintenanceTests(EtcdTestCase):
 
     async def test_move_leader(self) -> None:
         """Only a voter can become the leader."""
-        self.gateway.known[2] = "127.0.0.1:8082"
+        self.engine.known[2] = "127.0.0.1:8082"
         await self.ask("maintenance/transfer-leadership", {"targetID": "2"})
-        self.assertEqual(self.gateway.leader, 2)
+        self.assertEqual(self.engine.leader, 2)
         found = await self.ask("maintenance/transfer-leadership", {"targetID": "3"})
         self.assertEqual(found["error"], "etcdserver: bad leader transferee")
 
@@ -83,7 +83,7 @@ class MaintenanceTests(EtcdTestCase):
         self.assertEqual((await client.ended(stream))[0], 0)
         found = client.messages(stream, m.SnapshotResponse)
         self.assertEqual(b"".join(each.blob for each in found), b"head" + b"x" * 100_000 + b"end")
-        self.assertEqual(self.gateway.backup.closed, 1)
+        self.assertEqual(self.engine.backup.closed, 1)
 
     async def test_metrics(self) -> None:
         """The metrics are at the same path as those of etcd."""
@@ -92,30 +92,30 @@ class MaintenanceTests(EtcdTestCase):
 
 class PublicationTests(SynchronousTestCase):
     def setUp(self) -> None:
-        self.gateway = FakeGateway()
-        self.publication = Publication(self.gateway, 1, "http://a:2379")
+        self.engine = FakeEngine()
+        self.publication = Publication(self.engine, 1, "http://a:2379")
 
     def test_retry(self) -> None:
         """The URL of a node is stored as soon as there is a leader; a list of members has it."""
-        self.gateway.error = NoLeader()
+        self.engine.error = NoLeader()
         self.publication.start()
-        self.gateway.error = None
-        listed = Deferred.fromCoroutine(members(self.gateway))
+        self.engine.error = None
+        listed = Deferred.fromCoroutine(members(self.engine))
         self.assertNoResult(listed)
-        self.gateway.access.is_current = True
+        self.engine.access.is_current = True
         (member,) = self.successResultOf(listed)
         self.assertEqual(member.clientURLs, ("http://a:2379",))
 
     def test_no_members(self) -> None:
         """The list is empty if there are no members, because the data is in an etcd cluster."""
-        self.gateway.known.clear()
-        self.assertEqual(self.successResultOf(Deferred.fromCoroutine(members(self.gateway))), ())
+        self.engine.known.clear()
+        self.assertEqual(self.successResultOf(Deferred.fromCoroutine(members(self.engine))), ())
 
     def test_stop(self) -> None:
         """A node that stops does not try again, also if a request still has no response."""
-        self.gateway.holding = True
+        self.engine.holding = True
         self.publication.start()
         self.publication.stop()
-        self.gateway.error = NoLeader()
-        self.gateway.release()
-        self.assertEqual(self.gateway.access._waiting, [])
+        self.engine.error = NoLeader()
+        self.engine.release()
+        self.assertEqual(self.engine.access._waiting, [])

@@ -50,7 +50,7 @@ class CallTests(EtcdTestCase):
         client = await self.grpc()
         found = await client.error("KV/Put", m.PutRequest())
         self.assertEqual(found, (3, "etcdserver: key is not provided"))
-        self.gateway.error = OutcomeUnknown()
+        self.engine.error = OutcomeUnknown()
         self.assertEqual(await client.error("KV/Put", PUT), (14, "etcdserver: request timed out"))
 
     async def test_memory_of_errors(self) -> None:
@@ -58,7 +58,7 @@ class CallTests(EtcdTestCase):
         client = await self.grpc()
         for request in (m.PutRequest(), PUT):
             await client.error("KV/Put", request)
-            self.gateway.error = OutcomeUnknown()
+            self.engine.error = OutcomeUnknown()
         gc.collect()
         left = [each for each in gc.get_objects() if type(each) is grpc.GrpcCall]
         self.assertEqual(left, [])
@@ -74,29 +74,29 @@ class CallTests(EtcdTestCase):
 
     async def test_cancelled_write(self) -> None:
         """A write that was not carried out is not repeated if its client has cancelled it."""
-        self.gateway.holding = True
+        self.engine.holding = True
         client = await self.grpc()
         stream = client.open("KV/Put")
         client.send(stream, m.PutRequest(b"a", b"1", lease=9), END_STREAM)
         client.write(frame(Kind.RST_STREAM, 0, stream, NUMBER.pack(8)))
         client.write(frame(Kind.PING, 0, 0, bytes(8)))
         await client.raw.until(lambda received: bool(client.of(Kind.PING)))
-        self.gateway.holding = False
-        self.gateway.release()
-        self.assertEqual(self.gateway.applied, 1)
+        self.engine.holding = False
+        self.engine.release()
+        self.assertEqual(self.engine.applied, 1)
 
     async def test_late_error(self) -> None:
         """A client gets an error that the engine reports after some time."""
-        submit = type(self.gateway).submit
+        submit = type(self.engine).submit
 
         def submit_later(*arguments: Any) -> None:
             reactor.callLater(0, submit, *arguments)  # type: ignore[attr-defined]
 
-        self.patch(type(self.gateway), "submit", submit_later)
+        self.patch(type(self.engine), "submit", submit_later)
         client, unknown = await self.grpc(), m.LeaseRequest(9)
         status = await client.error("Lease/LeaseRevoke", unknown)
         self.assertEqual(status, (5, "etcdserver: requested lease not found"))
-        self.gateway.error = OutcomeUnknown()
+        self.engine.error = OutcomeUnknown()
         self.assertEqual(await client.error("KV/Put", PUT), (14, "etcdserver: request timed out"))
 
     async def test_unexpected_error(self) -> None:
@@ -139,25 +139,25 @@ class CallTests(EtcdTestCase):
 
     async def put_without_a_leader(self, **headers: str) -> tuple[GrpcClient, int]:
         """Return the client and the stream of a call that waits."""
-        self.gateway.error = NoLeader()
+        self.engine.error = NoLeader()
         client = await self.grpc()
         stream = client.open("KV/Put", **headers)
         client.send(stream, PUT, END_STREAM)
-        while not self.gateway.access._waiting:
+        while not self.engine.access._waiting:
             await self.alive()
         return client, stream
 
     def tick(self, seconds: float) -> None:
         self.clock.advance(seconds)
-        self.gateway.access.is_current = True
+        self.engine.access.is_current = True
 
     async def test_election(self) -> None:
         """A write waits for the election of a leader, but not for long."""
         client, stream = await self.put_without_a_leader()
         self.tick(0.1)
-        self.gateway.error = None
+        self.engine.error = None
         self.tick(0.1)
-        self.assertEqual(((await client.ended(stream))[0], self.gateway.applied), (0, 1))
+        self.assertEqual(((await client.ended(stream))[0], self.engine.applied), (0, 1))
         client, stream = await self.put_without_a_leader()
         self.tick(ELECTION_SECONDS)
         self.assertEqual(await client.ended(stream), (14, "etcdserver: no leader"))
@@ -168,17 +168,17 @@ class CallTests(EtcdTestCase):
         client.write(frame(Kind.RST_STREAM, 0, stream, NUMBER.pack(8)))
         client.write(frame(Kind.PING, 0, 0, bytes(8)))
         await client.raw.until(lambda received: bool(client.of(Kind.PING)))
-        self.gateway.error = None
+        self.engine.error = None
         self.tick(0.1)
         client, stream = await self.put_without_a_leader(**{"grpc-timeout": "500m"})
-        self.gateway.error = None
+        self.engine.error = None
         self.tick(0.5)
         self.assertEqual((await client.ended(stream))[0], 14)
-        self.assertEqual(self.gateway.applied, 0)
+        self.assertEqual(self.engine.applied, 0)
 
     async def test_watch_without_a_leader(self) -> None:
         """A watch waits for a leader, unless the client asks for an error."""
-        self.gateway.access.is_current, self.gateway.error = False, NoLeader()
+        self.engine.access.is_current, self.engine.error = False, NoLeader()
         client, create = await self.grpc(), m.WatchRequest(m.WatchCreateRequest(b"a"))
         streams = [client.open("Watch/Watch") for _ in range(3)]
         for stream in streams:
@@ -187,11 +187,11 @@ class CallTests(EtcdTestCase):
         client.write(frame(Kind.RST_STREAM, 0, streams[2], NUMBER.pack(8)))
         found = await client.error("Watch/Watch", create, hasleader="true")
         self.assertEqual(found, (14, "etcdserver: no leader"))
-        self.gateway.access.is_current, self.gateway.error = True, None
+        self.engine.access.is_current, self.engine.error = True, None
         self.assertEqual((await client.ended(streams[1]))[0], 3)
         (response,) = await client.receive(streams[0], m.WatchResponse)
         self.assertTrue(response.created)
-        self.assertEqual(len(self.gateway.hub._all), 1)
+        self.assertEqual(len(self.engine.hub._all), 1)
 
     async def test_both_protocols(self) -> None:
         """HTTP/1.1 and HTTP/2 share the port, however the first bytes arrive."""
@@ -286,24 +286,24 @@ class BacklogTests(EtcdTestCase):
         for name, request in (("KV/Put", PUT), ("KV/Range", read)):
             found = await client.error(name, request)
             self.assertEqual(found, (8, "etcdserver: too many requests"))
-        self.assertEqual(self.gateway.applied, 4)
+        self.assertEqual(self.engine.applied, 4)
 
     async def test_many_responses(self) -> None:
         """The limit holds for reads that were requested together, but a write is confirmed."""
         client = await self.client_with_keys()
         self.patch(grpc, "RANGE_BYTES_MAX", 0)
-        self.gateway.holding = True
+        self.engine.holding = True
         reads = [client.open("KV/Range") for _ in range(3)]
         for stream in reads:
             client.send(stream, m.RangeRequest(b"a", b"d"), END_STREAM)
         write = client.open("KV/Put")
         client.send(write, PUT, END_STREAM)
-        while len(self.gateway.held) < 4:
+        while len(self.engine.held) < 4:
             await self.alive()
-        self.gateway.holding = False
-        self.gateway.release()
+        self.engine.holding = False
+        self.engine.release()
         self.assertEqual([(await client.ended(stream))[0] for stream in reads[1:]], [8, 8])
-        self.assertEqual(((await client.ended(write))[0], self.gateway.applied), (0, 4))
+        self.assertEqual(((await client.ended(write))[0], self.engine.applied), (0, 4))
 
 
 class HostileTests(EtcdTestCase):
@@ -339,7 +339,7 @@ class HostileTests(EtcdTestCase):
 
     async def test_too_many_calls(self) -> None:
         """Calls beyond the limit are refused, also if the client has cancelled the others."""
-        self.gateway.holding = True
+        self.engine.holding = True
         client = await self.grpc()
         for _ in range(20):
             stream = client.open("KV/Put")
@@ -347,9 +347,9 @@ class HostileTests(EtcdTestCase):
             client.write(frame(Kind.RST_STREAM, 0, stream, NUMBER.pack(8)))
         await client.raw.until(lambda received: len(client.of(Kind.RST_STREAM)) >= 12)
         self.assertEqual(set(client.of(Kind.RST_STREAM)), {NUMBER.pack(Reason.REFUSED_STREAM)})
-        self.assertEqual(len(self.gateway.held), 8)
-        self.gateway.holding = False
-        self.gateway.release()
+        self.assertEqual(len(self.engine.held), 8)
+        self.engine.holding = False
+        self.engine.release()
         await client.call("KV/Put", PUT, m.PutResponse)
 
     async def test_refused_calls(self) -> None:
@@ -376,11 +376,11 @@ class HostileTests(EtcdTestCase):
         for name, request in (("v3lockpb.Lock/Lock", lock), ("Watch/Watch", create)):
             stream = client.open(name)
             client.send(stream, request)
-            while not self.gateway.hub._all:
+            while not self.engine.hub._all:
                 await self.alive()
             client.write(frame(Kind.DATA, 0, stream, b"\0\0\0\0\1\x0a"))
             self.assertEqual((await client.ended(stream))[0], 3)
-            self.assertEqual(self.gateway.hub._all, {})
+            self.assertEqual(self.engine.hub._all, {})
 
     async def test_second_request(self) -> None:
         """A client cannot wait several times for a lock in one call."""
@@ -390,11 +390,11 @@ class HostileTests(EtcdTestCase):
         client.send(stream, lock)
         client.send(stream, lock)
         self.assertEqual((await client.ended(stream))[0], 12)
-        self.assertEqual(self.gateway.hub._all, {})
+        self.assertEqual(self.engine.hub._all, {})
 
     async def test_early_requests(self) -> None:
         """The requests of a watch that waits for a leader have a limited size."""
-        self.gateway.access.is_current, self.gateway.error = False, NoLeader()
+        self.engine.access.is_current, self.engine.error = False, NoLeader()
         client = await self.grpc()
         stream = client.open("Watch/Watch")
         message = b"\0" + (1 << 20).to_bytes(4) + bytes(1 << 20)
@@ -406,23 +406,23 @@ class HostileTests(EtcdTestCase):
 
     async def test_refused_watch(self) -> None:
         """An invalid request for a watch ends the call, also if the next one came with it."""
-        self.gateway.access.is_current, self.gateway.holding = False, True
+        self.engine.access.is_current, self.engine.holding = False, True
         client = await self.grpc()
         stream = client.open("Watch/Watch")
         for key in (b"a" * (KEY_BYTES_MAX + 1), b"a"):
             client.send(stream, m.WatchRequest(m.WatchCreateRequest(key)))
         client.write(frame(Kind.PING, 0, 0, bytes(8)))
         await client.raw.until(lambda received: bool(client.of(Kind.PING)))
-        self.gateway.access.is_current = True
-        self.gateway.release()
+        self.engine.access.is_current = True
+        self.engine.release()
         self.assertEqual((await client.ended(stream))[0], 3)
-        self.assertEqual(self.gateway.hub._all, {})
+        self.assertEqual(self.engine.hub._all, {})
 
     async def test_web_page(self) -> None:
         """Requests of other types, such as those of web pages, are refused."""
         client = await self.grpc()
         code, _ = await client.error("KV/Put", PUT, **{"content-type": "text/plain"})
-        self.assertEqual((code, self.gateway.applied), (2, 0))
+        self.assertEqual((code, self.engine.applied), (2, 0))
 
     async def test_idle(self) -> None:
         """A connection without calls is closed after a while; one with a watch is kept."""
@@ -452,5 +452,5 @@ class HostileTests(EtcdTestCase):
         for _ in range(45):
             self.clock.advance(1.0)
         await client.raw.until_closed()
-        while self.gateway.hub._all:
+        while self.engine.hub._all:
             await self.alive()

@@ -8,7 +8,7 @@ from typing import Any
 
 from tests.api.etcd.base import EtcdTestCase, b64
 from tests.support.commands import put
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from tests.support.http import RawClient
 from uring.api.etcd import calls
 from uring.auth import tokens
@@ -52,23 +52,23 @@ class KeyTests(EtcdTestCase):
 
     async def test_txn_revision(self) -> None:
         """A client that reads in a transaction and watches the next revisions misses nothing."""
-        query = FakeGateway.query
+        query = FakeEngine.query
 
         def query_before_a_change(
-            gateway: FakeGateway, queries: Any, done: Any, *options: Any
+            engine: FakeEngine, queries: Any, done: Any, *options: Any
         ) -> None:
             def answered(results: Any) -> None:
-                gateway.submit([put("a", "1")], lambda results: None)
+                engine.submit([put("a", "1")], lambda results: None)
                 done(results)
 
-            query(gateway, queries, answered, *options)
+            query(engine, queries, answered, *options)
 
-        self.patch(FakeGateway, "query", query_before_a_change)
+        self.patch(FakeEngine, "query", query_before_a_change)
         key = {"key": b64("a")}
         old, new = ({"request_range": each} for each in ({**key, "revision": 1}, key))
         found = await self.ask("kv/txn", {"success": [new, old]})
         self.assertEqual(found["header"]["revision"], "1")
-        self.assertGreater(self.gateway.position().revision, 1)
+        self.assertGreater(self.engine.position().revision, 1)
 
     async def test_delete_everything(self) -> None:
         """The range end of one zero byte stands for all keys from the first one on."""
@@ -149,14 +149,14 @@ class KeyTests(EtcdTestCase):
         """If there is no leader after a time, clients are told to try another node."""
         self.patch(calls, "ELECTION_SECONDS", 0.0)
         for error, text in ((NoLeader(), "no leader"), (OutcomeUnknown(), "request timed out")):
-            self.gateway.error = error
+            self.engine.error = error
             response = await self.request("POST", "/v3/kv/put", {"key": b64("a")})
             self.assertEqual((response.code, response.json()["code"]), (503, 14))
             self.assertEqual(response.json()["error"], f"etcdserver: {text}")
 
     async def test_unexpected_error(self) -> None:
         """An error in the node is logged, and the connection lives on."""
-        self.gateway.state = None  # type: ignore[assignment]
+        self.engine.state = None  # type: ignore[assignment]
         response = await self.request("POST", "/v3/kv/put", {"key": b64("a")})
         self.assertEqual((response.code, response.json()["code"]), (500, 13))
         self.assertEqual(len(self.flushLoggedErrors(AttributeError)), 1)
@@ -200,7 +200,7 @@ class NodeTests(EtcdTestCase):
         """A node is healthy if it can read."""
         response = await self.request("GET", "/health")
         self.assertEqual((response.code, response.json()["health"]), (200, "true"))
-        self.gateway.error = NoLeader("no leader")
+        self.engine.error = NoLeader("no leader")
         response = await self.request("GET", "/health")
         self.assertEqual(response.code, 503)
         self.assertEqual(response.json(), {"health": "false", "reason": "no leader"})
@@ -223,7 +223,7 @@ class TokenTests(EtcdTestCase):
             Token("a" * 16, tokens.digest("secret"), "admin"),
             Token("b" * 16, tokens.digest("secret"), "write", ("mine/",)),
         ):
-            await update(self.gateway, tokens.QUERY, partial(tokens.add, token=token))
+            await update(self.engine, tokens.QUERY, partial(tokens.add, token=token))
 
     async def test_login(self) -> None:
         """A token is the password, and gives its permissions to the calls that follow."""
@@ -287,11 +287,11 @@ class WatchTests(EtcdTestCase):
         """The watch of a client that has disconnected ends."""
         client = await self.watch(key=b64("a"))
         await self.responses(client, 1)
-        self.assertEqual(len(self.gateway.hub._all), 1)
+        self.assertEqual(len(self.engine.hub._all), 1)
         assert client.transport is not None
         client.transport.loseConnection()
         await client.until_closed()
-        while self.gateway.hub._all:
+        while self.engine.hub._all:
             await self.alive()
 
     async def test_keepalive(self) -> None:
@@ -303,23 +303,23 @@ class WatchTests(EtcdTestCase):
 
     async def test_disconnected_early(self) -> None:
         """No watch begins for a client that has disconnected while the node was catching up."""
-        self.gateway.access.is_current, self.gateway.holding = False, True
+        self.engine.access.is_current, self.engine.holding = False, True
         client = await self.watch(key=b64("a"))
-        while not self.gateway.held:
+        while not self.engine.held:
             await self.alive()
         (channel,) = (each for each in self.site.channels if each.requests)
         assert client.transport is not None
         client.transport.loseConnection()
         while channel in self.site.channels:
             await self.alive()
-        self.gateway.access.is_current = True
-        self.gateway.release()
-        self.assertEqual(self.gateway.hub._all, {})
+        self.engine.access.is_current = True
+        self.engine.release()
+        self.assertEqual(self.engine.hub._all, {})
 
     async def test_node_stops(self) -> None:
         """At the end of the node, the stream ends with an error that makes clients reconnect."""
         client = await self.watch(key=b64("a"))
         await self.responses(client, 1)
-        self.gateway.hub.stop()
+        self.engine.hub.stop()
         error = (await self.responses(client, 2))[1]["error"]
         self.assertEqual((error["grpc_code"], error["http_code"]), (14, 503))

@@ -32,19 +32,19 @@ class SystemKeyTests(EtcdTestCase):
             self.assertEqual(await self.codes(f"\0uring/{name}"), {7}, name)
         client = await self.grpc()
         self.assertEqual((await client.error("KV/Put", m.PutRequest(b"\0uring/auth")))[0], 7)
-        self.assertEqual(list(self.gateway.state.iterate(b"s")), [])
+        self.assertEqual(list(self.engine.state.iterate(b"s")), [])
 
     async def test_rings_need_an_admin(self):
         for number, role in enumerate(("admin", "write")):
             token = tokens.Token(f"{number:016}", tokens.digest("s"), role)
-            await update(self.gateway, tokens.QUERY, partial(tokens.add, token=token))
+            await update(self.engine, tokens.QUERY, partial(tokens.add, token=token))
         self.assertEqual(await self.codes(RING + "a", Authorization=f"{0:016}.s"), {0})
         self.assertEqual(await self.codes(RING + "a", Authorization=f"{1:016}.s"), {7})
         client, request = await self.grpc(), m.PutRequest(f"{RING}a".encode())
         self.assertEqual((await client.error("KV/Put", request, token=f"{1:016}.s"))[0], 7)
 
     async def test_range_ends_with_the_rings(self):
-        await write(self.gateway, Put(b"sring/a", b""), Put(b"sz", b""))
+        await write(self.engine, Put(b"sring/a", b""), Put(b"sz", b""))
         for end in ("\0", "z", "\0uring0"):
             found = await self.ask("kv/range", {"key": b64(RING), "range_end": b64(end)})
             self.assertEqual([each["key"] for each in found["kvs"]], [b64(RING + "a")])
@@ -60,7 +60,7 @@ class SizeTests(EtcdTestCase):
 
     async def test_write_is_never_refused_afterwards(self):
         """Without a budget, as in cluster version 1, a range may be incomplete instead."""
-        await write(self.gateway, put("a", "x" * 100), put("b", "x" * 100))
+        await write(self.engine, put("a", "x" * 100), put("b", "x" * 100))
         self.patch(keys, "RANGE_BYTES_MAX", 150)
         everything = {"request_range": {"key": b64("a"), "range_end": b64("\0")}}
         found = await self.ask("kv/txn", {"success": [everything]})
@@ -70,7 +70,7 @@ class SizeTests(EtcdTestCase):
 
     async def test_response_in_pieces(self):
         """The pieces, with pauses between them, make the same response as one piece."""
-        await write(self.gateway, *(put(key, key) for key in "abcdefg"))
+        await write(self.engine, *(put(key, key) for key in "abcdefg"))
         client, everything = await self.grpc(), m.RangeRequest(b"a", b"\0")
         request = m.TxnRequest(success=(m.RequestOp(request_range=everything),) * 2)
         as_json = {"success": [{"request_range": {"key": b64("a"), "range_end": b64("\0")}}] * 2}

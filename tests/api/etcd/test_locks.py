@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.api.etcd.base import EtcdTestCase, b64
 from tests.api.etcd.test_watch import FakeStream
 from tests.support.commands import get
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from uring.api.etcd import locks
 from uring.api.etcd.errors import EtcdError
 from uring.api.etcd.lease import revoke
@@ -24,9 +24,9 @@ from uring.keyspace.commands import Grant, Revoke
 class LockTestCase(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
-        self.gateway = FakeGateway(clock=self.clock)
+        self.engine = FakeEngine(clock=self.clock)
         for lease in (7, 8, 9):
-            self.result(write(self.gateway, Grant(10_000, lease)))
+            self.result(write(self.engine, Grant(10_000, lease)))
 
     def result(self, call: Any) -> Any:
         return self.successResultOf(Deferred.fromCoroutine(call))
@@ -36,7 +36,7 @@ class LockTestCase(SynchronousTestCase):
 
     def lock(self, lease: int) -> Deferred[m.LockResponse]:
         request = m.LockRequest(b"jobs", lease)
-        return Deferred.fromCoroutine(locks.lock(self.gateway, request))
+        return Deferred.fromCoroutine(locks.lock(self.engine, request))
 
     def settle(self) -> None:
         """Let the hub send what it has."""
@@ -52,7 +52,7 @@ class LockTests(LockTestCase):
         for key, waiting in ((b"jobs/7", second), (b"jobs/8", third)):
             self.settle()
             self.assertNoResult(waiting)
-            self.result(locks.unlock(self.gateway, m.UnlockRequest(key)))
+            self.result(locks.unlock(self.engine, m.UnlockRequest(key)))
             self.settle()
             self.successResultOf(waiting)
 
@@ -62,26 +62,26 @@ class LockTests(LockTestCase):
         waiting = self.lock(8)
         waiting.cancel()
         self.failureResultOf(waiting, CancelledError)
-        self.assertEqual(self.result(read(self.gateway, get("jobs/8")))[0].items, ())
-        self.assertEqual(len(self.gateway.hub._all), 0)
+        self.assertEqual(self.result(read(self.engine, get("jobs/8")))[0].items, ())
+        self.assertEqual(len(self.engine.hub._all), 0)
 
     def test_reconnected(self) -> None:
         """A client gets the lock although the node notices late that its first request is over."""
         self.lock(7)
         lost, again = self.lock(8), self.lock(8)
-        self.result(locks.unlock(self.gateway, m.UnlockRequest(b"jobs/7")))
+        self.result(locks.unlock(self.engine, m.UnlockRequest(b"jobs/7")))
         lost.cancel()
         self.failureResultOf(lost, CancelledError)
         self.settle()
         self.successResultOf(again)
-        self.assertEqual(len(self.result(read(self.gateway, get("jobs/8")))[0].items), 1)
+        self.assertEqual(len(self.result(read(self.engine, get("jobs/8")))[0].items), 1)
 
     def test_lease(self) -> None:
         """A lease is needed for as long as the client waits; without one, the client gets one."""
         self.assertIn("lease not found", str(self.failureResultOf(self.lock(6), EtcdError).value))
         self.lock(7)
         waiting = self.lock(8)
-        self.result(write(self.gateway, Revoke(8), Revoke(7)))
+        self.result(write(self.engine, Revoke(8), Revoke(7)))
         self.settle()
         self.assertIn("lease not found", str(self.failureResultOf(waiting, EtcdError).value))
         self.successResultOf(self.lock(0))
@@ -90,62 +90,62 @@ class LockTests(LockTestCase):
         """A client that waits keeps its place while there is no leader."""
         first = self.successResultOf(self.lock(7))
         second = self.lock(8)
-        access, self.gateway.error = self.gateway.access, NoLeader()
+        access, self.engine.error = self.engine.access, NoLeader()
         access.is_current = False
-        self.gateway.hub.end(NoLeader())
+        self.engine.hub.end(NoLeader())
         third = self.lock(9)
         access.is_current = False
         self.assertNoResult(second)
-        access.is_current, self.gateway.error = True, None
+        access.is_current, self.engine.error = True, None
         access.is_current = True
-        self.result(locks.unlock(self.gateway, m.UnlockRequest(first.key)))
+        self.result(locks.unlock(self.engine, m.UnlockRequest(first.key)))
         self.settle()
         self.successResultOf(second)
         self.assertNoResult(third)
 
     def test_unknown_outcome(self) -> None:
         """A client whose key was perhaps stored stores it again."""
-        self.gateway.error = OutcomeUnknown()
+        self.engine.error = OutcomeUnknown()
         lock = self.lock(7)
-        self.gateway.error = None
-        self.gateway.access.is_current = True
+        self.engine.error = None
+        self.engine.access.is_current = True
         self.successResultOf(lock)
 
     def test_failure(self) -> None:
         """After another error, the key of the client is deleted."""
         self.lock(7)
         waiting = self.lock(8)
-        self.gateway.hub.end(Unauthorized())
+        self.engine.hub.end(Unauthorized())
         self.failureResultOf(waiting, Unauthorized)
-        self.assertEqual(self.result(read(self.gateway, get("jobs/8")))[0].items, ())
+        self.assertEqual(self.result(read(self.engine, get("jobs/8")))[0].items, ())
 
     def test_refused_again(self) -> None:
         """A client keeps its lock if it asks for it again, and this is refused."""
         self.successResultOf(self.lock(7))
-        self.gateway.error = DiskFull()
+        self.engine.error = DiskFull()
         again = self.lock(7)
         self.failureResultOf(again, DiskFull)
-        self.gateway.error = None
-        self.assertEqual(len(self.result(read(self.gateway, get("jobs/7")))[0].items), 1)
+        self.engine.error = None
+        self.assertEqual(len(self.result(read(self.engine, get("jobs/7")))[0].items), 1)
 
 
 class ElectionTests(LockTestCase):
     def campaign(self, lease: int, value: bytes) -> Deferred[m.CampaignResponse]:
         request = m.CampaignRequest(b"boss", lease, value)
-        return Deferred.fromCoroutine(locks.campaign(self.gateway, request))
+        return Deferred.fromCoroutine(locks.campaign(self.engine, request))
 
     def test_leader(self) -> None:
         """The leader can change its value and resign; then the next candidate leads."""
         request = m.LeaderRequest(b"boss")
-        self.assertEqual(self.error(locks.leader(self.gateway, request)), "election: no leader")
+        self.assertEqual(self.error(locks.leader(self.engine, request)), "election: no leader")
         leader = self.successResultOf(self.campaign(7, b"a")).leader
         waiting = self.campaign(8, b"b")
-        self.result(locks.proclaim(self.gateway, m.ProclaimRequest(leader, b"c")))
-        self.assertEqual(self.result(locks.leader(self.gateway, request)).kv.value, b"c")
-        self.result(locks.resign(self.gateway, m.ResignRequest(leader)))
+        self.result(locks.proclaim(self.engine, m.ProclaimRequest(leader, b"c")))
+        self.assertEqual(self.result(locks.leader(self.engine, request)).kv.value, b"c")
+        self.result(locks.resign(self.engine, m.ResignRequest(leader)))
         self.settle()
         self.successResultOf(waiting)
-        proclaimed = locks.proclaim(self.gateway, m.ProclaimRequest(leader, b"d"))
+        proclaimed = locks.proclaim(self.engine, m.ProclaimRequest(leader, b"d"))
         self.assertEqual(self.error(proclaimed), "election: not leader")
 
     def test_revisions(self) -> None:
@@ -153,40 +153,40 @@ class ElectionTests(LockTestCase):
         leader = self.successResultOf(self.campaign(7, b"a")).leader
         self.campaign(8, b"b")
         self.campaign(9, b"c")
-        self.gateway.holding = True
+        self.engine.holding = True
         calls = [
-            locks.proclaim(self.gateway, m.ProclaimRequest(leader, b"d")),
-            locks.resign(self.gateway, m.ResignRequest(leader)),
-            locks.unlock(self.gateway, m.UnlockRequest(b"boss/8")),
-            revoke(self.gateway, m.LeaseRequest(9)),
+            locks.proclaim(self.engine, m.ProclaimRequest(leader, b"d")),
+            locks.resign(self.engine, m.ResignRequest(leader)),
+            locks.unlock(self.engine, m.UnlockRequest(b"boss/8")),
+            revoke(self.engine, m.LeaseRequest(9)),
         ]
         responses = [Deferred.fromCoroutine(call) for call in calls]
-        self.gateway.release()
+        self.engine.release()
         headers = [self.successResultOf(each).header for each in responses]
         self.assertEqual([each and each.revision for each in headers], [5, 6, 7, 8])
 
     def test_observe(self) -> None:
         """An observer gets each leader, but only while it reads."""
         stream = FakeStream()
-        observer = locks.LeaderStream(self.gateway, stream)
+        observer = locks.LeaderStream(self.engine, stream)
         observer.received(m.LeaderRequest(b"boss"))
         leader = self.successResultOf(self.campaign(7, b"a")).leader
         self.settle()
         stream.full = True
         self.campaign(8, b"b")
-        self.result(locks.resign(self.gateway, m.ResignRequest(leader)))
+        self.result(locks.resign(self.engine, m.ResignRequest(leader)))
         self.settle()
         self.assertEqual([each.kv.value for each in stream.sent], [b"a"])
         stream.full = False
         observer.resumed()
         self.assertEqual([each.kv.value for each in stream.sent], [b"a", b"b"])
-        self.gateway.hub.end(NoLeader())
-        self.gateway.access.is_current = True
+        self.engine.hub.end(NoLeader())
+        self.engine.access.is_current = True
         self.campaign(8, b"c")
         self.settle()
         self.assertEqual([each.kv.value for each in stream.sent], [b"a", b"b", b"c"])
         observer.closed()
-        self.assertEqual(len(self.gateway.hub._all), 0)
+        self.assertEqual(len(self.engine.hub._all), 0)
 
 
 class ConnectionTests(EtcdTestCase):

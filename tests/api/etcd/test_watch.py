@@ -10,7 +10,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import delete, put
-from tests.support.gateway import FakeGateway
+from tests.support.fake_engine import FakeEngine
 from uring.api.etcd.calls import receive
 from uring.api.etcd.errors import EtcdError
 from uring.api.etcd.watch import NO_WATCH, PROGRESS_SECONDS, WATCHES_MAX, WatchStream
@@ -47,12 +47,12 @@ class FakeStream:
 class WatchTestCase(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
-        self.gateway = FakeGateway(clock=self.clock)
+        self.engine = FakeEngine(clock=self.clock)
         self.stream = FakeStream()
-        self.watches = WatchStream(self.gateway, self.stream)
+        self.watches = WatchStream(self.engine, self.stream)
 
     def submit(self, *commands: Any) -> None:
-        self.successResultOf(Deferred.fromCoroutine(write(self.gateway, *commands)))
+        self.successResultOf(Deferred.fromCoroutine(write(self.engine, *commands)))
 
     def create(self, key: bytes = b"a", end: bytes = b"", **more: Any) -> WatchResponse:
         """Create a watch, and return the response."""
@@ -183,7 +183,7 @@ class StartTests(WatchTestCase):
         self.create(b"\0", b"\0")
         large = tuple(put(key, "x" * 500_000) for key in "abc")
         commands: list[Command] = [put("a", "1"), put("b", "1"), Txn((), large), put("a", "2")]
-        self.gateway._apply(commands, lambda results: None)
+        self.engine._apply(commands, lambda results: None)
         responses = self.taken()
         found = [(each.header.revision, len(each.events)) for each in responses if each.header]
         self.assertEqual(found, [(3, 2), (4, 3), (5, 1)])
@@ -224,7 +224,7 @@ class StreamTests(WatchTestCase):
         assert response.header is not None
         self.assertEqual((response.watch_id, response.header.revision), (NO_WATCH, 2))
         self.clock.advance(PROGRESS_SECONDS)
-        self.gateway.hub.sweep()
+        self.engine.hub.sweep()
         (response,) = self.taken()
         self.assertEqual((response.watch_id, response.events), (0, ()))
 
@@ -234,7 +234,7 @@ class StreamTests(WatchTestCase):
         self.clock.advance(PROGRESS_SECONDS / 2)
         self.submit(put("ab", "1"))
         self.clock.advance(PROGRESS_SECONDS / 2)
-        self.gateway.hub.sweep()
+        self.engine.hub.sweep()
         self.assertEqual(len(self.taken()), 1)
 
     def test_progress_of_a_slow_watch(self) -> None:
@@ -273,29 +273,29 @@ class StreamTests(WatchTestCase):
         self.stream.full = True
         self.submit(put("a", "1"))
         self.clock.advance(STALL_SECONDS + 1)
-        self.gateway.hub.sweep()
+        self.engine.hub.sweep()
         self.assertIsNotNone(self.stream.error)
-        self.assertEqual(self.gateway.hub._all, {})
+        self.assertEqual(self.engine.hub._all, {})
 
     def test_unavailable(self) -> None:
         """If the node cannot serve another watch, the stream ends with all its watches."""
         self.create()
-        self.gateway.stopping = True
+        self.engine.stopping = True
         receive(self.watches, self.stream, WatchRequest(WatchCreateRequest(b"b")))
         assert self.stream.error is not None
         self.assertEqual(self.stream.error.code, 14)
-        self.assertEqual(self.gateway.hub._all, {})
+        self.assertEqual(self.engine.hub._all, {})
 
     def test_close(self) -> None:
         """All watches end with their stream."""
         self.create()
         self.watches.closed()
-        self.assertEqual(self.gateway.hub._all, {})
+        self.assertEqual(self.engine.hub._all, {})
 
     def test_ended_by_the_node(self) -> None:
         """If the node ends a watch, the stream ends, so that the client starts it again."""
         self.create()
-        self.gateway.hub.stop()
+        self.engine.hub.stop()
         assert self.stream.error is not None
         self.assertEqual(self.stream.error.code, 14)
 
@@ -303,16 +303,16 @@ class StreamTests(WatchTestCase):
 class NoLeaderTests(WatchTestCase):
     def setUp(self) -> None:
         super().setUp()
-        access = self.gateway.access
-        self.gateway.hub.refusal = lambda: None if access.is_current else NoLeader()
+        access = self.engine.access
+        self.engine.hub.refusal = lambda: None if access.is_current else NoLeader()
 
     def lose_leader(self) -> None:
-        self.gateway.access.is_current = False
+        self.engine.access.is_current = False
         self.clock.advance(1.0)
-        self.gateway.hub.sweep()
+        self.engine.hub.sweep()
 
     def tick(self, is_current: bool) -> None:
-        self.gateway.access.is_current = is_current
+        self.engine.access.is_current = is_current
 
     def test_running(self) -> None:
         """A watch sends nothing while there is no leader, and then continues without a gap."""
@@ -382,13 +382,13 @@ class NoLeaderTests(WatchTestCase):
         self.watches.received(WatchRequest(cancel_request=WatchCancelRequest(0)))
         self.watches.closed()
         self.tick(True)
-        self.assertEqual(self.gateway.hub._all, {})
+        self.assertEqual(self.engine.hub._all, {})
 
     def test_removed_member(self) -> None:
         """The stream ends if the node turns out to be no member any more."""
         self.create()
         self.lose_leader()
-        self.gateway.known.clear()
+        self.engine.known.clear()
         self.tick(False)
         assert self.stream.error is not None
         self.assertEqual(self.stream.error.code, 14)
@@ -400,7 +400,7 @@ class NoLeaderTests(WatchTestCase):
         self.lose_leader()
         self.tick(False)
         self.assertIsNone(self.stream.error)
-        self.gateway.silent_elections = 3
+        self.engine.silent_elections = 3
         self.tick(False)
         assert self.stream.error is not None
         self.assertEqual(self.stream.error.code, 14)

@@ -48,9 +48,9 @@ def wants_page(request: Request) -> bool:
     return any(b"text/html" in value for value in accepted)
 
 
-def page(request: Request, gateway: Engine) -> bytes:
+def page(request: Request, engine: Engine) -> bytes:
     """Respond with the page; its title is the name of the cluster."""
-    title = escape(gateway.status()["cluster_name"] or "uring").encode()
+    title = escape(engine.status()["cluster_name"] or "uring").encode()
     body = _asset("index.html").replace(b"<title></title>", b"<title>%b</title>" % title)
     return _respond(request, b"text/html; charset=utf-8", body)
 
@@ -68,7 +68,7 @@ class Dashboard(Routes):
 
     @app.route("/dashboard", methods=["GET"])
     def dashboard(self, request: Request) -> bytes:
-        return page(request, self.gateway)
+        return page(request, self.engine)
 
     @app.route("/dashboard/<name>", methods=["GET"])
     def asset(self, request: Request, name: str) -> bytes:

@@ -31,13 +31,13 @@ class Login:
 
     async def catch_up(self) -> None:
         """Wait if this node may not know the newest tokens.  Raises Unavailable."""
-        gateway = self.authenticator.gateway
-        if not gateway.is_current():
-            await gateway.catch_up()
+        engine = self.authenticator.engine
+        if not engine.is_current():
+            await engine.catch_up()
 
     def engine(self, token: str) -> Guard:
         """Return the engine with the permissions of ``token``.  Raises EtcdError and UringError."""
-        if not self.authenticator.gateway.access.required:
+        if not self.authenticator.engine.access.required:
             return self.authenticator.anonymous.guard
         if not token:
             raise errors.NO_USER
@@ -45,8 +45,8 @@ class Login:
 
     def authenticate(self, request: AuthenticateRequest) -> AuthenticateResponse:
         """Check the password, which is a token, and return it.  Raises EtcdError and UringError."""
-        gateway = self.authenticator.gateway
-        if not gateway.access.required:
+        engine = self.authenticator.engine
+        if not engine.access.required:
             raise errors.AUTH_NOT_ENABLED
         if not request.name:
             raise errors.NO_USER
@@ -54,7 +54,7 @@ class Login:
             self.authenticator.authenticate(request.password, self.address)
         except Unauthorized:
             raise errors.WRONG_PASSWORD from None
-        return AuthenticateResponse(header(gateway), request.password)
+        return AuthenticateResponse(header(engine), request.password)
 
 
 async def status(engine: Engine, request: Empty) -> AuthStatusResponse:

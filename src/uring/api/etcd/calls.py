@@ -43,7 +43,7 @@ async def respond(
                 raise translate(error) from None
         except Exception as error:
             raise translate(error) from None
-        await login.authenticator.gateway.access.next_update()
+        await login.authenticator.engine.access.next_update()
         if not is_waiting(clock.seconds() - began):
             raise NO_LEADER
 
@@ -51,7 +51,7 @@ async def respond(
 async def open_stream(login: Login, token: str, method: Method, stream: Stream) -> Receiver:
     """Start a call whose responses do not answer single requests.  Raises EtcdError."""
     try:
-        await until_served(login.authenticator.gateway, login.catch_up, stream.needs_leader)
+        await until_served(login.authenticator.engine, login.catch_up, stream.needs_leader)
         assert method.open is not None
         return method.open(login.engine(token), stream)
     except CancelledError:

@@ -162,7 +162,7 @@ class GrpcCall(Stream):
             return
         self._check_unsent()
         call = self._method.call
-        is_current = self._login.authenticator.gateway.is_current
+        is_current = self._login.authenticator.engine.is_current
         if isinstance(call, SingleCommand) and call.is_plain(request) and is_current():
             self._submit(call, request)
         else:

@@ -1,4 +1,4 @@
-"""The JSON form of etcd's API over HTTP/1.1, with the paths of etcd's own gateway."""
+"""The JSON form of etcd's API over HTTP/1.1, with the paths of etcd's own engine."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ class JsonRequest(UringRequest):
     async def _health(self) -> None:
         status, reason = 200, ""
         try:
-            await self.channel.site.gateway.catch_up()
+            await self.channel.site.engine.catch_up()
         except UringError as error:
             status, reason = 503, str(error)
         is_healthy = "false" if reason else "true"

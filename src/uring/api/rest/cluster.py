@@ -128,7 +128,7 @@ class ClusterRoutes(Routes):
 
     @app.route("/leader/<member>", methods=["POST"])
     async def transfer_leadership(self, request: Request, member: str) -> bytes:
-        await shielded(members.TransferLeader(parse_id(member)).apply(self.gateway))
+        await shielded(members.TransferLeader(parse_id(member)).apply(self.engine))
         return as_json(request, 200, {"leader": int(member)})
 
     @app.route("/tokens", methods=["POST"])
@@ -168,13 +168,13 @@ class ClusterRoutes(Routes):
         return tokens.load(await self.query(request, tokens.QUERY))
 
     def change_tokens(self, change: Callable[[RangeResult], Txn]) -> Deferred[Any]:
-        return shielded(Deferred.fromCoroutine(update(self.gateway, tokens.QUERY, change)))
+        return shielded(Deferred.fromCoroutine(update(self.engine, tokens.QUERY, change)))
 
     @app.route("/backup", methods=["GET"])
     async def backup(self, request: Request) -> bytes:
         # The backup contains everything that was acknowledged before the request.
-        await shielded(self.gateway.catch_up())
-        source = self.gateway.begin_backup()
+        await shielded(self.engine.catch_up())
+        source = self.engine.begin_backup()
         request.setHeader(b"Content-Type", replies.BYTES)
         request.setHeader(b"Content-Disposition", b'attachment; filename="uring.backup"')
         return await BackupProducer(request, source).start()

@@ -69,9 +69,9 @@ class CasBody(Arguments, frozen=True):
 class Keys(Resource):
     isLeaf = True
 
-    def __init__(self, gateway: Engine) -> None:
+    def __init__(self, engine: Engine) -> None:
         super().__init__()
-        self.gateway = gateway
+        self.engine = engine
 
     def render(self, request: Any) -> Any:
         method = b"GET" if request.method == b"HEAD" else request.method
@@ -144,7 +144,7 @@ class Keys(Resource):
                 respond(_present(found.items[0], parameters, headers))
 
         query = Range(key, revision=parameters.revision)
-        self.gateway.query([query], done, parameters.is_stale())
+        self.engine.query([query], done, parameters.is_stale())
 
     def _post(self, key: bytes, body: bytes, conditions: Conditions, respond: Respond) -> None:
         value = decode(body, PutBody).value
@@ -197,7 +197,7 @@ class Keys(Resource):
             else:
                 respond(replies.refused(replies.to_error(result)))
 
-        self.gateway.submit([conditions.command(op)], done)
+        self.engine.submit([conditions.command(op)], done)
 
     def _cas(
         self, key: bytes, body: bytes, is_old: bool, conditions: Conditions, respond: Respond
@@ -222,7 +222,7 @@ class Keys(Resource):
             else:
                 respond(replies.refused(error, key=swap.key, value=value))
 
-        self.gateway.submit([repeatable(command, conditions.idempotency_key)], done)
+        self.engine.submit([repeatable(command, conditions.idempotency_key)], done)
 
 
 def _present(found: KeyValue, parameters: GetParameters, headers: Headers | None) -> Response:

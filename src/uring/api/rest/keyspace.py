@@ -62,7 +62,7 @@ class KeyspaceRoutes(Routes):
             len(texts), self.limits.batch_answer_bytes, done, with_rids=False
         )
         session = Session(
-            self.gateway, self.limits, "", send=lambda reply: None, set_busy=lambda is_busy: None
+            self.engine, self.limits, "", send=lambda reply: None, set_busy=lambda is_busy: None
         )
         session.run_list(texts, {**_COMMANDS, "Get": _StaleGet} if is_stale else _COMMANDS, batch)
         return answer
@@ -76,7 +76,7 @@ class KeyspaceRoutes(Routes):
                 "If-None-Match out"
             )
         txn = body(request, kv.TxnBody)
-        (result,) = await write(self.gateway, repeatable(txn.request(), conditions.idempotency_key))
+        (result,) = await write(self.engine, repeatable(txn.request(), conditions.idempotency_key))
         if txn.size(result) <= replies.PIECES_BYTES:
             return respond(request, txn.outcome(result))
         clock, pieces = request.channel.site.clock, []
@@ -108,7 +108,7 @@ class KeyspaceRoutes(Routes):
             name = locks[0].key.rpartition(b"/")[0]
             value = locks[0].value[:LOCK_VALUE_BYTES].decode(errors="replace")
             lock = {"name": text_or_bytes(name), "token": locks[0].create_revision, "value": value}
-        seconds, is_exact = self.gateway.held_since(holder.lease.id, name)
+        seconds, is_exact = self.engine.held_since(holder.lease.id, name)
         return {
             **kv.lease_to_json(holder.lease),
             "seconds": round(seconds, 3),

@@ -63,12 +63,12 @@ _GAUGES = {
 
 @define(eq=False)
 class NodeCollector(Collector):
-    gateway: Engine
+    engine: Engine
     counts: Callable[[], tuple[int, int]]
     bounds: Mapping[str, float]
 
     def collect(self) -> Iterator[core.Metric]:
-        status, gauges = self.gateway.status(), self.gateway.gauges()
+        status, gauges = self.engine.status(), self.engine.gauges()
         gauges["connections"], gauges["websockets"] = self.counts()
         yield core.InfoMetricFamily("uring", "The node", {"version": str(status["version"])})
         for name, text in _GAUGES.items():
@@ -83,9 +83,9 @@ class NodeCollector(Collector):
         yield from self._partitions()
 
     def _partitions(self) -> Iterator[core.Metric]:
-        vnodes = self.gateway.measures.unserved_vnodes
+        vnodes = self.engine.measures.unserved_vnodes
         yield _gauge("ring_vnodes_unserved", "Vnodes whose worker has ended; leader only", vnodes)
-        found = self.gateway.measures.partitions
+        found = self.engine.measures.partitions
         texts = {
             "partitions": "Partitions, by name; only the leader has these metrics",
             "partition_workers": "Workers that share partitions",
@@ -95,7 +95,7 @@ class NodeCollector(Collector):
             yield _labelled(name, text, "name", {key: found[key][place] for key in sorted(found)})
 
     def _measures(self) -> Iterator[core.Metric]:
-        measures = self.gateway.measures
+        measures = self.engine.measures
         for field, (name, text) in _COUNTERS.items():
             yield core.CounterMetricFamily(f"uring_{name}", text, getattr(measures, field))
         for field, (name, text) in _HISTOGRAMS.items():
@@ -107,7 +107,7 @@ class NodeCollector(Collector):
         yield _labelled("http_answers", "HTTP answers", "code", answers, kind)
 
     def _peers(self) -> Iterator[core.Metric]:
-        peers = {str(peer["id"]): peer for peer in self.gateway.cluster()[: 64 + 1]}
+        peers = {str(peer["id"]): peer for peer in self.engine.cluster()[: 64 + 1]}
 
         def labelled(name: str, text: str, key: str, unit: float = 1) -> core.Metric:
             values = {peer_id: peer.get(key, 0) * unit for peer_id, peer in peers.items()}
@@ -164,11 +164,11 @@ def _histogram(name: str, text: str, histogram: Histogram) -> core.Metric:
 
 
 def make_registry(
-    gateway: Engine, counts: Callable[[], tuple[int, int]], bounds: Mapping[str, float]
+    engine: Engine, counts: Callable[[], tuple[int, int]], bounds: Mapping[str, float]
 ) -> CollectorRegistry:
     """Return the metrics of the node, its process and its garbage collector."""
     registry = CollectorRegistry(auto_describe=False)
-    registry.register(NodeCollector(gateway, counts, bounds))
+    registry.register(NodeCollector(engine, counts, bounds))
     ProcessCollector(registry=registry)
     GCCollector(registry=registry)
     return registry

@@ -91,13 +91,13 @@ class Rest(KeyspaceRoutes, RingRoutes, ClusterRoutes, Dashboard):
     @app.route("/", methods=["GET"])
     def root(self, request: Request) -> bytes:
         if wants_page(request):
-            return page(request, self.gateway)
+            return page(request, self.engine)
         paths = ["/status", "/kv/{key}", "/mring"]
         return as_json(request, 200, {"name": "uring", "version": self.version, "see": paths})
 
     @app.route("/status", methods=["GET"])
     def status(self, request: Request) -> bytes:
-        return as_json(request, 200, self.gateway.status())
+        return as_json(request, 200, self.engine.status())
 
     @app.route("/version", methods=["GET"])
     def show_version(self, request: Request) -> bytes:
@@ -105,17 +105,17 @@ class Rest(KeyspaceRoutes, RingRoutes, ClusterRoutes, Dashboard):
 
     @app.route("/cluster", methods=["GET"])
     def cluster(self, request: Request) -> bytes:
-        return as_json(request, 200, self.gateway.cluster())
+        return as_json(request, 200, self.engine.cluster())
 
     @app.route("/cluster/timeline", methods=["GET"])
     def timeline(self, request: Request) -> bytes:
         last = parse_query(request.uri, PeriodParameters).last
-        return as_json(request, 200, self.gateway.history(last))
+        return as_json(request, 200, self.engine.history(last))
 
     @app.route("/warnings", methods=["GET"])
     def warnings(self, request: Request) -> bytes:
         last = parse_query(request.uri, PeriodParameters).last
-        return as_json(request, 200, self.gateway.warnings(last))
+        return as_json(request, 200, self.engine.warnings(last))
 
     @app.route("/cluster/findings", methods=["GET"])
     def findings(self, request: Request) -> bytes:
@@ -124,28 +124,28 @@ class Rest(KeyspaceRoutes, RingRoutes, ClusterRoutes, Dashboard):
         from uring.diagnosis.conclusions import diagnose_from_node
 
         scheme = SECURE if request.isSecure() else ""
-        found = diagnose_from_node(self.gateway.status(), self.gateway.cluster(), scheme)
+        found = diagnose_from_node(self.engine.status(), self.engine.cluster(), scheme)
         data = {"healthy": not found, "findings": [each.json() for each in found]}
         return as_json(request, 200, data)
 
     @app.route("/disk/probe", methods=["POST"])
     async def probe_disk(self, request: Request) -> bytes:
-        return as_json(request, 200, await shielded(self.gateway.probe_disk()))
+        return as_json(request, 200, await shielded(self.engine.probe_disk()))
 
     @app.route("/metrics", methods=["GET"])
     async def metrics(self, request: Request) -> bytes:
         if self._registry is None:
-            self._registry = make_registry(self.gateway, lambda: self.counts(), self.bounds)
+            self._registry = make_registry(self.engine, lambda: self.counts(), self.bounds)
         schedules = ScheduleCollector(await self._measured_schedules())
         text = generate_latest(self._registry) + generate_latest(schedules)
         return sized(request, CONTENT_TYPE, text)
 
     async def _measured_schedules(self) -> list[dict[str, Any]]:
         """Return the schedules on the leader, or with etcd; a follower might have to wait."""
-        status = self.gateway.status()
+        status = self.engine.status()
         if status["role"] in ("Leader", "Gateway") and not status["unavailable"]:
             with suppress(UringError):  # the token has prefixes, for example
-                (keys,) = await read(self.gateway, schedule_views.KEYS, stale=True)
+                (keys,) = await read(self.engine, schedule_views.KEYS, stale=True)
                 return await self.view_schedules(keys.items)
         return []
 
@@ -155,8 +155,8 @@ class Rest(KeyspaceRoutes, RingRoutes, ClusterRoutes, Dashboard):
 
     @app.route("/readyz", methods=["GET"])
     def readyz(self, request: Request) -> bytes:
-        free = self.gateway.gauges()["disk_free_bytes"]
-        return self._health(request, ready(self.gateway.status(), free))
+        free = self.engine.gauges()["disk_free_bytes"]
+        return self._health(request, ready(self.engine.status(), free))
 
     def _health(self, request: Request, checks: Checks) -> bytes:
         """Respond with a line for each failed check, or for each one if the client wants that."""
@@ -182,7 +182,7 @@ class Rest(KeyspaceRoutes, RingRoutes, ClusterRoutes, Dashboard):
 
     @app.route("/watch", methods=["GET"])
     def watch(self, request: Request) -> Deferred[bytes] | bytes:
-        return serve_events(request, self.gateway)
+        return serve_events(request, self.engine)
 
     # -- errors ----------------------------------------------------------------------------------
 

@@ -31,13 +31,13 @@ class RingRoutes(Routes):
 
     def view(self, request: Request, view: ring.View) -> Deferred[Outcome]:
         is_stale = parse_query(request.uri, ReadParameters).is_stale()
-        return shielded(Deferred.fromCoroutine(view.run(self.gateway, is_stale)))
+        return shielded(Deferred.fromCoroutine(view.run(self.engine, is_stale)))
 
     @app.route("/partitions", methods=["GET"])
     async def partitions(self, request: Request) -> bytes:
         keys = await self.query(request, Range(PREFIX, after(PREFIX)))
         now = time.time()
-        found = await self.gateway.compute(lambda: partition_views.view_all(keys.items, now))
+        found = await self.engine.compute(lambda: partition_views.view_all(keys.items, now))
         return as_json(request, 200, found)
 
     @app.route("/schedules", methods=["GET"])
@@ -49,7 +49,7 @@ class RingRoutes(Routes):
         if not items:
             return []
         now = time.time()
-        return await self.gateway.compute(lambda: schedule_views.view_all(items, now))
+        return await self.engine.compute(lambda: schedule_views.view_all(items, now))
 
     @app.route("/mring", methods=["GET"])
     async def ring_size(self, request: Request) -> bytes:

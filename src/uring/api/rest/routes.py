@@ -34,7 +34,7 @@ def _app() -> Klein:
 class Routes:
     """The base of the classes that add routes to the one app."""
 
-    gateway: Engine
+    engine: Engine
     limits: Limits
     app = _app()
 
@@ -45,18 +45,18 @@ class Routes:
         elif isinstance(arguments, Read):
             outcome = arguments.outcome(await self.query(request, arguments.request()))
         else:
-            (result,) = await write(self.gateway, arguments.request())
+            (result,) = await write(self.engine, arguments.request())
             outcome = arguments.outcome(result)
         return respond(request, (status or outcome[0], *outcome[1:]))
 
     def outcome(self, task: Task) -> Deferred[Outcome]:
         """Return the outcome of a task, which goes on if the client disconnects."""
-        return shielded(Deferred.fromCoroutine(task.run(self.gateway)))
+        return shielded(Deferred.fromCoroutine(task.run(self.engine)))
 
     async def query(self, request: Request, query: Query) -> Any:
         """Run a query with the consistency that the request asks for."""
         is_stale = parse_query(request.uri, ReadParameters).is_stale()
-        (result,) = await read(self.gateway, query, stale=is_stale)
+        (result,) = await read(self.engine, query, stale=is_stale)
         return result
 
 

@@ -22,7 +22,7 @@ from uring.errors import BadRequest, UringError
 from uring.watch import Notification, Subscription, Watch
 
 
-def serve_events(request: Request, gateway: Engine) -> Deferred[bytes] | bytes:
+def serve_events(request: Request, engine: Engine) -> Deferred[bytes] | bytes:
     """Respond with a stream of events; the Deferred fires at its end.  Raises UringError."""
     arguments = parse_query(request.uri, WatchArguments, strict=True)
     watch = _resumed(request, arguments.channel, make_watch(arguments))
@@ -30,7 +30,7 @@ def serve_events(request: Request, gateway: Engine) -> Deferred[bytes] | bytes:
         request.setHeader(b"Content-Type", b"text/event-stream")
         return b""
     stream = EventStream(request, arguments.channel, watch)
-    stream.subscription = gateway.watch(watch, stream)
+    stream.subscription = engine.watch(watch, stream)
     # The producer also notices if the client disconnects.
     request.registerProducer(stream, True)
     return stream.done

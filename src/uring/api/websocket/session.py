@@ -51,7 +51,7 @@ def _no_tokens(text: str) -> Guard:
 class Session:
     """Decodes commands, passes them to the engine, and sends their replies."""
 
-    gateway: Engine
+    engine: Engine
     limits: Limits
     version: str
     send: Send
@@ -88,14 +88,14 @@ class Session:
 
     def __attrs_post_init__(self) -> None:
         self.subscriptions = Subscriptions(
-            self.gateway, self.limits, self.send, self.full, self.hang_up
+            self.engine, self.limits, self.send, self.full, self.hang_up
         )
         self._reads = PacedReads(lambda: self.full() or self.has_large())
         if self.is_multiplexed:
             self._commands = _KV
 
     def received(self, *texts: bytes) -> None:
-        self.gateway.measures.messages += len(texts)
+        self.engine.measures.messages += len(texts)
         if self._commands is _KV and not self._closed and self._run_fast(texts):
             return
         for text in texts:
@@ -185,7 +185,7 @@ class Session:
             self.send(dumps({"Selected": selected}))
         else:
             guard = self.authenticate(arguments.token)
-            self.gateway = self.subscriptions.gateway = guard
+            self.engine = self.subscriptions.engine = guard
             token = None if guard.token is None else replies.token_to_json(guard.token)
             self.send(replies.reply(rid, 200, token))
 
@@ -193,7 +193,7 @@ class Session:
         rid, send_now = arguments.rid, self.send_now or self._send_all
         self.subscriptions.check_room(rid)
         contender = Contender(
-            self.gateway,
+            self.engine,
             self,
             arguments,
             self.send,
@@ -216,7 +216,7 @@ class Session:
                 reply(replies.refusal(task.rid, replies.INTERNAL))
 
         self._started(1)
-        Deferred.fromCoroutine(task.run(self.gateway)).addBoth(done)
+        Deferred.fromCoroutine(task.run(self.engine)).addBoth(done)
 
     # -- requests to the engine ------------------------------------------------------------------
 
@@ -297,9 +297,9 @@ class Session:
     def _pass_on(self, requests: list[Any], is_read: bool, is_stale: bool, done: Done) -> None:
         try:
             if is_read:
-                self.gateway.query(requests, done, is_stale)
+                self.engine.query(requests, done, is_stale)
             else:
-                self.gateway.submit(requests, done, None, self)
+                self.engine.submit(requests, done, None, self)
         except Exception:
             _log.failure("a request failed")
             done([replies.INTERNAL] * len(requests))

@@ -110,7 +110,7 @@ class Stream(Protocol):
 class Subscriptions:
     """The open subscriptions, by channel and prefix, and the watches and locks, by rid."""
 
-    gateway: Engine
+    engine: Engine
     limits: Limits
     send: Send
     full: Callable[[], bool]
@@ -126,7 +126,7 @@ class Subscriptions:
         self.check_room(rid)
         about = _about(rid, arguments.channel, arguments.prefix)
         sink = SocketSink(self, partial(self.cancel, rid), about, b'{"Msg":{"rid":%d,' % rid)
-        self.add(rid, self.gateway.watch(watch, sink))
+        self.add(rid, self.engine.watch(watch, sink))
 
     def check_room(self, rid: int) -> None:
         """Raise BadRequest if no stream with this rid can be added."""
@@ -171,7 +171,7 @@ class Subscriptions:
             watch = evolve(watch, progress=0.0)
         sink = SocketSink(self, lambda: self._forget(sink), _about(rid, channel, prefix))
         try:
-            subscription = self.gateway.watch(watch, sink)
+            subscription = self.engine.watch(watch, sink)
         except Unavailable as error:
             if rid is not None:
                 raise

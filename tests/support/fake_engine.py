@@ -1,4 +1,4 @@
-"""A gateway without a node behind it: the real machines in memory, answers when told."""
+"""An engine without a node behind it: the real machines in memory, answers when told."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ class FakeBackup:
 
 
 @define
-class FakeGateway:
+class FakeEngine:
     """Fulfils Engine.  ``error`` is what every request gets; ``held`` keeps answers back."""
 
     state: MemoryState = field(factory=MemoryState)
