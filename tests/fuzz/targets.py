@@ -245,7 +245,7 @@ _HELLO = Hello(
     address="127.0.0.1:1",
     applied=7,
     newest=3,
-    level=2,
+    cluster_version=2,
 )
 _CHANGE = ConfChange(
     changes=(ConfChangeSingle(ConfChangeKind.ADD_NODE, 1),),

@@ -177,6 +177,6 @@ class RestoringTests(BackupTestCase):
             self.file(self.whole(self.bench.node.engine.begin_backup())),
             Path(self.mktemp()),
         )
-        self.assertEqual(restore.check(file).level, VERSION)
+        self.assertEqual(restore.check(file).cluster_version, VERSION)
         self.assertRaises(ValueError, restore.restore_file, file, path, 7, "x")
         self.assertFalse(path.exists())

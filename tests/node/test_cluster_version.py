@@ -85,7 +85,7 @@ class UpgradeTestCase(SynchronousTestCase):
 
     def add(self, node_id: int, version: int) -> None:
         """Add a voter before the leader raises the cluster version."""
-        self.admission.on_hello(hello(node_id, level=version))
+        self.admission.on_hello(hello(node_id, cluster_version=version))
         done = self.node.membership.request("add", node_id)
         self.pass_time(node_id)
         self.assertIsNone(self.successResultOf(done))
@@ -105,19 +105,19 @@ class RaisingTests(UpgradeTestCase):
         self.older.restore()
         self.pass_time()
         self.assertEqual(self.node.cluster_version.current, NEWER)
-        self.assertEqual(self.node.engine.status()["feature_level_waits_for"], [])
+        self.assertEqual(self.node.engine.status()["cluster_version_waits_for"], [])
 
     def test_stays_for_the_oldest(self) -> None:
         """The cluster version stays while one member is older."""
         self.add(2, VERSION)
         self.pass_time(2)
         self.assertEqual(self.node.cluster_version.current, VERSION)
-        self.assertEqual(self.node.engine.status()["feature_level_waits_for"], [2])
+        self.assertEqual(self.node.engine.status()["cluster_version_waits_for"], [2])
 
     def test_raised_when_all_are_upgraded(self) -> None:
         """When the last member supports it, an entry of the log raises the cluster version."""
         self.add(2, VERSION)
-        self.admission.on_hello(hello(2, level=NEWER))
+        self.admission.on_hello(hello(2, cluster_version=NEWER))
         before = self.node.raft.commit
         self.pass_time(2)
         self.assertEqual(self.node.cluster_version.current, NEWER)
@@ -125,7 +125,7 @@ class RaisingTests(UpgradeTestCase):
 
     def test_learner_counts(self) -> None:
         """A learner has the log, too: it must be able to read it."""
-        self.admission.on_hello(hello(2, level=VERSION))
+        self.admission.on_hello(hello(2, cluster_version=VERSION))
         self.node.membership.request("add", 2).addErrback(lambda failure: None)
         self.pass_time()
         self.assertEqual(self.node.raft.conf_state.learners, (2,))
@@ -136,18 +136,20 @@ class RaisingTests(UpgradeTestCase):
     def test_member_that_is_away(self) -> None:
         """What a member that is not connected can do is unknown, whatever it said before."""
         self.add(2, VERSION)
-        self.admission.on_hello(hello(2, level=NEWER))
+        self.admission.on_hello(hello(2, cluster_version=NEWER))
         self.bench.mesh.away.add(2)
         self.pass_time(2)
         self.assertEqual(self.node.cluster_version.current, VERSION)
-        self.assertEqual(self.node.engine.status()["feature_level_waits_for"], [2])
-        shown = {each["id"]: each["feature_level"] for each in self.node.engine.status()["members"]}
+        self.assertEqual(self.node.engine.status()["cluster_version_waits_for"], [2])
+        shown = {
+            each["id"]: each["cluster_version"] for each in self.node.engine.status()["members"]
+        }
         self.assertEqual(shown, {1: NEWER, 2: None})
 
     def test_old_stranger_is_let_go(self) -> None:
         """A node that is too old now, and was connected before, has to say hello anew."""
-        self.admission.on_hello(hello(7, level=VERSION))
-        self.admission.on_hello(hello(8, level=NEWER))
+        self.admission.on_hello(hello(7, cluster_version=VERSION))
+        self.admission.on_hello(hello(8, cluster_version=NEWER))
         self.older.restore()
         self.pass_time()
         self.assertEqual(self.bench.mesh.renewed, [7])
@@ -163,12 +165,12 @@ class RefusalTests(UpgradeTestCase):
 
     def test_old_program_is_refused(self) -> None:
         """The hello of an older program is refused, and the reason says what to do."""
-        refusal = self.admission.check(hello(2, level=VERSION))
+        refusal = self.admission.check(hello(2, cluster_version=VERSION))
         assert refusal is not None
         self.assertEqual(refusal.code, "level")
         self.assertIn("start the newer uring", refusal.reason)
-        self.assertIsNone(self.admission.check(hello(2, level=NEWER)))
-        self.assertIsNone(self.admission.check(hello(2, level=NEWER + 1)))
+        self.assertIsNone(self.admission.check(hello(2, cluster_version=NEWER)))
+        self.assertIsNone(self.admission.check(hello(2, cluster_version=NEWER + 1)))
 
 
 class OldProgramTests(SynchronousTestCase):
@@ -220,4 +222,4 @@ class OldProgramTests(SynchronousTestCase):
         self.assertEqual(directory.state.applied_index, 0)
         self.patch(recover_module, "VERSION", NEWER)
         recover(directory, "127.0.0.1:8081")
-        self.assertEqual(directory.state.level, NEWER)
+        self.assertEqual(directory.state.cluster_version, NEWER)

@@ -30,7 +30,7 @@ from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle, Entry
 
 def hello(node_id: int, **changes: Any) -> Hello:
     """Return the hello of a node of the bench's cluster."""
-    fields = {"address": f"127.0.0.1:808{node_id}", "level": VERSION}
+    fields = {"address": f"127.0.0.1:808{node_id}", "cluster_version": VERSION}
     return base.hello(node_id, **{**fields, **changes})
 
 

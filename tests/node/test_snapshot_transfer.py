@@ -39,7 +39,7 @@ class TransferTestCase(SynchronousTestCase):
             2, bootstrap=False, free_bytes=lambda: self.free, disk_reserve=RESERVE
         )
         instance = self.newcomer.directory.identity.instance_id
-        hello = Hello(1, b"", 2, instance, "127.0.0.1:8082", level=VERSION)
+        hello = Hello(1, b"", 2, instance, "127.0.0.1:8082", cluster_version=VERSION)
         self.leader.node.admission.on_hello(hello)
         self.newcomer.node.admission.clusters[1] = b"c" * 16
         self.leader.node.membership.request("add", 2).addErrback(lambda failure: None)
@@ -90,13 +90,15 @@ class TransferTests(TransferTestCase):
 
     def test_connection_of_another_disk_stayed(self) -> None:
         """Connections are looked at again once a snapshot says which disk a member has."""
-        wiped = Hello(1, b"c" * 16, 1, b"another disk....", "127.0.0.1:8081", level=VERSION)
+        wiped = Hello(
+            1, b"c" * 16, 1, b"another disk....", "127.0.0.1:8081", cluster_version=VERSION
+        )
         self.newcomer.node.admission.on_hello(wiped)
         self.newcomer.mesh.renewed.clear()
         self.pass_time(5)
         self.assertIn(1, self.newcomer.mesh.renewed)
         instance = self.leader.directory.identity.instance_id
-        member = Hello(1, b"c" * 16, 1, instance, "127.0.0.1:8081", level=VERSION)
+        member = Hello(1, b"c" * 16, 1, instance, "127.0.0.1:8081", cluster_version=VERSION)
         self.newcomer.node.admission.on_hello(member)
         self.pass_time(5)
         self.complete()

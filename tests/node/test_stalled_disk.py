@@ -20,7 +20,9 @@ class StalledDiskTests(SynchronousTestCase):
         leader = self.benches[1].node
         for n in (2, 3):
             instance = self.benches[n].directory.identity.instance_id
-            leader.admission.on_hello(Hello(1, b"", n, instance, f"host:{n}", level=VERSION))
+            leader.admission.on_hello(
+                Hello(1, b"", n, instance, f"host:{n}", cluster_version=VERSION)
+            )
             self.benches[n].node.admission.clusters[1] = b"c" * 16
             added = leader.membership.request("add", n)
             self.pass_time(2)

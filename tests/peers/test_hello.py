@@ -48,7 +48,7 @@ class HelloTests(SynchronousTestCase):
             {"address": "x" * 513},
             {"version": 256},
             {"applied": -1},
-            {"level": 0},
+            {"cluster_version": 0},
             {"newest": 256},
         ):
             wrong = msgspec.structs.replace(HELLO, **changes)
@@ -77,7 +77,7 @@ class HelloTests(SynchronousTestCase):
         whole = msgspec.msgpack.decode(encode_hello(HELLO))
         older = decode_hello(msgspec.msgpack.encode(whole[:-2]))
         assert isinstance(older, Hello)
-        self.assertEqual((older.level, older.newest), (1, 0))
+        self.assertEqual((older.cluster_version, older.newest), (1, 0))
         self.assertEqual(decode_hello(msgspec.msgpack.encode([*whole, "more"])), HELLO)
 
     @given(st.binary(max_size=100))

@@ -334,7 +334,9 @@ class Migrations:
 
     def _start_node(self, node, files):
         world = self.world
-        host = world.hosts[node] = Host(node, files, lives=world.hosts[node].lives, level=NEWER)
+        host = world.hosts[node] = Host(
+            node, files, lives=world.hosts[node].lives, cluster_version=NEWER
+        )
         world.begin(host)
         self._until(lambda: world.leader() is not None, "the new cluster has no leader")
         return host

@@ -65,7 +65,7 @@ class SimMesh:
         return Hello(
             version=OLDEST,
             newest=NEWEST,
-            level=life.node.context.settings.cluster_version,
+            cluster_version=life.node.context.settings.cluster_version,
             cluster_id=identity.cluster_id,
             node_id=identity.node_id,
             instance_id=identity.instance_id,

@@ -46,7 +46,7 @@ class Host:
     instance: bytes = b""
     lives: int = 0
     life: Life | None = None
-    level: int = VERSION
+    cluster_version: int = VERSION
     """The cluster version that its program supports."""
     went_back: bool = False
     """An operator has put an older program in the place of a newer one."""
@@ -186,7 +186,7 @@ class Life:
                 node_id=self.id,
                 address=address(self.id),
                 version="sim",
-                cluster_version=self.host.level,
+                cluster_version=self.host.cluster_version,
                 tick=TICK,
                 election=TICK * ELECTION_TICKS,
                 request_timeout=2.0,

@@ -178,7 +178,7 @@ class Replicas:
             digest_of(state, self._resolve),
             state.conf_state,
             dict(state.member_addresses),
-            state.level,
+            state.cluster_version,
         )
         if self._states.setdefault(state.applied_index, seen) != seen:
             self._violated(f"node {life.id} has another state at {state.applied_index} than others")

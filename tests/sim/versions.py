@@ -32,8 +32,10 @@ class Upgrade:
     def first_versions(self, hosts: dict[int, Host], members: int) -> int:
         """Give each host its program, and return the version that the cluster begins with."""
         for host in hosts.values():
-            host.level = self.random.choice((OLDER, OLDER, NEWER)) if self.is_mixed else NEWER
-        return min(host.level for host in hosts.values() if host.id <= members)
+            host.cluster_version = (
+                self.random.choice((OLDER, OLDER, NEWER)) if self.is_mixed else NEWER
+            )
+        return min(host.cluster_version for host in hosts.values() if host.id <= members)
 
     def begin(self) -> None:
         """Let operators begin."""
@@ -49,7 +51,7 @@ class Upgrade:
         self._later()
         host = self.world.hosts[self.random.choice(self.world.nodes())]
         back = self.random.random() < 0.2
-        if not back and host.level < NEWER:
+        if not back and host.cluster_version < NEWER:
             self._change(host, NEWER, "upgraded")
         elif back and self._may_go_back(host):
             self._change(host, OLDER, "downgraded")
@@ -57,10 +59,13 @@ class Upgrade:
     def _may_go_back(self, host: Host) -> bool:
         """As far as an operator can see: the cluster may be about to be at the next version."""
         node = None if host.life is None else host.life.node
-        return node is not None and node.context.directory.state.level < NEWER == host.level
+        return (
+            node is not None
+            and node.context.directory.state.cluster_version < NEWER == host.cluster_version
+        )
 
-    def _change(self, host: Host, level: int, what: str) -> None:
-        host.level, host.went_back = level, level < host.level
+    def _change(self, host: Host, version: int, what: str) -> None:
+        host.cluster_version, host.went_back = version, version < host.cluster_version
         self.world.faults.counts[what] += 1
         self.world.note(None, f"node {host.id} is {what}")
         if host.life is not None:
@@ -74,26 +79,26 @@ class Upgrade:
         if not host.went_back:
             return False
         self.world.faults.counts["too old"] += 1
-        host.level = NEWER
+        host.cluster_version = NEWER
         return True
 
     def changed(self, entry: Entry, members: Iterable[int]) -> None:
         """Check that all members support a new cluster version, because others are refused."""
         context = decode_conf_change(entry.data).context
-        level = decode_member(context)[2] if context else 0
+        version = decode_member(context)[2] if context else 0
         for host in map(self.world.hosts.__getitem__, members):
-            if host.level < level and not host.went_back:
+            if host.cluster_version < version and not host.went_back:
                 self.world.properties.violated(
-                    f"the cluster version becomes {level}, and member {host.id} does not support it"
+                    f"the cluster version becomes {version}, and member {host.id} does not support it"
                 )
 
     def end(self) -> None:
         """Upgrade whoever is left."""
         for host in self.world.hosts.values():
-            if host.level < NEWER:
+            if host.cluster_version < NEWER:
                 self._change(host, NEWER, "upgraded")
 
     def unrest(self, leader: Any) -> str | None:
         """Say if the cluster has not come to the version that all nodes support."""
-        level = leader.directory.state.level
-        return None if level == NEWER else f"the cluster version is still {level}"
+        version = leader.directory.state.cluster_version
+        return None if version == NEWER else f"the cluster version is still {version}"

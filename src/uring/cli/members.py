@@ -46,22 +46,23 @@ async def list_(client: Client, settings: Settings) -> None:
             "voter": member.is_voter,
             "leader": member is leader,
             "answers": member.answers,
-            "feature_level": member.latest.get("feature_level_supported"),
+            "cluster_version": member.latest.get("feature_level_supported"),
         }
         for member in cluster.members.values()
     ]
     if settings.json:
-        show_json(shown)
+        show_json([{**each, "feature_level": each["cluster_version"]} for each in shown])
         return
     for each in shown:
         each["voter"] = "voter" if each["voter"] else "learner"
         each["leader"] = "leader" if each["leader"] else ""
     rows = [tuple(each.values()) for each in shown]
     show_table(rows, "id", "address", "vote", "role", "answers", "supports")
+    # Nodes of every release have the fields "feature_level*", the earlier name of the version.
     if waits_for := status.get("feature_level_waits_for"):
         names = ", ".join(map(str, waits_for))
         click.echo(
-            f"The cluster stays at feature level {status['feature_level']} until {names} support "
+            f"The cluster version stays {status['feature_level']} until {names} support "
             f"{status['feature_level_supported']}: upgrade them, or remove members that will not "
             "come back.",
             err=True,

@@ -46,7 +46,11 @@ class Components:
         self.context = context
         life = directory.identity.life
         self.proposals = Proposals(
-            settings, life, clock.seconds, context.measures, version=lambda: min(state.level, RULES)
+            settings,
+            life,
+            clock.seconds,
+            context.measures,
+            version=lambda: min(state.cluster_version, RULES),
         )
         self.reads = LinearizableReads(settings, life)
         self._load_tokens()

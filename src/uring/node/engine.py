@@ -203,6 +203,7 @@ class NodeEngine:
         node, context, version = self.node, self.context, self.node.cluster_version
         raft, log, settings = context.raft, context.directory.log, context.settings
         conf, leader, addresses = raft.conf_state, raft.leader_id, context.addresses()
+        waits_for = version.waits_for(sorted({*conf.voters, *conf.learners}))
         return {
             "id": context.id,
             "role": node.serving.role(),
@@ -222,13 +223,18 @@ class NodeEngine:
                     "id": node_id,
                     "address": addresses.get(node_id, ""),
                     "voter": node_id in conf.voters,
+                    "cluster_version": version.supported_by(node_id),
                     "feature_level": version.supported_by(node_id),
                 }
                 for node_id in sorted({*conf.voters, *conf.learners, *conf.voters_outgoing})
             ],
+            "cluster_version": version.current,
+            "cluster_version_supported": version.supported,
+            "cluster_version_waits_for": waits_for,
+            # The names of the same fields in earlier releases.
             "feature_level": version.current,
             "feature_level_supported": version.supported,
-            "feature_level_waits_for": version.waits_for(sorted({*conf.voters, *conf.learners})),
+            "feature_level_waits_for": waits_for,
             "protocol_versions": [OLDEST, NEWEST],
             "cluster_name": settings.cluster_name or None,
             "cluster": context.directory.identity.cluster_id.hex() or None,

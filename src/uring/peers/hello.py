@@ -31,8 +31,8 @@ class Hello(Struct, frozen=True, array_like=True, tag="H"):
     """The identity of a node.  New fields are added at the end; older programs ignore them.
 
     ``version`` and ``newest`` are the oldest and the newest supported version of the protocol
-    (``newest`` can be 0 if they are equal); ``level`` is the supported feature level (see
-    :mod:`uring.keyspace.levels`).  ``cluster_id`` is empty on a node that was never added;
+    (``newest`` can be 0 if they are equal); ``cluster_version`` is the highest one that the sender
+    supports.  ``cluster_id`` is empty on a node that was never added;
     ``instance_id`` identifies the data directory; ``address`` is the "host:port" of the sender;
     ``applied`` its applied index; ``nonce`` is empty without a shared secret; ``bootstraps`` is set
     while the sender may create a cluster (see :mod:`uring.node.members.bootstrap`).
@@ -46,7 +46,7 @@ class Hello(Struct, frozen=True, array_like=True, tag="H"):
     applied: _Count = 0
     nonce: Annotated[bytes, Meta(max_length=32)] = b""
     newest: _Version = 0
-    level: Annotated[int, Meta(ge=1, le=2**31 - 1)] = 1
+    cluster_version: Annotated[int, Meta(ge=1, le=2**31 - 1)] = 1
     bootstraps: bool = False
 
 

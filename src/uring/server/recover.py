@@ -107,7 +107,7 @@ def apply_log(directory: DataDirectory) -> int:
         transaction = state.begin()
         for entry in entries:
             if entry.kind is not EntryKind.NORMAL:
-                _apply_version(transaction, state.level, entry)
+                _apply_version(transaction, state.cluster_version, entry)
             elif entry.data:
                 machine.apply(transaction, entry.index, entry.data)
         transaction.commit(entries[-1].index, entries[-1].term)
@@ -121,7 +121,7 @@ def _apply_version(transaction: StateTransaction, present: int, entry: Entry) ->
     version = decode_member(context)[2] if context else 0
     require_support(version, VERSION)
     if version > present:
-        transaction.level = version
+        transaction.cluster_version = version
 
 
 def recover(directory: DataDirectory, advertise: str | None) -> None:
@@ -151,7 +151,7 @@ def opened(path: Path, node_id: int) -> Iterator[DataDirectory]:
     with as_owner(path) as place:
         directory = open_directory(place, node_id)
         try:
-            require_support(directory.state.level, VERSION)
+            require_support(directory.state.cluster_version, VERSION)
             yield directory
         finally:
             directory.close()

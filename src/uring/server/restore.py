@@ -46,7 +46,7 @@ def restore_file(
             from uring.format1.backups import unpack
 
             unpack(backup, data_dir, node_id, new_cluster.UNFINISHED, progress)
-        elif backup.manifest.level > VERSION:
+        elif backup.manifest.cluster_version > VERSION:
             raise ValueError(f"restore this backup with uring {backup.manifest.version} or newer")
         directory = open_directory(data_dir, node_id)
         try:

@@ -123,7 +123,7 @@ class NodeService(ApiService):
         return Hello(
             version=OLDEST,
             newest=NEWEST,
-            level=VERSION,
+            cluster_version=VERSION,
             cluster_id=identity.cluster_id,
             node_id=identity.node_id,
             instance_id=identity.instance_id,

@@ -50,7 +50,7 @@ def open_data(settings: Settings) -> DataDirectory:
     directory.state.cache.limit = settings.cache_mb << 20
     try:
         require_finished(directory)
-        require_support(directory.state.level, VERSION)
+        require_support(directory.state.cluster_version, VERSION)
     except BaseException:
         directory.close()
         raise

@@ -13,6 +13,7 @@ from typing import TypeVar
 
 import msgspec
 from attrs import Factory, frozen
+from msgspec import Struct
 
 from uring.raft.types import ConfState, HardState
 from uring.store.failures import StoreDamaged
@@ -44,15 +45,14 @@ ENTRY_END = b"\x04"
 _CRC_BYTES = 4
 
 
-@frozen
-class Covered:
+class Covered(Struct, frozen=True):
     """The last log entry that the state contains, and the members and the version at that entry."""
 
     index: int = 0
     term: int = 0
-    conf_state: ConfState = Factory(ConfState)
-    addresses: dict[int, str] = Factory(dict)
-    level: int = 1
+    conf_state: ConfState = msgspec.field(default_factory=ConfState)
+    addresses: dict[int, str] = {}
+    cluster_version: int = msgspec.field(default=1, name="level")
 
 
 @frozen

@@ -57,7 +57,7 @@ class StateStore:
     """The index and the term of the snapshot that this state began with."""
     conf_state: ConfState = field(default=ConfState(), init=False)
     member_addresses: dict[int, str] = field(factory=dict, init=False)
-    level: int = field(default=1, init=False)
+    cluster_version: int = field(default=1, init=False)
     """The cluster version; 1 if none is recorded."""
     synced_index: int = field(default=0, init=False)
     """The applied index that is certainly durable.  Invariant: synced_index <= applied_index."""
@@ -93,7 +93,7 @@ class StateStore:
             # flushes.  That fails if one of them is cut off.
             read(self.db, COVERED + b"\xff")
         self.applied_index = self.synced_index = covered.index  # LevelDB has only flushed changes
-        self.applied_term, self.level = covered.term, covered.level
+        self.applied_term, self.cluster_version = covered.term, covered.cluster_version
         self.conf_state, self.member_addresses = covered.conf_state, covered.addresses
         self.cache.clear()
         self._pending.clear()
@@ -182,8 +182,8 @@ class StateStore:
             self.conf_state = transaction.conf_state
         if transaction.addresses is not None:
             self.member_addresses = transaction.addresses
-        if transaction.level is not None:
-            self.level = transaction.level
+        if transaction.cluster_version is not None:
+            self.cluster_version = transaction.cluster_version
         # The thread that writes is too slow, so this one helps.  It would take too long with large
         # changes, which are written here only if the caller has not waited for them.
         pending = self._pending
@@ -217,7 +217,9 @@ class StateStore:
         self.health.check()
         if not self._pending.current.is_empty:
             members = self.conf_state, self.member_addresses
-            self._pending.seal(Covered(self.applied_index, self.applied_term, *members, self.level))
+            self._pending.seal(
+                Covered(self.applied_index, self.applied_term, *members, self.cluster_version)
+            )
         return list(self._pending.writing)
 
     def write_all(self) -> None:

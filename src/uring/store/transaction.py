@@ -34,7 +34,7 @@ class StateTransaction:
     # The new membership, addresses of the members, and cluster version; None for no change.
     conf_state: ConfState | None = field(default=None, init=False)
     addresses: dict[int, str] | None = field(default=None, init=False)
-    level: int | None = field(default=None, init=False)
+    cluster_version: int | None = field(default=None, init=False)
     _overlay: Overlay | None = field(default=None, init=False)
     """The writes in the order of their keys; None until an iteration needs them."""
 

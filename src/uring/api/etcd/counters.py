@@ -17,7 +17,7 @@ SINCE_VERSION = 2
 
 async def raise_revision(engine: Engine, request: RaiseRevisionRequest) -> Response:
     """Continue with the revision of another cluster, and with lease IDs that it has not used."""
-    if engine.status().get("feature_level", 0) < SINCE_VERSION:
+    if engine.status().get("cluster_version", 0) < SINCE_VERSION:
         raise EtcdError(
             Code.FAILED_PRECONDITION,
             f"only nodes of uring with cluster version {SINCE_VERSION} can raise their revision",

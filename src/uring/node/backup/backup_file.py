@@ -34,8 +34,8 @@ class Manifest(Struct, frozen=True):
     taken: float
     """The node's wall clock, in seconds since 1970."""
     version: str
-    level: int = 1
-    """The cluster version; an older program cannot restore the backup."""
+    cluster_version: int = msgspec.field(default=1, name="level")
+    """A program that supports only a lower one cannot restore the backup."""
 
 
 class Summary(Struct, frozen=True):

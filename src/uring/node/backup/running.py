@@ -128,7 +128,7 @@ class Backups:
             revision=context.state_machine.revision(state),
             taken=context.facts().get("wall_time", 0.0),
             version=context.settings.version,
-            level=state.level,
+            cluster_version=state.cluster_version,
         )
         backup = Backup(context, manifest, reader, self.running, now)
         self.running.append(backup)

@@ -51,7 +51,7 @@ class ClusterVersion:
     @property
     def current(self) -> int:
         """The cluster version, as far as this node has applied the log."""
-        version: int = self.context.directory.state.level
+        version: int = self.context.directory.state.cluster_version
         return version
 
     @property
@@ -66,7 +66,7 @@ class ClusterVersion:
         if node_id == self.context.id:
             return self.supported
         hello = self.context.connected_hellos().get(node_id)
-        return None if hello is None else hello.level
+        return None if hello is None else hello.cluster_version
 
     def waits_for(self, members: Iterable[int]) -> list[int]:
         """Return the members that keep the cluster version below that of this program."""
@@ -75,9 +75,11 @@ class ClusterVersion:
         return [each for each in members if (self.supported_by(each) or 0) < self.supported]
 
     def refusal(self, hello: Hello) -> HelloRefused | None:
-        if hello.level >= self.current:
+        if hello.cluster_version >= self.current:
             return None
-        return HelloRefused("level", f"node {hello.node_id}: {too_old(self.current, hello.level)}")
+        return HelloRefused(
+            "level", f"node {hello.node_id}: {too_old(self.current, hello.cluster_version)}"
+        )
 
     def propose_increase(self) -> None:
         """As the leader, raise the cluster version if all members support a higher one."""
@@ -100,5 +102,5 @@ class ClusterVersion:
         """Apply the version in a configuration change; 0 for none.  Raises ProgramTooOld."""
         if version > self.current:
             require_support(version, self.supported)
-            transaction.level = version
+            transaction.cluster_version = version
             self.context.log.info("the cluster version is now {version}", version=version)

@@ -52,6 +52,7 @@ class Health(Struct, frozen=True):
     """Bytes that must be free for new data to be accepted."""
     disk_free: int = -1
     feature_level_supported: int = 1
+    """The highest cluster version of its program.  Other nodes and clients read it by this name."""
     wall_time: float = 0.0
     """Seconds since 1970.  Only the logs depend on it."""
     commands: int = 0
