@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-import orjson
+import msgspec
 from attrs import evolve, field, frozen
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -45,7 +45,7 @@ class Conversation:
             self.engine,
             self.limits,
             "1.2.3",
-            lambda reply: self.sent.append(orjson.loads(reply)),
+            lambda reply: self.sent.append(msgspec.json.decode(reply)),
             self.busy.append,
         )
         object.__setattr__(self, "session", session)
@@ -54,7 +54,9 @@ class Conversation:
     def ask(self, message: Any) -> Any:
         """Send a message; return its answer, or None if it has none yet."""
         before = len(self.sent)
-        self.session.received(message if isinstance(message, bytes) else orjson.dumps(message))
+        self.session.received(
+            message if isinstance(message, bytes) else msgspec.json.encode(message)
+        )
         assert len(self.sent) <= before + 1
         return self.sent[before] if len(self.sent) > before else None
 
@@ -181,7 +183,7 @@ class ArrayTests(SynchronousTestCase):
 
     def test_large_values_are_read_a_few_at_a_time(self) -> None:
         """Not all the values that a message or a piece of them asks for are in memory at once."""
-        gets = [orjson.dumps(get(n)) for n in range(100)]
+        gets = [msgspec.json.encode(get(n)) for n in range(100)]
         sizes: list[int] = []
 
         def query(engine: FakeEngine, queries: Sequence[Any], done: Done, stale: bool) -> None:
@@ -203,7 +205,7 @@ class ArrayTests(SynchronousTestCase):
         talk.engine.error = Overloaded("no leader")
         stale = {"Get": {"rid": 3, "key": "k", "consistency": "stale"}}
         unknown = {"Get": {"rid": 4, "key": "k", "consistency": "maybe"}}
-        talk.session.received(*map(orjson.dumps, (get(2), stale, unknown, get(5))))
+        talk.session.received(*map(msgspec.json.encode, (get(2), stale, unknown, get(5))))
         codes = {each["rid"]: each["code"] for each in talk.sent[2:]}
         self.assertEqual(codes, {2: 503, 3: 200, 4: 400, 5: 503})
 
@@ -244,7 +246,7 @@ class ArrayTests(SynchronousTestCase):
         together, alone, stream = Conversation(), Conversation(), Conversation()
         answers = [alone.ask(each) for each in commands]
         self.assertEqual(together.ask(commands), answers)
-        stream.session.received(*map(orjson.dumps, commands))
+        stream.session.received(*map(msgspec.json.encode, commands))
         self.assertEqual(stream.sent[1:], answers)
 
 
@@ -347,7 +349,7 @@ class ListTests(SiteTestCase):
         """A client that goes before its answer has its commands applied."""
         self.engine.holding = True
         client = await self.connect()
-        body = orjson.dumps([{"Put": {"key": "k", "store": "v"}}] * 2)
+        body = msgspec.json.encode([{"Put": {"key": "k", "store": "v"}}] * 2)
         head = f"POST /kv HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n\r\n"
         client.write(head.encode() + body)
         while not self.engine.held:

@@ -1,6 +1,6 @@
 """What a client needs to use one WebSocket for everything: options of writes, watches, pacing."""
 
-import orjson
+import msgspec
 from attrs import evolve
 from twisted.internet.task import deferLater
 from twisted.trial.unittest import SynchronousTestCase
@@ -33,10 +33,10 @@ class Peer:
 
     def _send(self, message):
         self.room -= 1
-        self.sent.append(orjson.loads(message))
+        self.sent.append(msgspec.json.decode(message))
 
     def send(self, command, /, rid=1, **fields):
-        self.session.received(orjson.dumps({command: {"rid": rid, **fields}}))
+        self.session.received(msgspec.json.encode({command: {"rid": rid, **fields}}))
 
     def take(self):
         sent, self.sent = self.sent, []
@@ -143,7 +143,7 @@ class ListTests(PeerTestCase):
         peer, encoded, encode = Peer(self.engine, batch_answer_bytes=200_000), [], replies.reply
         self.patch(replies, "reply", lambda *given: encoded.append(given) or encode(*given))
         gets = [{"Get": {"rid": 1, "key": key}} for key in "k" * 300]
-        peer.session.received(orjson.dumps(gets))
+        peer.session.received(msgspec.json.encode(gets))
         self.assertEqual([each["code"] for each in peer.sent[0]], [200] * 49 + [413] * 251)
         self.assertLess(len(encoded), 100)
 
@@ -219,5 +219,5 @@ class SocketTests(SiteTestCase):
         await socket.receive()
         kinds, payloads = zip(*socket.frames, strict=True)
         self.assertEqual(kinds, (0x01, *[0] * 5, 0x80, 0x81))
-        reply = orjson.loads(b"".join(payloads[:-1]))
+        reply = msgspec.json.decode(b"".join(payloads[:-1]))
         self.assertEqual(reply, {"rid": 1, "code": 200, "data": expected})

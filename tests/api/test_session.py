@@ -6,7 +6,7 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
-import orjson
+import msgspec
 from attrs import evolve
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -34,14 +34,16 @@ class SessionTestCase(SynchronousTestCase):
             self.engine,
             evolve(Limits(), in_flight=4),
             "1.2.3",
-            lambda reply: self.sent.append(orjson.loads(reply)),
+            lambda reply: self.sent.append(msgspec.json.decode(reply)),
             self.busy.append,
         )
 
     def ask(self, message: Any) -> Any:
         """Return the one reply to ``message``."""
         self.sent.clear()
-        self.session.received(message if isinstance(message, bytes) else orjson.dumps(message))
+        self.session.received(
+            message if isinstance(message, bytes) else msgspec.json.encode(message)
+        )
         self.assertEqual(len(self.sent), 1)
         return self.sent[0]
 
@@ -193,7 +195,7 @@ class DecodeTests(SynchronousTestCase):
     def test_long_texts_and_much_space(self) -> None:
         """Neither long texts, whatever is in them, nor wide indentation is too much."""
         value = {"value": '{[,"\\' * 100_000}
-        text = orjson.dumps(value).replace(b":", b" " * 5000 + b":" + b"\n" * 5000, 1)
+        text = msgspec.json.encode(value).replace(b":", b" " * 5000 + b":" + b"\n" * 5000, 1)
         self.assertEqual(decode.decode(text, PutBody).value, value["value"])
 
 
@@ -216,7 +218,7 @@ class SocketBoundTests(SiteTestCase):
         value = "v" * 20_000
         await socket.ask({"Put": {"rid": 1, "key": "k", "store": value}})
         count = len(socket.texts)
-        gets = (orjson.dumps({"Get": {"rid": rid, "key": "k"}}) for rid in range(8))
+        gets = (msgspec.json.encode({"Get": {"rid": rid, "key": "k"}}) for rid in range(8))
         socket.raw.write(b"".join(masked(get) for get in gets))
         texts = await socket.receive(count + 8)
         self.assertEqual([reply["data"] for reply in texts[count:]], [value] * 8)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-import orjson
+import msgspec
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -219,7 +219,7 @@ class Events:
                 (
                     fields.get("event", "message"),
                     None if number is None else int(number),
-                    orjson.loads(fields["data"]),
+                    msgspec.json.decode(fields["data"]),
                 )
             )
 

@@ -225,7 +225,7 @@ class ImportTests(SynchronousTestCase):
 
     def test_version_and_completion(self) -> None:
         """Both need click, and nothing else that is installed."""
-        heavy = {"twisted", "attrs", "attr", "orjson", "http", "ssl", "socket", "asyncio"}
+        heavy = {"twisted", "attrs", "attr", "msgspec", "http", "ssl", "socket", "asyncio"}
         self.assertEqual(self.imported("--version") & heavy, set())
         words = {"COMP_WORDS": "uring l", "COMP_CWORD": "1", "_URING_COMPLETE": "bash_complete"}
         self.assertEqual(self.imported(**words) & heavy, set())
@@ -235,7 +235,7 @@ class ImportTests(SynchronousTestCase):
         heavy = {"twisted", "treq", "autobahn", "OpenSSL", "klein", "msgspec", "plyvel", "asyncio"}
         for words in (("get", "k"), ("put", "k", "v"), ("del", "k"), ("status",), ("ring",)):
             loaded = self.imported("-e", "127.0.0.1:1", *words)
-            self.assertIn("orjson", loaded)
+            self.assertIn("msgspec", loaded)
             self.assertEqual(loaded & heavy, set(), words)
 
 

@@ -10,7 +10,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-import orjson
+import msgspec
 from attrs import asdict
 from twisted.internet.defer import Deferred
 from twisted.internet.task import react
@@ -158,7 +158,7 @@ def _clean(directory: Path, history: History, keep: bool) -> None:
         image.unlink()
     if history.violations or keep:
         calls = [asdict(call) for call in history.calls]
-        (directory / "calls.json").write_bytes(orjson.dumps(calls, default=str))
+        (directory / "calls.json").write_bytes(msgspec.json.encode(calls, default=str))
         print(f"logs and data of the nodes: {directory}", flush=True)
         return
     shutil.rmtree(directory / "logs", ignore_errors=True)

@@ -14,7 +14,7 @@ from functools import partial
 from types import SimpleNamespace
 from unittest.mock import patch
 
-import orjson
+import msgspec
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
@@ -257,7 +257,7 @@ class Migrations:
         self.exports += [self._ask(export), earlier]  # an earlier release exported everything
 
     def _import(self):
-        lines = [orjson.dumps(each) for each in self.random.choice(self.exports)]
+        lines = [msgspec.json.encode(each) for each in self.random.choice(self.exports)]
         begun, memberships = len(self.begun), [each._membership for each in self.workers]
         self._ask(lambda client: Import(client).run(parse_records(lines)))
         held = {each.key.encode(): each.lease for each in self.locks if each.is_held}

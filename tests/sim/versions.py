@@ -89,7 +89,8 @@ class Upgrade:
         for host in map(self.world.hosts.__getitem__, members):
             if host.cluster_version < version and not host.went_back:
                 self.world.properties.violated(
-                    f"the cluster version becomes {version}, and member {host.id} does not support it"
+                    f"the cluster version becomes {version}, "
+                    f"and member {host.id} does not support it"
                 )
 
     def end(self) -> None:

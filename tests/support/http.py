@@ -7,7 +7,7 @@ import os
 import struct
 from typing import Any
 
-import orjson
+import msgspec
 from attrs import define
 from twisted.internet.defer import Deferred
 from twisted.internet.endpoints import TCP4ClientEndpoint, TCP4ServerEndpoint
@@ -70,7 +70,7 @@ class Response:
     body: bytes
 
     def json(self) -> Any:
-        return orjson.loads(self.body)
+        return msgspec.json.decode(self.body)
 
 
 def complete(received: bytes) -> bool:
@@ -156,7 +156,7 @@ class WebSocketClient:
 
     @property
     def texts(self) -> list[Any]:
-        return [orjson.loads(payload) for first, payload in self.frames if first == 0x81]
+        return [msgspec.json.decode(payload) for first, payload in self.frames if first == 0x81]
 
     @property
     def close_code(self) -> int | None:
@@ -166,7 +166,7 @@ class WebSocketClient:
         return None
 
     def send(self, message: Any) -> None:
-        text = message if isinstance(message, bytes) else orjson.dumps(message)
+        text = message if isinstance(message, bytes) else msgspec.json.encode(message)
         self.raw.write(masked(text))
 
     async def receive(self, count: int = 1) -> list[Any]:
@@ -245,7 +245,9 @@ class SiteTestCase(TestCase):
 
     async def request(self, method: str, path: str, body: Any = None, **headers: str) -> Response:
         """Send a well-formed request."""
-        text = b"" if body is None else body if isinstance(body, bytes) else orjson.dumps(body)
+        text = (
+            b"" if body is None else body if isinstance(body, bytes) else msgspec.json.encode(body)
+        )
         fields = {"Host": f"127.0.0.1:{self.number}", **headers}
         if text or method == "POST":
             fields["Content-Length"] = str(len(text))

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import Any, BinaryIO
 
-import orjson
+import msgspec
 
 from uring.cli import exit_codes
 from uring.cli.run import Settings, Stop
@@ -70,7 +70,7 @@ class EtcdClient:
         return self._send(path, **fields)
 
     def _send(self, path: str, **fields: Any) -> Any:
-        body = orjson.dumps(fields)
+        body = msgspec.json.encode(fields)
         # etcd answers unknown paths with a plain 404, which other members would do as well.
         request = Request("POST", f"/v3/{path}", body, self._headers, repeatable=True, accepts=404)
         answer = blocking.run(self._transport.ask(request)).expect(200)

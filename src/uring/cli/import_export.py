@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Any, BinaryIO
 
 import click
-import orjson
+import msgspec
 from attrs import define, field, frozen
 
 from uring.cli import exit_codes
@@ -221,7 +221,7 @@ def parse_records(lines: Iterable[bytes]) -> Iterator[Record]:
         if not line.strip():
             continue
         try:
-            record = orjson.loads(line)
+            record = msgspec.json.decode(line)
             key, value, ttl = record["key"], record["value"], record.get("ttl")
             if not isinstance(key, str) or not isinstance(value, str | dict):
                 raise TypeError('"key" and "value" are texts')

@@ -7,7 +7,7 @@ import sys
 from typing import Any
 
 import click
-import orjson
+import msgspec
 
 from uring.cli import exit_codes
 from uring.cli.run import Settings, Stop, show, show_json, show_table, with_blocking_client
@@ -190,9 +190,9 @@ async def txn(client: RestClient, settings: Settings, transaction: Any) -> None:
     comparisons did not hold, the exit code is 3.
     """
     try:
-        body = orjson.loads(transaction.read())
+        body = msgspec.json.decode(transaction.read())
         parts = [body.pop(name, []) for name in ("compare", "then", "else")]
-    except (orjson.JSONDecodeError, AttributeError, TypeError) as problem:
+    except (msgspec.DecodeError, AttributeError, TypeError) as problem:
         raise Stop(exit_codes.BAD_USE, f"this is not a transaction: {problem}") from None
     if body:
         raise Stop(exit_codes.BAD_USE, f"a transaction has no {', '.join(body)}")

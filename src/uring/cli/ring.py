@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Any
 
 import click
-import orjson
+import msgspec
 
 from uring.cli import exit_codes
 from uring.cli.run import Settings, Stop, show, show_json, show_table, with_blocking_client
@@ -168,7 +168,7 @@ async def plan(
         raise click.UsageError("name at least one change: --add, --remove, --weight, --zone")
     found = await client.plan_ring(add, remove, dict(weights), dict(zones))
     if out is not None:
-        out.write(orjson.dumps(found["plan"]) + b"\n")
+        out.write(msgspec.json.encode(found["plan"]) + b"\n")
     if settings.json:
         show_json(found)
         return
@@ -206,8 +206,8 @@ async def commit(client: RestClient, settings: Settings, file: Any) -> None:
     If the ring has changed since then, nothing happens, and the exit code is 3: plan again.
     """
     try:
-        planned = orjson.loads(file.read())
-    except orjson.JSONDecodeError as problem:
+        planned = msgspec.json.decode(file.read())
+    except msgspec.DecodeError as problem:
         raise Stop(exit_codes.BAD_USE, f"no plan: {problem}") from None
     if isinstance(planned, dict) and isinstance(planned.get("plan"), dict):
         planned = planned["plan"]

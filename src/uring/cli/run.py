@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from typing import Any
 
 import click
-import orjson
+import msgspec
 
 from uring.cli import exit_codes
 from uring.cli.settings import Settings as Settings
@@ -118,7 +118,7 @@ def in_reactor(work: Callable[[Any], Awaitable[None]]) -> None:
 
 def show_json(value: Any) -> None:
     """Print ``value`` as one line of JSON."""
-    click.echo(orjson.dumps(value, option=orjson.OPT_NON_STR_KEYS).decode())
+    click.echo(msgspec.json.encode(value).decode())
 
 
 def fields(source: object, *names: str) -> dict[str, Any]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 
-import orjson
+import msgspec
 
 from uring.client.errors import InvalidType, field
 from uring.client.keyspace import from_json
@@ -104,9 +104,20 @@ def _route(name: str, fields: dict[str, Any]) -> tuple[str, str, Any]:
 def encode(body: Any) -> bytes:
     """Return JSON.  Raises InvalidType."""
     try:
-        return orjson.dumps(body)
-    except orjson.JSONEncodeError as error:
+        _refuse_bytes(body)
+        return msgspec.json.encode(body)
+    except (TypeError, ValueError, RecursionError, msgspec.EncodeError) as error:
         raise InvalidType(f"an argument cannot be sent: {error}") from None
+
+
+def _refuse_bytes(value: Any) -> None:
+    """Raise TypeError for bytes, which the encoder would turn into text without a word."""
+    if isinstance(value, bytes | bytearray | memoryview):
+        raise TypeError("it has bytes where text is expected")
+    if isinstance(value, dict | list | tuple):
+        for each in value.values() if isinstance(value, dict) else value:
+            if not isinstance(each, str | int):
+                _refuse_bytes(each)
 
 
 def path(*segments: str) -> str:

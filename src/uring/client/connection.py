@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-import orjson
+import msgspec
 
 from uring.client.commands import Command, encode
 from uring.client.feeds import Feed
@@ -126,7 +126,7 @@ class Connection:
     def received(self, text: bytes) -> None:
         """Handle a message of the node."""
         try:
-            message = orjson.loads(text)
+            message = msgspec.json.decode(text)
             is_reply = "code" in message
             rid = (message if is_reply else next(iter(message.values()))).get("rid")
             call, feed = self._calls.get(rid) if is_reply else None, self._feeds.get(rid)

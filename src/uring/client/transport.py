@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Protocol, Self
 
-import orjson
+import msgspec
 from attrs import define, frozen
 
 from uring.client import endpoints as addresses
@@ -262,8 +262,8 @@ def unanswered(is_read: bool, reason: str) -> UringError:
 def json_or_text(body: bytes) -> Any:
     """Return the JSON of a body; its text if it is not JSON, and None if it is empty."""
     try:
-        return orjson.loads(body) if body else None
-    except orjson.JSONDecodeError:
+        return msgspec.json.decode(body) if body else None
+    except msgspec.DecodeError:
         return body.decode("utf-8", "replace")
 
 

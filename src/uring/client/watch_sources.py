@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-import orjson
+import msgspec
 
 from uring.client.commands import query
 from uring.client.feeds import Feed
@@ -83,7 +83,7 @@ def _as_message(event: bytes) -> dict[str, Any] | None:
     lines = dict(line.partition(b": ")[::2] for line in event.split(b"\n"))
     if b"data" not in lines:
         return None
-    body = orjson.loads(lines[b"data"])
+    body = msgspec.json.decode(lines[b"data"])
     if b"event" in lines:
         return {lines[b"event"].decode().title(): body}
     return {"Msg": body if b"id" in lines else {**body, "more": True}}

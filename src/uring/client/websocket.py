@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-import orjson
 from attrs import define, field
 
+from uring.client.commands import encode
 from uring.client.errors import TlsFailed, Unreachable, none_reachable
 from uring.client.framing import NoWebSocket, WebSocket
 from uring.client.runtime.base import Condition, Future, Runtime, resolve
@@ -76,7 +76,7 @@ class WebSocketSession:
         """Send a message; raises Unavailable if the connection is closed."""
         if self._close_reason is not None:
             raise Unavailable(f"the connection is closed ({self._close_reason})")
-        self._send_text(orjson.dumps(message))
+        self._send_text(encode(message))
 
     async def close(self) -> None:
         if self._close_reason is None:

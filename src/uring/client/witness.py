@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import mmap
 import os
 import socket
@@ -13,6 +12,7 @@ from collections.abc import Callable, Iterable, MutableSequence
 from contextlib import ExitStack, suppress
 from typing import Any
 
+import msgspec
 from attrs import define, field
 
 from uring.client import witness_program
@@ -108,7 +108,7 @@ class Witness:
             "certificate": self._certificate,
         }
         try:
-            channel, memory = self._send(json.dumps(order).encode(), times)
+            channel, memory = self._send(msgspec.json.encode(order), times)
         except (OSError, AttributeError) as error:  # AttributeError: this is not Linux
             self._disconnect()
             os.environ.pop(VARIABLE, None)  # the next renewal starts another witness

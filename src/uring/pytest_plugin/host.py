@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import sys
 from typing import Any
 
@@ -25,7 +24,7 @@ async def serve(reactor: Any) -> None:
                 await node.resume()
             elif command == "remove":
                 await node.stop()
-            print(json.dumps([node.endpoint, node.etcd]), flush=True)
+            print(node.endpoint, node.etcd, flush=True)
     finally:
         if node is not None:
             await node.stop()

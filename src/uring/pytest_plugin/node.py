@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import json
 import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, Self
+from typing import Self
 
 from attrs import frozen
 
@@ -36,13 +35,13 @@ class Host:
     def __exit__(self, *raised: object) -> None:
         self._process.communicate("\n")  # a forked child may keep the pipe open
 
-    def ask(self, command: str) -> Any:
+    def ask(self, command: str) -> list[str]:
         assert self._process.stdin is not None and self._process.stdout is not None
         print(command, file=self._process.stdin, flush=True)
         answer = self._process.stdout.readline()
         if not answer:
             raise RuntimeError("the process of uring_node has ended; its error is on stderr")
-        return json.loads(answer)
+        return str(answer).split()
 
     @contextmanager
     def node(self) -> Iterator[UringNode]:

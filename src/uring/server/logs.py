@@ -6,7 +6,7 @@ line or move the cursor of a terminal.
 
 from __future__ import annotations
 
-import json as stdlib_json
+import json
 import math
 import re
 from collections.abc import Iterable, Mapping
@@ -91,7 +91,8 @@ def json_line(event: LogEvent) -> str:
     for name, value in event.items():
         if not (name.startswith("log_") or ("log_legacy" in event and name in _LEGACY)):
             entry[f"{name}_" if name in _OWN else name] = _json_safe(value)
-    return stdlib_json.dumps(entry, ensure_ascii=True, allow_nan=False) + "\n"
+    # Unlike msgspec, it escapes all but ASCII, and accepts the lone surrogates of file names.
+    return json.dumps(entry, ensure_ascii=True, allow_nan=False) + "\n"
 
 
 def text_line(event: LogEvent) -> str:

@@ -19,7 +19,7 @@ from uring.api.schema.conditions import failure, repeatable
 from uring.api.schema.decode import decode
 from uring.api.schema.kv import previous_value
 from uring.api.schema.replies import Response
-from uring.api.schema.values import dumps, key_name, key_to_json, text_or_bytes
+from uring.api.schema.values import dumps, key_name, key_to_json, text_or_base64
 from uring.engine.interface import Engine
 from uring.errors import BadRequest, NotFound, UringError
 from uring.keyspace.commands import (
@@ -150,7 +150,7 @@ class Keys(Resource):
         value = decode(body, PutBody).value
 
         def to_response(previous: KeyValue | None, revision: int) -> Response:
-            data = {"key": text_or_bytes(key[1:]), "value": value, "old": previous_value(previous)}
+            data = {"key": text_or_base64(key[1:]), "value": value, "old": previous_value(previous)}
             return Response(201, dumps(data), etag=revision)
 
         self._change(Put(key, value.encode(), conditions.lease), conditions, to_response, respond)
@@ -160,7 +160,7 @@ class Keys(Resource):
             raise BadRequest(f"a value must have at most {VALUE_BYTES_MAX} bytes")
 
         def to_response(previous: KeyValue | None, revision: int) -> Response:
-            data = {"key": text_or_bytes(key[1:]), "revision": revision}
+            data = {"key": text_or_base64(key[1:]), "revision": revision}
             return Response(201 if previous is None else 200, dumps(data), etag=revision)
 
         self._change(Put(key, value, conditions.lease), conditions, to_response, respond)
@@ -172,7 +172,7 @@ class Keys(Resource):
         def to_response(previous: KeyValue | None, revision: int) -> Response:
             if previous is None:
                 return _MISSING
-            data = {"key": text_or_bytes(key[1:]), "value": previous_value(previous)}
+            data = {"key": text_or_base64(key[1:]), "value": previous_value(previous)}
             return Response(200, dumps(data))
 
         self._change(DeleteRange(key), conditions, to_response, respond)
@@ -233,14 +233,14 @@ def _present(found: KeyValue, parameters: GetParameters, headers: Headers | None
         return Response(200, found.value, replies.BYTES, etag=revision)
     if parameters.detail:
         return Response(200, dumps(key_to_json(found)), etag=revision)
-    data = {"key": text_or_bytes(found.key), "value": text_or_bytes(found.value)}
+    data = {"key": text_or_base64(found.key), "value": text_or_base64(found.value)}
     return Response(200, dumps(data), etag=revision)
 
 
 def _failed(name: bytes, found: KeyValue | None) -> Response:
     """Return the response if a condition does not hold, with the present revision."""
     error, revision = failure(found)
-    key = text_or_bytes(name[1:])
+    key = text_or_base64(name[1:])
     return replace(replies.refused(error, key=key, revision=revision), etag=revision or None)
 
 

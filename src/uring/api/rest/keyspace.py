@@ -17,7 +17,7 @@ from uring.api.schema import kv, replies
 from uring.api.schema.arguments import Arguments, Consistency, Count, LeaseId
 from uring.api.schema.conditions import repeatable
 from uring.api.schema.decode import decode_list
-from uring.api.schema.values import text_or_bytes
+from uring.api.schema.values import text_or_base64
 from uring.api.websocket.session import Session
 from uring.engine.requests import write
 from uring.errors import BadRequest
@@ -107,7 +107,7 @@ class KeyspaceRoutes(Routes):
         if locks:
             name = locks[0].key.rpartition(b"/")[0]
             value = locks[0].value[:LOCK_VALUE_BYTES].decode(errors="replace")
-            lock = {"name": text_or_bytes(name), "token": locks[0].create_revision, "value": value}
+            lock = {"name": text_or_base64(name), "token": locks[0].create_revision, "value": value}
         seconds, is_exact = self.engine.held_since(holder.lease.id, name)
         return {
             **kv.lease_to_json(holder.lease),
@@ -115,7 +115,7 @@ class KeyspaceRoutes(Routes):
             "exact": is_exact,
             "node": next(filter(None, map(worker_name, holder.items)), None),
             "lock": lock,
-            "keys": [text_or_bytes(item.key) for item in keys],
+            "keys": [text_or_base64(item.key) for item in keys],
             "key_count": holder.key_count,
         }
 

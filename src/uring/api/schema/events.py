@@ -7,7 +7,7 @@ from typing import Any
 
 from uring.api.schema.arguments import PAGE_BYTES, PAGE_MAX
 from uring.api.schema.kv import found, previous_value
-from uring.api.schema.values import dumps, key_to_json, text_or_bytes
+from uring.api.schema.values import dumps, key_to_json, text_or_base64
 from uring.keyspace import keys
 from uring.keyspace.changes import Change, Event
 from uring.keyspace.commands import CAS, Put, Range
@@ -53,20 +53,20 @@ def last_of_revisions(batch: Sequence[Notification]) -> dict[int, Notification]:
 def _key_event(event: Event) -> dict[str, Any]:
     if isinstance(event, Change):
         item, old = event.kv, previous_value(event.previous)
-        about = {"scope": 0, "key": text_or_bytes(event.name[1:])}
+        about = {"scope": 0, "key": text_or_base64(event.name[1:])}
         if item is None:
             return {"Delete": {**about, "old": old}}
         kind = "Cas" if event.label == CAS else "Put"
-        return {kind: {**about, "new": text_or_bytes(item.value), "old": old}}
+        return {kind: {**about, "new": text_or_base64(item.value), "old": old}}
     txn, check = event.txn, event.txn.compares[0].operand
     (new,) = (op.value for op in (*txn.then, *txn.otherwise) if isinstance(op, Put))
     return {
         "CasConflict": {
             "scope": 0,
-            "key": text_or_bytes(event.name[1:]),
-            "new": text_or_bytes(new or b""),
+            "key": text_or_base64(event.name[1:]),
+            "new": text_or_base64(new or b""),
             "old": previous_value(found(event.result.results[0])),
-            "check": text_or_bytes(check) if isinstance(check, bytes) else None,
+            "check": text_or_base64(check) if isinstance(check, bytes) else None,
         }
     }
 

@@ -27,7 +27,7 @@ from uring.api.schema.arguments import (
     Write,
 )
 from uring.api.schema.conditions import EXISTS, Condition, conditional, failure, repeatable
-from uring.api.schema.values import dumps, key_name, key_to_json, text_or_bytes
+from uring.api.schema.values import dumps, key_name, key_to_json, text_or_base64
 from uring.errors import BadRequest, Conflict, NotFound
 from uring.keyspace import commands
 from uring.keyspace.commands import CAS, Compare, DeleteRange, Op, Range
@@ -36,9 +36,9 @@ from uring.keyspace.limits import KEY_BYTES_MAX, TXN_OPERATIONS_MAX
 from uring.keyspace.records import CLIENT, KeyValue, value_start
 
 
-def previous_value(item: KeyValue | None) -> str | bytes | None:
+def previous_value(item: KeyValue | None) -> str | dict[str, str] | None:
     """Return the value of a key before a change."""
-    return None if item is None else text_or_bytes(item.value)
+    return None if item is None else text_or_base64(item.value)
 
 
 def _size(item: KeyValue | None) -> int:
@@ -70,7 +70,7 @@ class Get(Read, frozen=True):
         return _size(found(result))
 
     def to_json(self, result: commands.RangeResult) -> Any:
-        return text_or_bytes(result.items[0].value) if result.items else None
+        return text_or_base64(result.items[0].value) if result.items else None
 
 
 class KeyChange(Write, frozen=True, kw_only=True):
@@ -208,7 +208,7 @@ class List(Read, frozen=True):
         items = [key_to_json(item) for item in result.items]
         page: dict[str, Any] = {"revision": result.revision, "items": items}
         if result.folders:
-            page["folders"] = [text_or_bytes(folder[1:]) for folder in result.folders]
+            page["folders"] = [text_or_base64(folder[1:]) for folder in result.folders]
         if result.more:
             last = max((*(item.name for item in result.items[-1:]), *result.folders[-1:]))
             page["cursor"] = urlsafe_b64encode(last[1:]).decode().rstrip("=")
@@ -361,7 +361,7 @@ class Lease(Read, frozen=True):
 
     def to_json(self, result: tuple[commands.Lease, list[bytes]]) -> dict[str, Any] | None:
         lease, names = result
-        keys = [text_or_bytes(name[1:]) for name in names if name[:1] == CLIENT]
+        keys = [text_or_base64(name[1:]) for name in names if name[:1] == CLIENT]
         return {**lease_to_json(lease), "keys": keys} if lease.alive else None
 
 

@@ -7,7 +7,6 @@ from http import HTTPStatus
 from typing import Any
 
 import msgspec
-import orjson
 from attrs import define, field
 from msgspec import Struct
 
@@ -113,12 +112,9 @@ class _TextReply(Struct, frozen=True, gc=False):
     data: str | int | None
 
 
-_encode = msgspec.json.Encoder().encode
-
-
 def reply(rid: int, code: int, data: Any) -> bytes:
     if data is None or type(data) is str or type(data) is int:
-        return _encode(_TextReply(rid, code, data))
+        return dumps(_TextReply(rid, code, data))
     return dumps({"rid": rid, "code": code, "data": data})
 
 
@@ -206,7 +202,7 @@ class BatchReply:
         """Add the reply to the command at ``position``, which changed nothing if ``is_read``."""
         if self._size + len(reply) > self.bytes_max:
             self._wasted += len(reply)
-            rid = orjson.loads(reply[: reply.index(b",")] + b"}")["rid"]
+            rid = msgspec.json.decode(reply[: reply.index(b",")] + b"}")["rid"]
             reply = self._too_large(rid, is_read)
         self._add(position, reply)
 

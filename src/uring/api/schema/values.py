@@ -5,30 +5,22 @@ from __future__ import annotations
 from base64 import b64encode
 from typing import Any
 
-import orjson
+import msgspec
 
 from uring.errors import BadRequest
 from uring.keyspace.limits import KEY_BYTES_MAX
 from uring.keyspace.records import CLIENT, KeyValue
 
-
-def dumps(value: Any) -> bytes:
-    """Return ``value`` as JSON."""
-    return orjson.dumps(value, _bytes_to_json, orjson.OPT_NON_STR_KEYS)
+dumps = msgspec.json.Encoder().encode
+"""Returns a value as JSON.  Keys and values of clients go through :func:`text_or_base64` first."""
 
 
-def _bytes_to_json(value: Any) -> Any:
-    if isinstance(value, bytes):
-        return {"base64": b64encode(value).decode()}
-    raise TypeError(f"{type(value).__name__} has no JSON")
-
-
-def text_or_bytes(value: bytes) -> str | bytes:
+def text_or_base64(value: bytes) -> str | dict[str, str]:
     """Return ``value`` as text if it is UTF-8."""
     try:
         return value.decode()
     except UnicodeDecodeError:
-        return value
+        return {"base64": b64encode(value).decode()}
 
 
 def key_name(key: str) -> bytes:
@@ -44,8 +36,8 @@ def key_to_json(item: KeyValue | None) -> dict[str, Any] | None:
     if item is None:
         return None
     found: dict[str, Any] = {
-        "key": text_or_bytes(item.key),
-        "value": text_or_bytes(item.value),
+        "key": text_or_base64(item.key),
+        "value": text_or_base64(item.value),
         "created": item.create_revision,
         "revision": item.mod_revision,
         "version": item.version,

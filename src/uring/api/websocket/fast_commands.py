@@ -15,7 +15,7 @@ from msgspec import Meta, Struct
 from uring.api.schema.arguments import IdempotencyKey, Number, Value
 from uring.api.schema.messages import PROTOCOLS
 from uring.api.schema.replies import refusal, reply, to_error
-from uring.api.schema.values import text_or_bytes
+from uring.api.schema.values import text_or_base64
 from uring.keyspace.commands import Once, Put, PutResult, Range, RangeResult
 from uring.keyspace.limits import KEY_BYTES_MAX
 from uring.keyspace.records import CLIENT, value_start
@@ -111,7 +111,7 @@ def encode(arguments: Sequence[Any], results: Sequence[Any]) -> list[bytes] | No
         if item is None:
             replies.append(reply(rid, code, None))
         elif len(record := item.record) <= RECORD_BYTES_MAX:
-            replies.append(reply(rid, code, text_or_bytes(record[value_start(record) :])))
+            replies.append(reply(rid, code, text_or_base64(record[value_start(record) :])))
         else:
             return None
     return replies

@@ -8,7 +8,7 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-import orjson
+import msgspec
 from attrs import define, field
 
 from uring.client.followed_keys import FollowedKeys
@@ -159,7 +159,7 @@ class Membership:
     async def _store_stopped(self, grace: float) -> None:
         """Let the partitions wait for this worker after its lease has ended."""
         waiting = await self._calls.grant(max(1.0, grace))
-        text = orjson.dumps({"worker": self._lease.id}).decode()
+        text = msgspec.json.encode({"worker": self._lease.id}).decode()
         key = self._key("stopped", self._worker.name)
         await self._calls.txn(then=[put_op(key, text, waiting)], repeatable=True)
 
@@ -274,7 +274,7 @@ class Membership:
             part.stop(None, "it was assigned to another worker")
         if item is None:
             return
-        about = orjson.loads(item.value)
+        about = msgspec.json.decode(item.value)
         releasing = self._to_release.get(item.key)
         if releasing is not None and releasing.token == item.created:
             releasing.next = about.get("next")  # its work must not begin again

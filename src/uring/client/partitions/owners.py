@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-import orjson
+import msgspec
 from attrs import define, field, frozen
 
 from uring.client.followed_keys import FollowedKeys
@@ -86,7 +86,7 @@ class OwnerMap:
         found = self._keys.get(key_of(self.name, "workers", worker))
         if found is None:
             return None  # its lease has ended
-        about = {"name": worker, "value": "", "zone": "", **orjson.loads(found.value)}
+        about = {"name": worker, "value": "", "zone": "", **msgspec.json.decode(found.value)}
         return Owner(number, about["value"], self._keys[key].created, about["name"], about["zone"])
 
     async def _follow(self) -> None:
@@ -103,7 +103,7 @@ class OwnerMap:
         if place is not None and self._owners.get(place) == key:
             del self._owners[place]
         if item is not None:
-            place = orjson.loads(item.value)["count"], int(key.rpartition("/")[2])
+            place = msgspec.json.decode(item.value)["count"], int(key.rpartition("/")[2])
             self._places[key], self._owners[place] = place, key
 
     def _ended(self) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, ExitStack
 from typing import Any, TypeVar
 
-import orjson
+import msgspec
 from attrs import define, field
 
 from uring.client.fencing import FencedKey
@@ -98,7 +98,7 @@ class Partition(FencedKey):
     def release_op(self) -> dict[str, Any]:
         """Return the operation that tells the keeper that the work has ended."""
         value = {"count": self.count, "next": self.next, "released": True}
-        text = orjson.dumps({**value, "failed": self._has_failed}).decode()
+        text = msgspec.json.encode({**value, "failed": self._has_failed}).decode()
         return put_op(self.key, text)
 
     def _check(self) -> None:

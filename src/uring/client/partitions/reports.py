@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-import orjson
+import msgspec
 from attrs import define, field
 
 from uring.client.key_calls import KeyCalls
@@ -36,7 +36,7 @@ class Report:
     def put_op(self) -> dict[str, Any]:
         """Return the operation that stores the report."""
         value = {"seen": self._seen, "failing": sorted(self._failing)[:FAILING_MAX]}
-        return put_op(self._key, orjson.dumps(value).decode(), self._lease)
+        return put_op(self._key, msgspec.json.encode(value).decode(), self._lease)
 
     def received(self, token: int) -> None:
         if token > self._seen:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Literal
 
-import orjson
+import msgspec
 from attrs import frozen
 
 from uring.client.arguments import check_number, check_text, check_timeout, check_ttl
@@ -44,4 +44,4 @@ class Worker:
     def text(self, weight: int) -> str:
         """Return the value of the worker's key, with ``weight`` instead of its own."""
         about = {"name": self.name, "weight": weight, "zone": self.zone, "value": self.value}
-        return orjson.dumps(about).decode()
+        return msgspec.json.encode(about).decode()

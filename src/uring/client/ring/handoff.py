@@ -15,7 +15,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Callable
 from typing import Any, Protocol
 
-import orjson
+import msgspec
 from twisted.internet.defer import Deferred, DeferredLock, DeferredQueue
 from twisted.internet.endpoints import HostnameEndpoint
 from twisted.internet.protocol import Factory, connectionDone
@@ -87,7 +87,7 @@ class Receiver(Int32StringReceiver):
         except Exception as problem:
             _log.failure("a part of a vnode could not be stored")
             ack = {"ack": "", "error": f"{type(problem).__name__}: {problem}"}
-        self.sendString(orjson.dumps(ack))
+        self.sendString(msgspec.json.encode(ack))
 
     async def _store(self, message: object) -> dict[str, Any]:
         began = self._began
@@ -143,8 +143,10 @@ async def send_vnode(
     sender: Any = None
 
     async def send(name: str, **fields: Any) -> dict[str, Any]:
-        sender.sendString(orjson.dumps({name: fields}))
-        ack: dict[str, Any] = orjson.loads(await sender.acks.get().addTimeout(timeout, reactor))
+        sender.sendString(msgspec.json.encode({name: fields}))
+        ack: dict[str, Any] = msgspec.json.decode(
+            await sender.acks.get().addTimeout(timeout, reactor)
+        )
         if "error" in ack:
             raise Unavailable(ack["error"])
         return ack

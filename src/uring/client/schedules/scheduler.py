@@ -13,7 +13,7 @@ from hashlib import blake2b
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
-import orjson
+import msgspec
 
 from uring.client.followed_keys import FollowedKeys
 from uring.client.keyspace import Item, TxnResult
@@ -235,7 +235,7 @@ class Scheduler:
         self._offers.pop(key, None)
         if key in self.keys:
             with suppress(AttributeError, KeyError, TypeError, ValueError):  # a foreign key
-                found = orjson.loads(self.keys[key].value)["schedules"]
+                found = msgspec.json.decode(self.keys[key].value)["schedules"]
                 self._offers[key] = {name: Offer(*each[:2]) for name, each in found.items()}
 
     # -- the lease -------------------------------------------------------------------------------
@@ -277,7 +277,7 @@ class Scheduler:
             for each, is_offered in named.items()
             if is_offered
         }
-        value = orjson.dumps({"process": process_name(), "schedules": offers}).decode()
+        value = msgspec.json.encode({"process": process_name(), "schedules": offers}).decode()
         try:
             revision = await self.calls.put(self.key, value, lease=lease.id)
         except Conflict:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Literal, Self, TypeVar
 
-import orjson
+import msgspec
 from attrs import asdict, evolve, fields_dict, frozen
 
 from uring.client.errors import InvalidValue
@@ -66,7 +66,7 @@ class State:
     def decode(cls, value: Value) -> Self:
         """Raises InvalidValue."""
         try:
-            found = orjson.loads(value)
+            found = msgspec.json.decode(value)
             found["timetable"] = _make(Timetable, found["timetable"])
             found["former"] = tuple((_make(Timetable, it), end) for it, end in found["former"])
             for name in ("current", "last"):
@@ -152,11 +152,11 @@ class State:
 
 
 def encode(value: State | Attempt) -> str:
-    return orjson.dumps(asdict(value)).decode()
+    return msgspec.json.encode(asdict(value)).decode()
 
 
 def decode_attempt(value: Value) -> Attempt:
-    return _make(Attempt, orjson.loads(value))
+    return _make(Attempt, msgspec.json.decode(value))
 
 
 def history_key(name: str, count: int) -> str:
