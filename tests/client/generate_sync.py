@@ -39,8 +39,8 @@ LEFT_OUT = {
     "FencedKey.to_thread",
     "FencedKey.when_lost",
     "Partition.run",
-    "BaseClient.connect_websocket",
-    "BaseClient.witness",  # these are internal
+    "CoreClient.connect_websocket",
+    "CoreClient.witness",  # these are internal
     "Partition.release_op",
     "Partition.stop",
 }

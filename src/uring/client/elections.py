@@ -18,7 +18,7 @@ from uring.client.runtime.base import Task
 from uring.errors import UringError
 
 if TYPE_CHECKING:
-    from uring.client.base import BaseClient
+    from uring.client.core import CoreClient
 
 
 @frozen
@@ -58,7 +58,7 @@ class Election:
     ``ttl`` and ``witness`` are those of a lock.
     """
 
-    _client: BaseClient
+    _client: CoreClient
     name: str = field(converter=check_name)
     ttl: float = field(converter=check_ttl)
     witness: bool | None = None

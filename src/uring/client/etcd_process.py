@@ -80,7 +80,7 @@ if hasattr(os, "register_at_fork"):
 
 
 class EtcdProcess:
-    """See :class:`uring.client.base.Etcd`.  The process starts when it is needed."""
+    """See :class:`uring.client.core.Etcd`.  The process starts when it is needed."""
 
     def __init__(self, runtime: Runtime, address: str, ca: str | None) -> None:
         """Raises ValueError for a malformed address, ImportError without the whole package."""

@@ -6,10 +6,10 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Self
 
 from uring.client.keyspace import Item, from_json, parse_item
-from uring.client.watch import Change
+from uring.client.watch import Change, watch
 
 if TYPE_CHECKING:
-    from uring.client.base import BaseClient
+    from uring.client.core import CoreClient
 
 
 class FollowedKeys:
@@ -24,8 +24,8 @@ class FollowedKeys:
     revision on are read, and no older keys.  Events do not name leases, so changed keys have none.
     """
 
-    def __init__(self, client: BaseClient, prefix: str, start: int | None = None) -> None:
-        self.watch = client.watch("kv", prefix=prefix, start=start, snapshot=start is None)
+    def __init__(self, client: CoreClient, prefix: str, start: int | None = None) -> None:
+        self.watch = watch(client, "kv", prefix, start, snapshot=start is None)
         self.revision = 0
         """The revision of the last result."""
         self.is_filled = start is not None

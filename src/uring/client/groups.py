@@ -21,7 +21,7 @@ from uring.client.runtime.base import Cancellable
 from uring.errors import UringError
 
 if TYPE_CHECKING:
-    from uring.client.base import BaseClient
+    from uring.client.core import CoreClient
 
 
 class Member:
@@ -31,7 +31,7 @@ class Member:
     """
 
     def __init__(
-        self, client: BaseClient, folder: str, value: Value, ttl: float, witness: bool
+        self, client: CoreClient, folder: str, value: Value, ttl: float, witness: bool
     ) -> None:
         self._client, self._runtime, self._folder = client, client._runtime, folder
         self._value, self._ttl, self._uses_witness = check_value(value), ttl, witness
@@ -124,7 +124,7 @@ class Group:
 
     name: str
 
-    def __init__(self, client: BaseClient, name: str, ttl: float, witness: bool) -> None:
+    def __init__(self, client: CoreClient, name: str, ttl: float, witness: bool) -> None:
         self._client, self.name = client, check_name(name)
         self._ttl, self._uses_witness = check_ttl(ttl), witness
         self._folder = f"groups/{name}"

@@ -25,11 +25,11 @@ from uring.client.keyspace import Item, Value, compare, delete_op, get_op, put_o
 from uring.client.lease import HeldLease
 from uring.client.runtime.base import Condition
 from uring.client.transport import PAUSE_SECONDS, Answer
-from uring.client.watch import Snapshot
+from uring.client.watch import Snapshot, watch
 from uring.errors import Conflict, NotFound, NotSupported, Unavailable
 
 if TYPE_CHECKING:
-    from uring.client.base import BaseClient
+    from uring.client.core import CoreClient
 
 _LEASE = re.compile(r"-?[0-9a-f]{1,16}")
 
@@ -85,7 +85,7 @@ class Place:
     """One key in the queue, under a lease of its own.  ``on_gone`` is called when it is deleted."""
 
     def __init__(
-        self, client: BaseClient, name: str, lease: HeldLease, on_gone: Callable[[], None]
+        self, client: CoreClient, name: str, lease: HeldLease, on_gone: Callable[[], None]
     ) -> None:
         self.name, self.lease = name, lease
         self.token = 0
@@ -226,8 +226,8 @@ class Place:
 
     async def _wait_for_removal(self, key: str, revision: int) -> None:
         """Return when ``key`` was removed after ``revision``, or when this cannot be known."""
-        async with self._client.watch("kv", prefix=key, start=revision + 1) as watch:
-            async for news in watch:
+        async with watch(self._client, "kv", key, revision + 1) as changes:
+            async for news in changes:
                 if isinstance(news, Snapshot) or news.event.get("Delete", {}).get("key") == key:
                     return
 

@@ -19,7 +19,7 @@ from uring.client.shared_locks import SharedPlace
 from uring.errors import Conflict, UringError
 
 if TYPE_CHECKING:
-    from uring.client.base import BaseClient
+    from uring.client.core import CoreClient
 
 __all__ = ["Lock", "LockLost", "LockTimeout", "check_name"]
 
@@ -44,7 +44,7 @@ class Lock(FencedKey):
     ``async with`` acquires and releases it; its end raises LockLost if the lock was lost meanwhile.
     """
 
-    _client: BaseClient
+    _client: CoreClient
     name: str = field(converter=check_name)
     ttl: float = field(converter=check_ttl)
     wait: float | None = field(converter=_check_wait)

@@ -24,7 +24,7 @@ from uring.client.runtime.base import Condition, Task
 from uring.errors import Unavailable, UringError
 
 if TYPE_CHECKING:
-    from uring.client.base import BaseClient
+    from uring.client.core import CoreClient
 
 _MISSING: Any = object()
 
@@ -38,7 +38,7 @@ class Settings(Mapping[str, Any]):
     _can_fork = True
 
     def __init__(
-        self, client: BaseClient, prefix: str, decode: Callable[[Any], Any] | None
+        self, client: CoreClient, prefix: str, decode: Callable[[Any], Any] | None
     ) -> None:
         if decode is not None and not callable(decode):
             raise InvalidType(f"decode must be a function such as json.loads, not {decode!r}")

@@ -18,11 +18,11 @@ from uring.client.keyspace import Value
 from uring.client.lease import HeldLease
 from uring.client.lock_queue import Place, read_queue
 from uring.client.transport import PAUSE_SECONDS
-from uring.client.watch import Snapshot
+from uring.client.watch import Snapshot, watch
 from uring.errors import Unavailable
 
 if TYPE_CHECKING:
-    from uring.client.base import BaseClient
+    from uring.client.core import CoreClient
 
 _MARK = re.compile(rb"uring:(?:shared|limit=([1-9][0-9]{0,18})) ")
 
@@ -44,7 +44,7 @@ class SharedPlace(Place):
 
     def __init__(
         self,
-        client: BaseClient,
+        client: CoreClient,
         name: str,
         lease: HeldLease,
         on_gone: Callable[[], None],
@@ -81,8 +81,8 @@ class SharedPlace(Place):
 
     async def _follow_queue(self, revision: int) -> None:
         """Return when the turn has come, the key is gone, or the queue must be listed again."""
-        async with self._client.watch("kv", prefix=f"{self.name}/", start=revision + 1) as watch:
-            async for news in watch:
+        async with watch(self._client, "kv", f"{self.name}/", revision + 1) as changes:
+            async for news in changes:
                 if isinstance(news, Snapshot):
                     break
                 key = news.event.get("Delete", {}).get("key")

@@ -14,7 +14,7 @@ from uring.client.watch_sources import open_watch
 from uring.errors import Forbidden, Unauthorized, Unavailable, UringError
 
 if TYPE_CHECKING:
-    from uring.client.base import BaseClient
+    from uring.client.core import CoreClient
 
 PROGRESS_SECONDS = 5
 """The interval in which a node reports its revision if there are no changes."""
@@ -53,7 +53,7 @@ News: TypeAlias = Change | Snapshot
 class Watch(Subscription[News]):
     """An asynchronous iterator over changes and snapshots, by :meth:`uring.client.Client.watch`."""
 
-    _client: BaseClient
+    _client: CoreClient
     prefix: str = ""
     next: int | None = None
     """The revision after the news that were read; a later watch can resume there."""
@@ -264,3 +264,10 @@ class Watch(Subscription[News]):
             self._is_full = True
             self._feed.end()
         self._changed.notify()
+
+
+def watch(
+    client: CoreClient, channel: str, prefix: str, start: int | None, snapshot: bool = False
+) -> Watch:
+    """Return a watch that has not started; see :meth:`uring.client.Client.watch`."""
+    return Watch(Condition(client._runtime), channel, client, prefix, start, snapshot)

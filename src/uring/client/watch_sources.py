@@ -11,10 +11,10 @@ from uring.client.feeds import Feed
 from uring.errors import Unavailable, UringError
 
 if TYPE_CHECKING:
-    from uring.client.base import BaseClient
+    from uring.client.core import CoreClient
 
 
-async def open_watch(client: BaseClient, fields: dict[str, Any], feed: Feed) -> None:
+async def open_watch(client: CoreClient, fields: dict[str, Any], feed: Feed) -> None:
     """Let ``feed`` get the messages of a watch at the present endpoint.  Raises UringError."""
     transport = client._transport
     connection = await transport.connection()
@@ -26,7 +26,7 @@ async def open_watch(client: BaseClient, fields: dict[str, Any], feed: Feed) -> 
         _open_event_stream(client, fields, feed)
 
 
-async def _open_socket(client: BaseClient, fields: dict[str, Any], feed: Feed) -> None:
+async def _open_socket(client: CoreClient, fields: dict[str, Any], feed: Feed) -> None:
     """A node of version 0.1 does not say which subscription a change belongs to."""
     session = await client.connect_websocket()
 
@@ -44,7 +44,7 @@ async def _open_socket(client: BaseClient, fields: dict[str, Any], feed: Feed) -
     session.send({"Subscribe": {"rid": 1, **fields}})
 
 
-def _open_event_stream(client: BaseClient, fields: dict[str, Any], feed: Feed) -> None:
+def _open_event_stream(client: CoreClient, fields: dict[str, Any], feed: Feed) -> None:
     """Server-sent events pass a proxy that has no WebSockets."""
     unread, is_open = bytearray(), True
     target = "/watch" + query(**{name: "true" if it is True else it for name, it in fields.items()})

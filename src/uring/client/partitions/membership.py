@@ -23,7 +23,7 @@ from uring.client.runtime.base import Cancellable, Condition, Runtime
 from uring.errors import NotFound, UringError
 
 if TYPE_CHECKING:
-    from uring.client.base import BaseClient
+    from uring.client.core import CoreClient
 
 RETRY_SECONDS = 0.2
 RELEASES_MAX = 100
@@ -32,7 +32,7 @@ RELEASES_MAX = 100
 
 @define(eq=False)
 class Membership:
-    _client: BaseClient
+    _client: CoreClient
     _calls: KeyCalls
     _partitions: str
     """The name of the partitions."""

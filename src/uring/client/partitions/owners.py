@@ -14,7 +14,7 @@ from uring.client.runtime.base import Condition, Task
 from uring.errors import NotFound
 
 if TYPE_CHECKING:
-    from uring.client.base import BaseClient
+    from uring.client.core import CoreClient
 
 
 @frozen
@@ -34,7 +34,7 @@ class Owner:
 class OwnerMap:
     """The owners of all partitions with one name, kept up to date by a watch."""
 
-    _client: BaseClient
+    _client: CoreClient
     name: str
     _keys: dict[str, Item] | None = field(default=None, init=False)
     """All keys of these partitions; None before they are known."""

@@ -23,7 +23,7 @@ from uring.client.runtime.base import Cancellable, Condition, Runtime, Task
 from uring.errors import UringError
 
 if TYPE_CHECKING:
-    from uring.client.base import BaseClient
+    from uring.client.core import CoreClient
 
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 1.0, 30.0
 """The pause before work starts again, which doubles after each failure, and its maximum."""
@@ -50,7 +50,7 @@ class Partitions:
     this worker gets, until :meth:`stop` is called.
     """
 
-    _client: BaseClient
+    _client: CoreClient
     name: str = field(converter=check_name)
     _wanted: int | None = field(converter=check_count)
     """The number of partitions to create if there are none yet."""
@@ -82,7 +82,7 @@ class Partitions:
 
     @property
     def _owners(self) -> OwnerMap:
-        owners = self._client._state.owners
+        owners = self._client._state.shared(OwnerMap)
         if self.name not in owners:
             self._start_keepers()
             owners[self.name] = OwnerMap(self._client, self.name)

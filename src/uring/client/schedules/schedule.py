@@ -27,7 +27,7 @@ from uring.client.schedules.timetable import make_timetable
 from uring.errors import UringError
 
 if TYPE_CHECKING:
-    from uring.client.base import BaseClient
+    from uring.client.core import CoreClient
 
 LOOK_SECONDS = 30.0
 """The longest wait without a look at the clock, which may have been set."""
@@ -90,7 +90,7 @@ class Schedule:
 
     def __init__(
         self,
-        client: BaseClient,
+        client: CoreClient,
         name: str,
         cron: str | None,
         every: float | timedelta | None,
@@ -152,9 +152,10 @@ class Schedule:
         if self._serving is not None:
             raise RuntimeError("this object was started before; call client.schedule() again")
         state = self._client._state
-        if self._ttl not in state.schedulers:
-            state.schedulers[self._ttl] = Scheduler(self._client, self._ttl)
-        self._scheduler, state.workers[self] = state.schedulers[self._ttl], None
+        schedulers = state.shared(Scheduler)  # by the TTL of their lease
+        if self._ttl not in schedulers:
+            schedulers[self._ttl] = Scheduler(self._client, self._ttl)
+        self._scheduler, state.workers[self] = schedulers[self._ttl], None
         self._offer = Offer(digest(repr(self._timetable)), self._now())
         self._scheduler.add(self)
         self._serving = self._runtime.start(self._serve(job), on_end)

@@ -25,7 +25,7 @@ from uring.client.schedules.state import LIVE, RUN, STATE, WORKER
 from uring.errors import Conflict, UringError
 
 if TYPE_CHECKING:
-    from uring.client.base import BaseClient
+    from uring.client.core import CoreClient
 
 TURN_SECONDS = 1.0
 """The time that each process has for starting a run, before the next one tries as well."""
@@ -58,7 +58,7 @@ class Participant(Protocol):
 class Scheduler:
     """Runs from :meth:`add` of the first schedule to :meth:`remove` of the last one."""
 
-    def __init__(self, client: BaseClient, ttl: float) -> None:
+    def __init__(self, client: CoreClient, ttl: float) -> None:
         self.calls = client._lease_calls(ttl)
         self.keys: dict[str, Item] = {}
         self.revision = 0
@@ -121,8 +121,8 @@ class Scheduler:
         if self.error is not None:
             return
         self.error = error
-        if self._state.schedulers.get(self._ttl) is self:
-            del self._state.schedulers[self._ttl]
+        if self._state.shared(Scheduler).get(self._ttl) is self:
+            del self._state.shared(Scheduler)[self._ttl]
         self._lose_lease("the client was closed")
         for task in (*self._tasks, *filter(None, [self._reordering])):
             task.cancel()

@@ -903,6 +903,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def __exit__(self, kind: Any, *raised: object) -> None:
         self._wait("__aexit__", kind, *raised)
 
+    def move_on(self) -> None:
+        """Ask the next endpoint from now on."""
+        self._call("move_on")
+
     def backup(self, file: BinaryIO, progress: Callable[[int], None] | None = None) -> None:
         """Write a backup of the cluster's state to ``file``; ``progress`` gets sizes in bytes.
 
@@ -925,10 +929,6 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         at the next endpoint when a connection is lost.
         """
         return self._call("watch", channel, prefix=prefix, start=start, snapshot=snapshot)
-
-    def move_on(self) -> None:
-        """Ask the next endpoint from now on."""
-        self._call("move_on")
 
     def lock(
         self,
