@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import ast
-from collections.abc import Iterator
+import re
+from collections.abc import Iterable, Iterator
+from functools import cache
+from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -13,93 +16,54 @@ import uring
 PACKAGE = Path(uring.__file__).parent
 PLUGIN = PACKAGE.parent / "twisted" / "plugins" / "uring_plugin.py"
 
-PACKAGES: dict[str, tuple[str, ...]] = {
-    "uring": (),
-    "uring.errors": (),
-    "uring.raft": (),
-    "uring.keyspace": (),
-    "uring.store": ("uring.errors", "uring.raft"),
-    "uring.peers": ("uring.errors", "uring.raft"),
-    "uring.watch": ("uring.errors", "uring.keyspace"),
-    "uring.auth": ("uring.errors", "uring.keyspace"),
-    "uring.engine": ("uring.auth", "uring.errors", "uring.keyspace", "uring.watch"),
-    "uring.ring": ("uring.auth", "uring.engine", "uring.errors", "uring.keyspace", "uring.watch"),
-    "uring.node": (
-        "uring.auth",
-        "uring.engine",
-        "uring.errors",
-        "uring.keyspace",
-        "uring.peers",
-        "uring.raft",
-        "uring.store",
-        "uring.watch",
-    ),
-    "uring.format1": (
-        "uring.auth",
-        "uring.keyspace",
-        "uring.node.backup",
-        "uring.node.member",
-        "uring.raft",
-        "uring.ring",
-        "uring.store",
-    ),
-    "uring.api": (
-        "uring.auth",
-        "uring.engine",
-        "uring.errors",
-        "uring.keyspace",
-        "uring.peers.fair_share",
-        "uring.peers.sockets",
-        "uring.ring",
-        "uring.watch",
-    ),
-    "uring.client": ("uring.errors",),
-    "uring.etcd": (
-        "uring.api",
-        "uring.auth",
-        "uring.client",
-        "uring.engine",
-        "uring.errors",
-        "uring.keyspace",
-        "uring.ring",
-        "uring.watch",
-    ),
-    "uring.server": (
-        "uring.api",
-        "uring.auth",
-        "uring.engine",
-        "uring.errors",
-        "uring.etcd",
-        "uring.format1",
-        "uring.keyspace",
-        "uring.node",
-        "uring.peers",
-        "uring.raft",
-        "uring.ring",
-        "uring.store",
-    ),
-    "uring.cli": (
-        "uring.api.diagnosis",
-        "uring.client",
-        "uring.errors",
-        "uring.etcd.address",
-        "uring.node.backup",
-        "uring.node.disk_probe",
-        "uring.peers.address",
-        "uring.ring.running_keys",
-        "uring.server",
-        "uring.store",
-    ),
-    "uring.testing": ("uring.engine", "uring.errors", "uring.server"),
-    "uring.pytest_plugin": ("uring.client", "uring.errors", "uring.testing"),
-    "uring.service": ("uring.server",),
-    "uring.options": ("uring.server",),
-    "uring.recover": ("uring.cli",),
-    "uring.__main__": ("uring.cli",),
+PACKAGES: dict[str, str] = {
+    "errors": "",
+    "raft": "",
+    "keyspace": "",
+    "placement": "",
+    "etcd_protocol": "",
+    "diagnosis": "errors",
+    "net": "",
+    "store": "errors raft",
+    "peers": "errors net raft",
+    "watch": "errors keyspace",
+    "auth": "errors keyspace",
+    "engine": "auth errors keyspace watch",
+    "recipes": "keyspace",
+    "partitions": "engine errors keyspace placement watch",
+    "ring": "auth engine errors keyspace placement watch",
+    "node": "auth engine errors keyspace peers raft store watch",
+    "format1": "auth keyspace node.backup node.members.member placement raft ring store",
+    "api": """auth diagnosis engine errors etcd_protocol keyspace net partitions placement recipes
+        ring watch""",
+    "client": "errors",
+    "etcd_engine": "api auth client engine errors etcd_protocol keyspace net partitions ring watch",
+    "server": """api auth diagnosis engine errors etcd_engine format1 keyspace net node partitions
+        peers raft recipes ring store""",
+    "cli": """client diagnosis errors etcd_engine.address node.backup node.monitoring.disk_probe
+        peers.address recipes server store""",
+    "testing": "engine errors server",
+    "pytest_plugin": "client errors testing",
+    "service": "server",
+    "options": "server",
+    "recover": "cli",
+    "__main__": "cli",
 }
 """Packages and modules of ``uring``, from the lowest up, each with its permitted imports."""
 
-PURE = ("uring.raft", "uring.keyspace", "uring.ring.placement", "uring.ring.plans")
+EXCEPTION = (("uring.client.client", "uring.client.etcd_process"), ("uring.etcd_engine",))
+"""The only import from a higher layer: a client loads the engine for an ``etcd://`` address.
+
+It does so by name and when it is needed, because the small wheel does not have that package.
+"""
+
+PURE = (
+    "uring.raft",
+    "uring.keyspace",
+    "uring.placement",
+    "uring.partitions.assignment",
+    "uring.ring.plans",
+)
 """Packages without input, output and time."""
 
 IMPURE = frozenset(
@@ -143,9 +107,12 @@ def modules() -> dict[str, Path]:
 def imports(source: str, package: str, known: frozenset[str]) -> Iterator[str]:
     """Yield the dotted name of every module that ``source`` imports, wherever it does so.
 
+    That includes imports for types only, and strings that name a module of the project.
     ``package`` is what relative imports start from; ``known`` tells modules from other names.
     """
-    for node in ast.walk(ast.parse(source)):
+    tree = ast.parse(source)
+    loggers = set(logger_names(tree))
+    for node in ast.walk(tree):
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
@@ -156,22 +123,46 @@ def imports(source: str, package: str, known: frozenset[str]) -> Iterator[str]:
             for alias in node.names:
                 name = f"{base}.{alias.name}"
                 yield name if name in known else base
+        elif isinstance(node, ast.Constant) and node not in loggers:
+            yield from named_module(node.value, known)
+
+
+def logger_names(tree: ast.AST) -> Iterator[ast.AST]:
+    """Yield the strings that name a logger.  They look like modules, but import nothing."""
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Call) and ast.unparse(node.func).endswith("Logger"):
+            yield from ast.walk(node)
+
+
+def named_module(text: object, known: frozenset[str]) -> Iterator[str]:
+    """Yield the module in a string such as "uring.cli.main", "uring.cli.main:run", "uring.cli."."""
+    if isinstance(text, str) and re.fullmatch(r"uring\.[\w.:]+", text):
+        name = text.partition(":")[0]
+        while name not in known:
+            name = name.rpartition(".")[0]
+        if name != "uring":  # otherwise a file, such as uring.toml
+            yield name
 
 
 def package_of(module: str) -> str:
-    """Return the package or module of ``uring`` that ``module`` belongs to."""
-    return ".".join(module.split(".")[:2])
+    """Return the name in :data:`PACKAGES` that ``module`` belongs to; "" for ``uring`` itself."""
+    return "".join(module.split(".")[1:2])
 
 
-def below(name: str, packages: tuple[str, ...]) -> bool:
+def below(name: str, packages: Iterable[str]) -> bool:
     """Tell whether ``name`` is one of ``packages`` or in one of them."""
     return any(name == package or name.startswith(package + ".") for package in packages)
+
+
+def is_exception(module: str, target: str) -> bool:
+    return module in EXCEPTION[0] and below(target, EXCEPTION[1])
 
 
 def may_import(module: str, target: str) -> bool:
     """Tell whether ``module`` may import ``target``; both are modules of the project."""
     package = package_of(module)
-    return target == "uring" or package_of(target) == package or below(target, PACKAGES[package])
+    permitted = (f"uring.{name}" for name in PACKAGES.get(package, "").split())
+    return package_of(target) in ("", package) or below(target, permitted)
 
 
 def reactor_imports(source: str) -> Iterator[int]:
@@ -191,39 +182,69 @@ def reactor_imports(source: str) -> Iterator[int]:
         waiting.extend(ast.iter_child_nodes(node))
 
 
+@cache
+def graph() -> dict[str, set[str]]:
+    """Return what each module imports."""
+    paths = modules()
+    found = {}
+    for module, path in paths.items():
+        package = module if path.name == "__init__.py" else module.rpartition(".")[0]
+        found[module] = set(imports(path.read_text("utf-8"), package, frozenset(paths))) - {module}
+    return found
+
+
 class LayeringTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.modules = modules()
         self.known = frozenset(self.modules)
-        self.packages = frozenset(
-            name for name, path in self.modules.items() if path.name == "__init__.py"
-        )
 
     def imported(self, module: str) -> set[str]:
-        package = module if module in self.packages else module.rpartition(".")[0]
-        return set(imports(self.modules[module].read_text("utf-8"), package, self.known))
+        return graph()[module]
 
     def test_packages(self) -> None:
         """Every module imports only from its own package and from lower ones."""
         wrong = [
             f"{module} imports {target}"
             for module in self.modules
-            for target in sorted(self.imported(module))
-            if below(target, ("uring",)) and not may_import(module, target)
+            for target in sorted(self.imported(module) & self.known)
+            if not may_import(module, target) and not is_exception(module, target)
         ]
         self.assertEqual(wrong, [])
 
-    def test_no_cycles(self) -> None:
-        """Each package may import only packages that stand before it in the table."""
+    def test_order_of_packages(self) -> None:
+        """The table has every package, and each may import only those that stand before it."""
         order = list(PACKAGES)
+        self.assertEqual({package_of(module) for module in self.modules} - {""}, set(order))
         for place, (package, others) in enumerate(PACKAGES.items()):
-            for other in others:
-                self.assertLess(order.index(package_of(other)), place, f"{package} -> {other}")
+            for other in others.split():
+                lower = order.index(other.partition(".")[0])
+                self.assertLess(lower, place, f"{package} -> {other}")
 
-    def test_every_directory_is_a_package(self) -> None:
-        """Every directory with modules says in its __init__ what it is."""
-        directories = {path.parent for path in self.modules.values()}
-        self.assertEqual([each for each in directories if not (each / "__init__.py").exists()], [])
+    def test_no_cycles(self) -> None:
+        """No module imports itself by way of others, not even within a package."""
+        edges = {
+            module: {target for target in targets if not is_exception(module, target)}
+            for module, targets in graph().items()
+        }
+        try:
+            TopologicalSorter(edges).prepare()
+        except CycleError as error:
+            self.fail(" is imported by ".join(error.args[1]))
+
+    def test_every_package_introduces_itself(self) -> None:
+        """Every directory with modules says what it is for, and names a file to read first."""
+        wrong = []
+        for directory in sorted({path.parent for path in self.modules.values()} - {PACKAGE}):
+            text = ast.get_docstring(ast.parse((directory / "__init__.py").read_text("utf-8")))
+            first = re.search(r"Start\s+with\s+``(.+?)``", text or "")
+            if first is None or not (directory / first[1]).exists():
+                wrong.append(str(directory.relative_to(PACKAGE)))
+        self.assertEqual(wrong, [])
+
+    def test_one_json_library(self) -> None:
+        """JSON is the job of msgspec, apart from two modules that say why they cannot use it."""
+        found = [module for module in self.modules if self.imported(module) & {"json", "orjson"}]
+        self.assertEqual(found, ["uring.client.witness_program", "uring.server.logs"])
 
     def test_pure_packages(self) -> None:
         """Consensus, placement and keyspace import no Twisted, clock, disk or network."""
@@ -247,7 +268,7 @@ class LayeringTests(SynchronousTestCase):
         wrong = [
             module
             for module in self.modules
-            if below(module, ("uring.keyspace", "uring.wire")) and "random" in self.imported(module)
+            if below(module, ("uring.keyspace",)) and "random" in self.imported(module)
         ]
         self.assertEqual(wrong, [])
 
@@ -273,11 +294,11 @@ class LayeringTests(SynchronousTestCase):
         else:
             plugin = PLUGIN
         source = plugin.read_text("utf-8")
-        self.assertEqual(set(imports(source, "", self.known)), {"twisted.application.service"})
-        strings = {
-            node.value for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Constant)
-        }
-        self.assertIn("uring.server.plugin", strings)
+        self.assertEqual(
+            set(imports(source, "", self.known)),
+            {"twisted.application.service", "uring.server.plugin"},
+        )
+        self.assertNotRegex(source, r"(?m)^\s*(from|import) uring")
 
 
 class CheckerTests(SynchronousTestCase):
@@ -295,6 +316,20 @@ class CheckerTests(SynchronousTestCase):
         self.assertEqual(self.found("from uring.raft import Raft"), ["uring.raft"])
         self.assertEqual(self.found("def f():\n from ..keyspace import kv"), ["uring.keyspace"])
         self.assertEqual(self.found("from . import log"), ["uring.raft.log"])
+
+    def test_hidden_imports(self) -> None:
+        """Imports for types and by string are seen, but not loggers, files and sentences."""
+        for source in (
+            "if TYPE_CHECKING:\n from uring.raft.log import Log",
+            "import_module('uring.raft.log')",
+            "run([python, '-m', 'uring.raft.log'])",
+            "namedAny('uring.raft.log.Log')",
+            "load('uring.raft.log:main')",
+        ):
+            self.assertEqual(self.found(source), ["uring.raft.log"], source)
+        self.assertEqual(self.found("import_module(f'uring.raft.{name}')"), ["uring.raft"])
+        for source in ("Logger(namespace='uring.raft')", "'uring.toml'", "'see uring.raft'"):
+            self.assertEqual(self.found(source), [], source)
 
     def test_rules(self) -> None:
         """Imports from lower packages are allowed, and those from higher ones are not."""

@@ -1,1 +1,4 @@
-"""The command line client: ``uring get beep``, ``uring members``, ``uring ring`` ..."""
+"""The command line client: ``uring get beep``, ``uring members``, ``uring ring`` ...
+
+Start with ``main.py``, which lists the commands and the file of each.
+"""

@@ -8,6 +8,8 @@ asyncio.  Of the names here, only ``Client`` needs Twisted::
 
 What goes wrong is raised as one of :mod:`uring.errors`; its ``definite`` says whether the request
 may still take effect.
+
+Start with ``base.py``, which has the methods that all three classes share.
 """
 
 from __future__ import annotations

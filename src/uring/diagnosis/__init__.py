@@ -3,7 +3,6 @@
 ``uring doctor`` and the page GET /cluster/findings share this package.  It depends only on what
 nodes report, and asks no node itself.
 
-- ``cluster_view``: what each address answered, joined to one view of the clusters.
-- ``conclusions``: derives the findings, with ``members`` and ``refused_nodes``.
-- ``findings``: every kind of finding.  ``procfs``: the processes of this machine.
+Start with ``conclusions.py``, which derives the findings from the view of ``cluster_view.py``.
+``findings.py`` has every kind of finding, and each other file checks one topic.
 """

@@ -1,4 +1,5 @@
 """The interface between a node and its APIs.
 
-``interface.py`` lists every call.  The node implements it, and so does the fake in the tests.
+Start with ``interface.py``, which lists every call.  A node implements it, and so does the engine
+on etcd.
 """

@@ -1,6 +1,7 @@
 """The fixture ``uring_node`` for pytest; see docs/RECIPES.md.
 
 pytest imports this module in every project that has uring installed, so it imports nothing else.
+Start with ``node.py``, the object that tests get.
 """
 
 from __future__ import annotations

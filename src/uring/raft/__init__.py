@@ -1,5 +1,7 @@
 """Raft consensus as a deterministic core without a clock, a disk, a network or threads.
 
+Start with ``rawnode.py``.
+
 The owner of a :class:`~uring.raft.rawnode.RawNode` feeds it ticks, messages and proposals, and
 takes one :class:`~uring.raft.ready.Ready` at a time.  The parts of a Ready are processed in
 parallel (thesis 10.2.1):

@@ -1,4 +1,7 @@
-"""The dashboard: a page with its style and scripts, which are files in this folder."""
+"""The dashboard: a page with its style and scripts, which are files in this folder.
+
+Start with ``index.html``.  ``app.js`` loads the data, and each panel has a script of its own.
+"""
 
 from __future__ import annotations
 

@@ -1,1 +1,4 @@
-"""HTTP connections: a fast parser for plain requests, and twisted.web for all others."""
+"""HTTP connections: a fast parser for plain requests, and twisted.web for all others.
+
+Start with ``connection.py``.
+"""

@@ -1,1 +1,4 @@
-"""Clusters whose nodes all run on this machine, for ``uring up`` and for tests."""
+"""Clusters whose nodes all run on this machine, for ``uring up`` and for tests.
+
+Start with ``cluster.py``.
+"""

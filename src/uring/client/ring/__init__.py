@@ -6,6 +6,7 @@
     if node.serves(vnode): ...
 
 ``vnodes`` is your storage of vnodes (:class:`Vnodes`), which sends and receives them in chunks.
+Start with ``member.py``.
 """
 
 from uring.client.ring.handoff import Vnodes

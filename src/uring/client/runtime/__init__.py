@@ -1,5 +1,6 @@
 """What the client needs from an event loop, and its three implementations.
 
-``base.py`` has the protocol, against which the rest of the client is written.  ``twisted.py``,
-``asyncio.py`` and ``threaded.py`` implement it, and each imports only its own framework.
+Start with ``base.py``, the protocol against which the rest of the client is written.
+``twisted.py``, ``asyncio.py`` and ``threaded.py`` implement it, and each imports only its own
+framework.
 """

@@ -1,6 +1,6 @@
 """Jobs that run at fixed times, once for all processes that offer to run them.
 
-``schedule`` is the recipe.  ``timetable`` computes due times, ``state`` is what the cluster stores,
-``scheduler`` has the lease and the watch that the schedules of a client share, and ``control``
-changes a schedule from outside.  docs/RECIPES.md describes the keys.
+Start with ``schedule.py``, the recipe.  ``timetable`` computes due times, ``state`` is what the
+cluster stores, ``scheduler`` has the lease and the watch that the schedules of a client share, and
+``control`` changes a schedule from outside.  docs/RECIPES.md describes the keys.
 """

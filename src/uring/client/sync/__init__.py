@@ -4,7 +4,8 @@
     with client.lock("account-7", wait=5) as lock:
         charge(fencing_token=lock.token)
 
-The classes in ``generated.py`` pass their calls on to those of :mod:`uring.client`.
+Start with ``facade.py``: the classes in ``generated.py`` use it to pass their calls on to those of
+:mod:`uring.client`.
 """
 
 from __future__ import annotations
