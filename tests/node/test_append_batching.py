@@ -14,7 +14,7 @@ from tests.support.commands import put
 from tests.support.node import TICK
 from tests.support.watching import Recorder
 from uring.keyspace.encoding import Proposal, encode
-from uring.node.append_batching import BATCH_BYTES, BATCH_SECONDS, AppendBatching
+from uring.node.outbox import BATCH_BYTES, BATCH_SECONDS, Outbox
 from uring.peers.messages import Forward, Report
 from uring.raft.messages import Append, Heartbeat, Message
 from uring.raft.types import Entry
@@ -40,14 +40,14 @@ class AppendBatchingTests(SynchronousTestCase):
         def send(to: int, messages: Sequence[Message]) -> None:
             self.sent += messages
 
-        self.batching = AppendBatching(self.clock, send, lambda work: work())
-        self.addCleanup(self.batching.stop)
+        self.outbox = Outbox(self.clock, send, lambda work: work())
+        self.addCleanup(self.outbox.stop)
         for _ in range(2):  # the leader is busy
-            self.batching.committed([SLOW])
+            self.outbox.committed([SLOW])
 
     def send(self, *messages: Message) -> None:
         for message in messages:
-            self.batching.send(message.to, [message])
+            self.outbox.send([message])
 
     def test_joined(self) -> None:
         """The slow follower gets consecutive entries in one Append, with the highest commit."""
@@ -67,7 +67,7 @@ class AppendBatchingTests(SynchronousTestCase):
     def test_overtaken(self) -> None:
         """A follower gets its entries at once after a commit has waited for it."""
         self.send(append(5))
-        self.batching.committed([2])
+        self.outbox.committed([2])
         self.send(append(6))
         self.assertEqual(self.sent, [append(5, 6)])
 
@@ -75,15 +75,15 @@ class AppendBatchingTests(SynchronousTestCase):
         """An Append is not delayed if no other one is likely to follow soon."""
         self.clock.advance(BATCH_SECONDS)
         self.send(append(5))
-        self.batching.committed([SLOW])
+        self.outbox.committed([SLOW])
         self.send(append(6))
         self.assertEqual(self.sent, [append(5), append(6)])
 
     def test_clients(self) -> None:
         """Appends are delayed only after the follower has forwarded nothing between two reports."""
-        self.batching.forwarded(SLOW)
+        self.outbox.forwarded(SLOW)
         for index in (5, 6):
-            self.batching.reported(SLOW, has_watches=False)
+            self.outbox.reported(SLOW, has_watches=False)
             self.send(append(index))
         self.assertEqual(self.sent, [append(5)])
 
@@ -103,7 +103,7 @@ class AppendBatchingTests(SynchronousTestCase):
     def test_stopped(self) -> None:
         """A node that has stopped sends nothing."""
         self.send(append(5))
-        self.batching.stop()
+        self.outbox.stop()
         self.clock.advance(1)
         self.assertEqual(self.sent, [])
 

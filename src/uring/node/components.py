@@ -8,16 +8,15 @@ from typing import Any
 from uring.errors import Unavailable
 from uring.keyspace import history, leases
 from uring.keyspace.state_machine import RULES
-from uring.node.append_batching import AppendBatching
 from uring.node.applier import Applier, Outcomes
 from uring.node.backup.running import Backups
-from uring.node.commit_notices import CommitNotices
 from uring.node.context import Context
 from uring.node.members.admission import Admission
 from uring.node.members.cluster_version import ClusterVersion
 from uring.node.members.membership import MembershipChanges
 from uring.node.monitoring.health import HealthReports
 from uring.node.monitoring.timeline import Timeline
+from uring.node.outbox import Outbox
 from uring.node.requests.budget_check import BudgetCheck
 from uring.node.requests.proposals import Proposals
 from uring.node.requests.proposer import Proposer
@@ -90,9 +89,8 @@ class Components:
             context, self.serving, self.proposals, self.timeline, self.space, self.hub
         )
         self.applier = Applier(context, self.cluster_version)
-        self.batching = AppendBatching(clock, context.send, context.runner.guard)
-        self.notices = CommitNotices(clock, self.batching.send, context.runner.guard)
-        self.proposer = Proposer(context, self.proposals, self.serving, self.notices)
+        self.outbox = Outbox(clock, context.send, context.runner.guard)
+        self.proposer = Proposer(context, self.proposals, self.serving, self.outbox)
 
     def _open_view(self) -> Any:
         """Return a view of the state; None while it is replaced, or once its store has failed."""

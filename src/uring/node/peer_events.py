@@ -70,11 +70,11 @@ class PeerEvents:
             self.loop.run_soon()
 
     def _on_forward(self, message: Forward) -> None:
-        self.node.batching.forwarded(message.from_)
+        self.node.outbox.forwarded(message.from_)
         self.node.proposer.on_forward(message)
 
     def _on_report(self, message: Report) -> None:
-        self.node.batching.reported(message.from_, message.has_watches)
+        self.node.outbox.reported(message.from_, message.has_watches)
         self.node.health.on_report(message)
 
     def _join_cluster(self, peer: int) -> bool:

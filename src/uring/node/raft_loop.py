@@ -113,7 +113,7 @@ class RaftLoop:
             if ready.append is not None:
                 self._appends.append(ready.append)
                 if ready.append.hard_state is not None and raft.is_leader:
-                    self.node.batching.committed(raft.lacking(raft.commit))
+                    self.node.outbox.committed(raft.lacking(raft.commit))
             if ready.apply is not None:
                 self.node.applier.waiting.append(ready.apply)
 
@@ -143,8 +143,7 @@ class RaftLoop:
                 self.node.transfers.send(message)
             else:
                 others.append(message)
-        for to, batch in self.node.notices.outgoing(others).items():
-            self.node.batching.send(to, batch)
+        self.node.outbox.send(others)
 
     def _deliver(self, responses: Iterable[Any], done: Callable[[], None] = lambda: None) -> None:
         """Send the messages that waited for the disk, then process those addressed to this node.

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from attrs import define, field
 
 from uring.errors import NotLeader, NotMember, Overloaded
-from uring.node.commit_notices import CommitNotices
 from uring.node.context import Context
+from uring.node.outbox import Outbox
 from uring.node.requests.proposals import Proposals
 from uring.node.requests.serving import ServingStatus
 from uring.peers.messages import Forward, ForwardRefused
@@ -21,7 +21,7 @@ class Proposer:
     context: Context
     proposals: Proposals
     serving: ServingStatus
-    notices: CommitNotices
+    outbox: Outbox
     _forwarded: list[Forward] = field(factory=list, init=False)
     """The batches of other nodes that were received since the last turn."""
     _postponed: list[tuple[int, bytes]] = field(factory=list, init=False)
@@ -115,7 +115,7 @@ class Proposer:
             self.context.mesh.send(message.from_, [refusal])
         else:
             for each in messages:
-                self.notices.awaited(each.from_, last)
+                self.outbox.awaited(each.from_, last)
 
     def on_forward_refused(self, message: ForwardRefused) -> None:
         """Fail a refused batch, unless it can wait.  Later ones then wait, too."""
