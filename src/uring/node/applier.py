@@ -19,6 +19,7 @@ from uring.node.members.member import decode_member
 from uring.raft.membership import decode_conf_change
 from uring.raft.ready import StorageApply
 from uring.raft.types import Entry, EntryKind
+from uring.store.transaction import StateTransaction
 
 SLICE_STEPS = 4096
 """A slice ends with the entry by which its work reaches this number, after some 20 ms."""
@@ -81,7 +82,9 @@ class Applier:
             transaction.commit(last.index, last.term)
         return outcomes
 
-    def _apply_conf_change(self, entry: Entry, transaction: Any, outcomes: Outcomes) -> None:
+    def _apply_conf_change(
+        self, entry: Entry, transaction: StateTransaction, outcomes: Outcomes
+    ) -> None:
         context, raft = self.context, self.context.raft
         change, members = decode_conf_change(entry.data), dict(context.members)
         if change.context:

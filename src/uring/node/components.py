@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Any
 
 from uring.errors import Unavailable
 from uring.keyspace import history, leases
@@ -31,6 +30,7 @@ from uring.node.upkeep.lease_expiry import LeaseExpiry
 from uring.node.upkeep.lease_times import LeaseTimes
 from uring.node.upkeep.log_compaction import Compaction
 from uring.node.upkeep.token_repair import TokenRepair
+from uring.store.view import StateView
 from uring.watch import Hub
 from uring.watch.history import History
 
@@ -92,7 +92,7 @@ class Components:
         self.outbox = Outbox(clock, context.send, context.runner.guard)
         self.proposer = Proposer(context, self.proposals, self.serving, self.outbox)
 
-    def _open_view(self) -> Any:
+    def _open_view(self) -> StateView | None:
         """Return a view of the state; None while it is replaced, or once its store has failed."""
         if self.context.installing or self.context.directory.failed:
             return None

@@ -5,7 +5,6 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Sequence
 from operator import attrgetter
-from typing import Any
 
 from attrs import Factory, define, field
 from twisted.internet.interfaces import IReactorTime
@@ -14,9 +13,11 @@ from twisted.logger import Logger
 from uring.auth.tokens import Access
 from uring.engine.metrics import Measures
 from uring.keyspace.state_machine import StateMachine
+from uring.node.interfaces import Directory, Peers, Thread
 from uring.node.members.member import Member
 from uring.node.runner import Runner
 from uring.node.settings import NodeSettings
+from uring.peers.codec import PeerMessage
 from uring.peers.hello import Hello
 from uring.raft.rawnode import RawNode
 
@@ -26,17 +27,16 @@ class Context:
     settings: NodeSettings
     clock: IReactorTime
     raft: RawNode
-    directory: Any
-    """The open data directory: ``identity``, ``log`` and ``state``."""
-    disk: Any
-    """The thread that writes the log: ``submit(job, done)``, ``busy_since()``."""
-    background: Any
+    directory: Directory
+    disk: Thread
+    """The thread that writes the log."""
+    background: Thread
     """A thread for long reads, writes and computations."""
-    reader: Any
+    reader: Thread
     """A thread for lists of keys, and for reading the history of changes."""
-    scanner: Any = field(default=Factory(attrgetter("reader"), takes_self=True))
+    scanner: Thread = field(default=Factory(attrgetter("reader"), takes_self=True))
     """A thread for queries of very many keys, which would delay those of ``reader``."""
-    mesh: Any
+    mesh: Peers
     """The connections to the other members."""
     fail_stop: Callable[[str], None]
     chance: Callable[[], float] = random.random
@@ -77,7 +77,7 @@ class Context:
         connected = self.mesh.connected()
         return {node_id: each for node_id, each in self.hellos.items() if node_id in connected}
 
-    def send(self, to: int, messages: Sequence[Any]) -> None:
+    def send(self, to: int, messages: Sequence[PeerMessage]) -> None:
         """Send ``messages`` to a peer, or report to the core that it cannot be reached."""
         if not self.mesh.send(to, messages):
             self.raft.report_unreachable(to)

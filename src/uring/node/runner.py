@@ -10,6 +10,9 @@ from attrs import define, field
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from uring.node.interfaces import Thread
+from uring.store.disk import Job
+
 
 class ProgramTooOld(ValueError):
     """The cluster version is higher than this program supports.  No traceback is logged."""
@@ -34,7 +37,7 @@ class Runner:
             self.log.failure("the node cannot go on")
             self._stop(f"{type(error).__name__}: {error}")
 
-    def run_in_thread(self, thread: Any, job: Any, what: str, then: Callable[[], None]) -> None:
+    def run_in_thread(self, thread: Thread, job: Job, what: str, then: Callable[[], None]) -> None:
         """Call ``job.write`` in ``thread``, then ``then`` here; ``what`` describes a failure."""
 
         def finished(result: object) -> None:

@@ -319,11 +319,6 @@ class StateStore:
         self._hold(view)
         return view
 
-    def open_view(self) -> Job:
-        """Return the job whose ``write`` returns a view of the present state."""
-        view = self.view()
-        return Job(lambda: view, self._forget_written)
-
     def _writer_for_view(self) -> Callable[[], None]:
         """Return a function that writes the changes that are pending now, in any thread."""
         self._forget_written()

@@ -16,6 +16,7 @@ from uring.errors import Unavailable, UringError
 from uring.keyspace.history import compacted_keys
 from uring.node.backup.backup_file import MAGIC, Manifest, Summary, block, padded
 from uring.node.context import Context
+from uring.store.snapshots import SnapshotReader
 
 CHUNK_BYTES = 256 * 1024
 PIECE_BYTES = 1 << 20
@@ -34,7 +35,7 @@ class Backup:
 
     _context: Context
     manifest: Manifest
-    _reader: Any
+    _reader: SnapshotReader
     _running: list[Backup]
     """All running backups of the node."""
     read_at: float

@@ -21,6 +21,7 @@ from uring.errors import UringError
 from uring.node.backup.directory import Archive, Kept
 from uring.node.backup.running import Backup
 from uring.node.context import Context
+from uring.node.interfaces import Thread
 
 CHECK_SECONDS = 1.0
 RETRY_SECONDS = 300.0
@@ -36,7 +37,7 @@ class PeriodicBackups:
     """See uring.engine.interface.Engine."""
     archive: Callable[[str], Archive]
     """Returns the archive for a cluster id."""
-    thread: Any
+    thread: Thread
     """A thread for the archive alone, whose disk may be slow."""
     interval: float
     """Seconds between two backups."""

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
-from typing import Any
 
 from attrs import define, field
 from twisted.internet import error
@@ -17,6 +16,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from uring.node.context import Context
+from uring.node.interfaces import Directory
 from uring.node.members.admission import Admission
 from uring.node.members.cluster_version import VERSION
 from uring.node.members.member import Member, encode_member
@@ -36,7 +36,7 @@ _FINAL = {
 """Why a peer refuses a hello, by the code of its answer, where waiting would change nothing."""
 
 
-def found_cluster(directory: Any, address: str, cluster_id: bytes) -> None:
+def found_cluster(directory: Directory, address: str, cluster_id: bytes) -> None:
     """Make an open, empty data directory the first member of a new cluster; synced on return.
 
     The first entry of the log adds the founder, so that later members learn of it like of all

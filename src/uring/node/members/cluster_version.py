@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import Any
 
 from attrs import define
 
@@ -22,6 +21,7 @@ from uring.node.runner import ProgramTooOld
 from uring.peers.hello import Hello, HelloRefused
 from uring.raft.errors import ProposalDropped
 from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle
+from uring.store.transaction import StateTransaction
 
 VERSION = 2
 """The cluster version that this program supports.  Increase it with the first command or record
@@ -98,7 +98,7 @@ class ClusterVersion:
         with suppress(ProposalDropped):  # the next tick tries again
             raft.propose_conf_change(change)
 
-    def apply(self, version: int, transaction: Any) -> None:
+    def apply(self, version: int, transaction: StateTransaction) -> None:
         """Apply the version in a configuration change; 0 for none.  Raises ProgramTooOld."""
         if version > self.current:
             require_support(version, self.supported)

@@ -32,8 +32,10 @@ from uring.keyspace.budget import Budget, OverBudget
 from uring.keyspace.commands import Op, Query, Range, RangeResult, Txn, TxnResult
 from uring.keyspace.validation import count_parts
 from uring.node.context import Context
+from uring.node.interfaces import Thread
 from uring.node.requests.reads import WaitingRead
 from uring.store.failures import StoreFailed
+from uring.store.view import StateView
 
 T = TypeVar("T")
 SWITCH_SECONDS = 0.0001
@@ -225,7 +227,7 @@ class QueryRunner:
     # -- in threads ------------------------------------------------------------------------------
 
     def _read_in_thread(self, queries: Sequence[Query], done: Done) -> None:
-        def work(view: Any) -> list[Any] | None:
+        def work(view: StateView) -> list[Any] | None:
             try:
                 return answer_within(view, queries, READER_BUDGET)
             except OverBudget:
@@ -255,7 +257,10 @@ class QueryRunner:
             call_back(done, _unreadable(queries, REPLACED))
 
     def read(
-        self, work: Callable[[Any], Any], done: Callable[[Any], None], thread: Any = None
+        self,
+        work: Callable[[StateView], T],
+        done: Callable[[T | Failure], None],
+        thread: Thread | None = None,
     ) -> bool:
         """Call ``work`` with a view of the state in a thread, then ``done`` with its result.
 
@@ -265,21 +270,16 @@ class QueryRunner:
         context = self.context
         if context.installing or context.directory.failed:
             return False
-        opening = context.directory.state.open_view()
+        view = context.directory.state.view()
 
-        def read() -> Any:
-            view = opening.write()
+        def read() -> T:
             try:
                 with short_switch_interval():
                     return work(view)
             finally:
                 view.close()
 
-        def finished(result: Any) -> None:
-            opening.done()
-            done(result)
-
-        (thread or context.reader).submit(read, finished)
+        (thread or context.reader).submit(read, done)
         return True
 
     def compute(self, work: Callable[[], T]) -> Deferred[T]:

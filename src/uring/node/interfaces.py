@@ -1,0 +1,51 @@
+"""What a node needs from its surroundings.  The server and the simulator each provide it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Protocol, TypeVar
+
+from twisted.python.failure import Failure
+
+from uring.peers.codec import PeerMessage
+from uring.store.disk import Job
+from uring.store.identity import Identity
+from uring.store.log import LogStore
+from uring.store.snapshots import SnapshotWriter
+from uring.store.state import StateStore
+
+T = TypeVar("T")
+
+
+class Directory(Protocol):
+    """An open data directory; see :class:`uring.store.directory.DataDirectory`."""
+
+    identity: Identity
+    log: LogStore
+    state: StateStore
+
+    @property
+    def failed(self) -> bool: ...
+    def set_cluster_id(self, cluster_id: bytes, replace: bool = False) -> None: ...
+    def install(self, writer: SnapshotWriter) -> Job: ...
+
+
+class Thread(Protocol):
+    """Runs jobs in the order of their arrival; see :class:`uring.store.disk.DiskThread`."""
+
+    last_duration: float
+
+    def submit(self, fn: Callable[[], T], done: Callable[[T | Failure], None]) -> None: ...
+    def wait(self, seconds: float) -> None: ...
+    def busy_since(self) -> float | None: ...
+
+
+class Peers(Protocol):
+    """The connections to other nodes; see :class:`uring.peers.mesh.Mesh`."""
+
+    def set_members(self, members: Mapping[int, str]) -> None: ...
+    def connected(self) -> set[int]: ...
+    def problems(self) -> list[dict[str, Any]]: ...
+    def send(self, to: int, messages: Sequence[PeerMessage]) -> bool: ...
+    def renew(self, peer: int) -> None: ...
+    def renew_all(self, but: int = 0) -> None: ...
