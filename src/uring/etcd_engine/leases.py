@@ -7,12 +7,14 @@ cluster: those with keys outside our prefix do not exist for our clients.
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from twisted.internet.defer import Deferred, gatherResults
 
+from uring.engine.interface import Engine
 from uring.engine.requests import read as read_keys
-from uring.etcd_engine.transport import Refusal
+from uring.etcd_engine.translation import Translation
+from uring.etcd_engine.transport import Calls, Refusal
 from uring.etcd_protocol import messages as m
 from uring.keyspace.commands import (
     GetLease,
@@ -27,14 +29,18 @@ from uring.keyspace.commands import (
 from uring.keyspace.limits import LEASE_KEYS_SHOWN
 from uring.keyspace.records import KeyValue
 
-if TYPE_CHECKING:
-    from uring.etcd_engine.engine import EtcdEngine
-
 LEASES_READ_MAX = 127 // LEASE_KEYS_SHOWN
 """Leases in one answer.  Their keys are read in one transaction, together with the tokens."""
 
 
-async def change(engine: EtcdEngine, command: Any) -> Lease:
+class LeaseEngine(Engine, Protocol):
+    """What leases need of the engine."""
+
+    calls: Calls
+    names: Translation
+
+
+async def change(engine: LeaseEngine, command: Any) -> Lease:
     """Grant, renew or revoke a lease.  Repeating that has the same effect."""
     calls = engine.calls
     if isinstance(command, Grant):
@@ -53,7 +59,7 @@ async def change(engine: EtcdEngine, command: Any) -> Lease:
     return Lease(lease.id, lease.ttl_ms, False, revision=engine.position().revision)
 
 
-async def read(engine: EtcdEngine, query: GetLease | GetLeases) -> Any:
+async def read(engine: LeaseEngine, query: GetLease | GetLeases) -> Any:
     if isinstance(query, GetLease):
         return await _read(engine, query.lease)
     response = await engine.calls.call(
@@ -79,7 +85,7 @@ def _present(items: dict[bytes, KeyValue], names: list[bytes]) -> tuple[KeyValue
     return tuple(items[name] for name in names if name in items)
 
 
-async def _read(engine: EtcdEngine, lease: int) -> tuple[Lease, list[bytes]]:
+async def _read(engine: LeaseEngine, lease: int) -> tuple[Lease, list[bytes]]:
     request = m.LeaseTimeToLiveRequest(lease, keys=True)
     found = await engine.calls.call(
         "lease/timetolive", request, m.LeaseTimeToLiveResponse, is_read=True

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 import msgspec
 from attrs import define, field
@@ -12,26 +12,39 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.protocols.basic import LineOnlyReceiver
 
+from uring.engine.interface import Position
 from uring.errors import InternalError, Overloaded, Unavailable, UringError
 from uring.etcd_engine import paging
 from uring.etcd_engine.state import State
-from uring.etcd_engine.transport import Refusal
+from uring.etcd_engine.translation import Translation
+from uring.etcd_engine.transport import EtcdTransport, Refusal
 from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.encoding import Message, to_json
 from uring.keyspace.changes import Change
-from uring.keyspace.commands import Range
+from uring.keyspace.commands import Range, RangeResult
 from uring.keyspace.keys import after
 from uring.watch import Sink, Subscription, Watch
 from uring.watch.history import notifications
 from uring.watch.subscription import Mode
 
-if TYPE_CHECKING:
-    from uring.etcd_engine.engine import EtcdEngine
-
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 1.0
 LINE_BYTES_MAX = 1 << 30
 """A message of etcd contains all changes of a revision."""
 _log = Logger(namespace="uring.etcd")
+
+
+class WatchEngine(Protocol):
+    """What a watch needs of the engine."""
+
+    clock: Any
+    seconds: Callable[[], float]
+    transport: EtcdTransport
+    names: Translation
+    watches: dict[EtcdWatch, None]
+
+    def is_current(self) -> bool: ...
+    def position(self) -> Position: ...
+    async def read_range(self, query: Range) -> RangeResult: ...
 
 
 class _Compacted(Exception):
@@ -62,7 +75,7 @@ class _Lines(LineOnlyReceiver):
 
 @define(eq=False)
 class EtcdWatch:
-    engine: EtcdEngine
+    engine: WatchEngine
     watch: Watch
     sink: Sink
     subscription: Subscription = field(init=False)

@@ -8,7 +8,6 @@ from uring.etcd_engine.address import parse
 from uring.etcd_engine.engine import EtcdEngine
 from uring.etcd_engine.keepers import Keepers
 from uring.server.api_service import ApiService
-from uring.server.process import Process
 
 
 class EtcdService(ApiService):
@@ -28,7 +27,3 @@ class EtcdService(ApiService):
         self.log.info(
             "{address} serves the data in {engine}", address=self._address, engine=settings.engine
         )
-
-
-class EtcdProcess(Process, EtcdService):
-    """The process of this service."""

@@ -51,10 +51,18 @@ def makeService(options: Options) -> IService:
     allow_short_switch_interval()
     gc.set_threshold(*GC_THRESHOLDS)
     if options.settings.engine is not None:
-        from uring.server.etcd_service import EtcdProcess
-
-        return EtcdProcess(options.settings, reactor)
+        return _etcd_process(options.settings, reactor)
     return NodeProcess(options.settings, reactor)
+
+
+def _etcd_process(settings: Settings, reactor: Any) -> IService:
+    # A node would otherwise spend memory on the client that this service needs.
+    from uring.server.etcd_service import EtcdService
+
+    class EtcdProcess(Process, EtcdService):
+        """The process of ``--engine``."""
+
+    return EtcdProcess(settings, reactor)
 
 
 class Process(ApiService):
