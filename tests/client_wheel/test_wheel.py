@@ -87,7 +87,7 @@ class WheelTests(TestCase):
         """Therefore, it does no harm to install both."""
         small, whole = files(PROJECT), files(ROOT)
         self.assertEqual([name for name in small if small[name] != whole.get(name)], [])
-        beside = {name for name in small if not name.startswith("uring/client/")}
+        beside = {name for name in small if not name.startswith(("uring/client/", "uring/inputs/"))}
         self.assertEqual(beside, {"uring/__init__.py", "uring/errors.py", "uring/py.typed"})
 
     def test_no_compiler_on_macos_and_windows(self):

@@ -1,0 +1,69 @@
+"""The types of options and arguments that take durations, sizes and paths."""
+
+from __future__ import annotations
+
+import math
+import os
+from typing import Any
+
+import click
+
+from uring.inputs.files import expand
+from uring.inputs.units import format_duration, format_size, parse_duration, parse_size
+
+
+class Duration(click.ParamType):  # type: ignore[type-arg]
+    """Seconds from ``least`` to ``most``, written as a number or with units."""
+
+    name = "duration"
+
+    def __init__(self, least: float = 0.0, most: float = math.inf) -> None:
+        self._least, self._most = least, most
+
+    def convert(
+        self, value: Any, param: click.Parameter | None, context: click.Context | None
+    ) -> float:
+        """See click.ParamType."""
+        try:
+            seconds = parse_duration(value)
+        except ValueError as problem:
+            self.fail(str(problem), param, context)
+        if seconds < self._least:
+            self.fail(f"{value} is less than {format_duration(self._least)}", param, context)
+        if seconds > self._most:
+            self.fail(f"{value} is more than {format_duration(self._most)}", param, context)
+        return seconds
+
+
+class Size(click.ParamType):  # type: ignore[type-arg]
+    """Up to ``most`` bytes, written as a number or with a unit."""
+
+    name = "size"
+
+    def __init__(self, most: int) -> None:
+        self._most = most
+
+    def convert(
+        self, value: Any, param: click.Parameter | None, context: click.Context | None
+    ) -> int:
+        """See click.ParamType."""
+        try:
+            size = parse_size(value)
+        except ValueError as problem:
+            self.fail(str(problem), param, context)
+        if size > self._most:
+            self.fail(f"{value} is more than {format_size(self._most)}", param, context)
+        return size
+
+
+class UserPath(click.Path):
+    """A click.Path that expands ``~``, which shells leave alone in ``--option=~/file``."""
+
+    def convert(
+        self,
+        value: str | os.PathLike[str],
+        param: click.Parameter | None,
+        context: click.Context | None,
+    ) -> Any:
+        """See click.ParamType."""
+        return super().convert(expand(value), param, context)
