@@ -6,7 +6,6 @@ import functools
 import os
 import re
 import signal
-import sys
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
@@ -15,6 +14,7 @@ import click
 import msgspec
 
 from uring.cli import exit_codes
+from uring.cli.progress import progress_bar as progress_bar
 from uring.cli.settings import Settings as Settings
 from uring.cli.settings import Stop as Stop
 from uring.client import blocking
@@ -155,13 +155,3 @@ def one_line(value: Any) -> str:
     if isinstance(value, bool):
         return "yes" if value else "no"
     return "".join(each if each.isprintable() else repr(each)[1:-1] for each in str(value))
-
-
-@contextmanager
-def progress_bar(label: str, length: int) -> Iterator[Callable[[int], None]]:
-    """Show progress on a terminal, and nothing elsewhere; yield what advances it."""
-    if not sys.stderr.isatty():
-        yield lambda steps: None
-        return
-    with click.progressbar(length=length, label=label, file=sys.stderr) as bar:
-        yield bar.update

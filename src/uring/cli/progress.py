@@ -1,0 +1,57 @@
+"""The progress of long commands, which is shown only on a terminal."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+import click
+
+REDRAW_SECONDS = 0.1
+_BAR_WIDTH = 24
+_ERASE_LINE = "\r\x1b[K"
+
+
+class Progress:
+    """One line on the standard error output, with a count and, if the end is known, a bar."""
+
+    def __init__(self, label: str, length: int | None, unit: str) -> None:
+        self._label, self._length, self._unit = label, length, unit
+        self._done = 0
+        self._drawn = float("-inf")
+
+    def advance(self, steps: int) -> None:
+        self._done += steps
+        if time.monotonic() - self._drawn >= REDRAW_SECONDS:
+            self.draw()
+
+    def draw(self) -> None:
+        self._drawn = time.monotonic()
+        parts = [self._label]
+        if self._length:
+            share = min(1.0, self._done / self._length)
+            parts += [f"[{'#' * int(share * _BAR_WIDTH):-<{_BAR_WIDTH}}]", f"{share:4.0%}"]
+        if self._unit == "bytes":
+            parts.append(f"{self._done / 2**20:,.1f} MiB")
+        elif self._unit:
+            parts.append(f"{self._done:,} {self._unit}")
+        click.echo(_ERASE_LINE + "  ".join(parts), nl=False, err=True)
+
+
+@contextmanager
+def progress_bar(
+    label: str, length: int | None, unit: str = "", *, hidden: bool = False
+) -> Iterator[Callable[[int], None]]:
+    """Yield a function that advances the progress by some steps, of ``length`` if that is known."""
+    if hidden or not sys.stderr.isatty():
+        yield lambda steps: None
+        return
+    progress = Progress(label, length, unit)
+    progress.draw()
+    try:
+        yield progress.advance
+    finally:
+        progress.draw()
+        click.echo(err=True)  # so that a result or an error has a line of its own
