@@ -74,8 +74,9 @@ class DocumentTests(SynchronousTestCase):
         self.assertEqual(broken, [])
 
     def test_read_on(self) -> None:
-        """The README leads to every document."""
+        """The README leads to every document, directly or by the list of an operator's tasks."""
         readme = set(links(ROOT / "README.md"))
+        readme |= {f"docs/{each}" for each in links(ROOT / "docs" / "OPERATIONS.md")}
         missing = [
             path.name for path in (ROOT / "docs").glob("*.md") if f"docs/{path.name}" not in readme
         ]
@@ -152,7 +153,7 @@ class BackupTests(TestCase):
         """If the node answers with an error, the command fails, and the last backup remains."""
         if shutil.which("curl") is None:
             raise SkipTest("curl is not installed")
-        text = (ROOT / "docs" / "OPERATIONS.md").read_text("utf-8")
+        text = (ROOT / "docs" / "BACKUPS.md").read_text("utf-8")
         (command,) = re.findall(r"\bcurl .*/backup\b.*", text)
         port = reactor.listenTCP(0, Site(Resource()), interface="127.0.0.1")
         self.addCleanup(port.stopListening)
