@@ -18,6 +18,7 @@ PLUGIN = PACKAGE.parent / "twisted" / "plugins" / "uring_plugin.py"
 
 PACKAGES: dict[str, str] = {
     "errors": "",
+    "inputs": "",
     "raft": "",
     "keyspace": "",
     "placement": "",
@@ -25,7 +26,7 @@ PACKAGES: dict[str, str] = {
     "diagnosis": "errors",
     "net": "",
     "store": "errors raft",
-    "peers": "errors net raft",
+    "peers": "errors inputs net raft",
     "watch": "errors keyspace",
     "auth": "errors keyspace",
     "engine": "auth errors keyspace watch",
@@ -36,12 +37,13 @@ PACKAGES: dict[str, str] = {
     "format1": "auth keyspace node.backup node.members.member placement raft ring store",
     "api": """auth diagnosis engine errors etcd_protocol keyspace net partitions placement recipes
         ring watch""",
-    "client": "errors",
-    "etcd_engine": "api auth client engine errors etcd_protocol keyspace net partitions ring watch",
-    "server": """api auth diagnosis engine errors etcd_engine format1 keyspace net node partitions
-        peers raft recipes ring store""",
-    "cli": """client diagnosis errors etcd_engine.address node.backup node.monitoring.disk_probe
-        peers.address recipes server store""",
+    "client": "errors inputs",
+    "etcd_engine": """api auth client engine errors etcd_protocol inputs keyspace net partitions
+        ring watch""",
+    "server": """api auth diagnosis engine errors etcd_engine format1 inputs keyspace net node
+        partitions peers raft recipes ring store""",
+    "cli": """client diagnosis errors etcd_engine.address inputs node.backup
+        node.monitoring.disk_probe peers.address recipes server store""",
     "testing": "engine errors server",
     "pytest_plugin": "client errors testing",
     "service": "server",
