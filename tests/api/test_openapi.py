@@ -154,6 +154,7 @@ CASES: dict[tuple[str, str], list[Case]] = {
         case(201, "/kv/other", VALUE, **ONCE),
         case(422, "/txn", TXN, **ONCE),
     ],
+    ("post", "/locks/break"): [case(404, "/locks/break", {"name": "jobs"})],
     ("post", "/lease"): [case(201, "/lease", {"ttl": 5})],
     ("get", "/lease/{id}"): [case(200, "/lease/1"), case(404, "/lease/9")],
     ("post", "/lease/{id}"): [case(200, "/lease/1"), case(404, "/lease/9")],

@@ -29,6 +29,28 @@ def is_lock_key(key: bytes, lease: int) -> bool:
     return bool(lease and found and (int(found[1], 16) - lease) % 2**64 == 0)
 
 
+def is_in_queue(name: bytes, key: bytes, lease: int) -> bool:
+    """Tell whether clients count ``key`` as a turn at the lock ``name``.
+
+    In the form of uring's clients, it counts with any lease or without one.
+    """
+    found = _LOCK.fullmatch(key)
+    if found is None or key[: found.start(1)] != name + b"/":
+        return False
+    return len(found[1]) == LOCK_DIGITS or is_lock_key(key, lease)
+
+
+def purpose_of(key: bytes, lease: int) -> str | None:
+    """Return "worker", "schedule", "group" or "lock" for a key of a process, None for data."""
+    if is_worker_key(key):
+        return "worker"
+    if not is_running(key, lease):
+        return None
+    if key.startswith(b"schedules/live/"):
+        return "schedule"
+    return "group" if key.startswith(b"groups/") else "lock"
+
+
 def is_worker_key(key: bytes) -> bool:
     """Tell whether a key stands for a worker, or for its ownership of a partition."""
     return _WORKER.fullmatch(key) is not None

@@ -11,6 +11,7 @@ from twisted.web.http import Request
 
 from uring.api.http.large_bodies import send_pieces
 from uring.api.rest.conditional import parse_conditions
+from uring.api.rest.locks import shortened
 from uring.api.rest.parameters import ReadParameters, parse_id, parse_query
 from uring.api.rest.routes import Routes, as_json, body, respond, sized
 from uring.api.schema import kv, replies
@@ -23,11 +24,9 @@ from uring.engine.requests import write
 from uring.errors import BadRequest
 from uring.keyspace.commands import GetLeases, LeaseHolder
 from uring.keyspace.records import CLIENT
-from uring.recipes.running_keys import is_lock_key
+from uring.recipes.running_keys import is_lock_key, purpose_of
 from uring.ring.model import worker_name
 
-LOCK_VALUE_BYTES = 256
-"""Bytes of the value that the holder of a lock has stored, in a list of leases."""
 _COMMANDS = {shape.__name__: shape for shape in kv.COMMANDS}
 
 
@@ -106,14 +105,17 @@ class KeyspaceRoutes(Routes):
         lock, name = None, None
         if locks:
             name = locks[0].key.rpartition(b"/")[0]
-            value = locks[0].value[:LOCK_VALUE_BYTES].decode(errors="replace")
+            value = shortened(locks[0].value)
             lock = {"name": text_or_base64(name), "token": locks[0].create_revision, "value": value}
         seconds, is_exact = self.engine.held_since(holder.lease.id, name)
+        node = next(filter(None, map(worker_name, holder.items)), None)
+        purposes = (purpose_of(item.key, holder.lease.id) for item in keys)
         return {
             **kv.lease_to_json(holder.lease),
+            "purpose": "ring" if node is not None else next(filter(None, purposes), None),
             "seconds": round(seconds, 3),
             "exact": is_exact,
-            "node": next(filter(None, map(worker_name, holder.items)), None),
+            "node": node,
             "lock": lock,
             "keys": [text_or_base64(item.key) for item in keys],
             "key_count": holder.key_count,

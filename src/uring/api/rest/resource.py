@@ -19,6 +19,7 @@ from werkzeug import exceptions
 from uring.api.dashboard import Dashboard, page, wants_page
 from uring.api.rest.cluster import ClusterRoutes
 from uring.api.rest.keyspace import KeyspaceRoutes
+from uring.api.rest.locks import LockRoutes
 from uring.api.rest.metrics import CONTENT_TYPE, ScheduleCollector, make_registry
 from uring.api.rest.parameters import parse_query
 from uring.api.rest.ring import RingRoutes
@@ -78,7 +79,7 @@ def ready(status: dict[str, Any], disk_free: float) -> Checks:
 
 
 @define(eq=False, slots=False)
-class Rest(KeyspaceRoutes, RingRoutes, ClusterRoutes, Dashboard):
+class Rest(KeyspaceRoutes, LockRoutes, RingRoutes, ClusterRoutes, Dashboard):
     """All routes except those of single keys."""
 
     version: str

@@ -1,0 +1,158 @@
+"""The queues of locks, semaphores and elections, as an operator sees them and breaks them.
+
+Clients create the keys (:mod:`uring.client.lock_queue`), and decide by the same rules who holds a
+lock (:mod:`uring.client.shared_locks`).  Locks have no common prefix, so they are found through
+their leases.  Names are given as clients see them, without their key space.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterable, Sequence
+
+from attrs import frozen
+
+from uring.auth.permissions import needed
+from uring.engine.interface import Engine
+from uring.engine.requests import read, write
+from uring.errors import NotFound
+from uring.keyspace.commands import (
+    Compare,
+    DeleteRange,
+    GetLease,
+    GetLeases,
+    LeaseHolder,
+    Range,
+    Revoke,
+    Txn,
+)
+from uring.keyspace.limits import LEASES_SHOWN
+from uring.keyspace.records import CLIENT, KeyValue
+from uring.recipes.running_keys import is_in_queue, is_lock_key, purpose_of
+
+SEARCH_QUERIES = 16
+"""The number of lists of leases in one search.  Those of etcd are short."""
+QUEUES_PER_READ = 100
+"""Fewer than the operations of a transaction."""
+PAGE_KEYS, PAGE_BYTES = 1000, 256 << 10
+
+_MARK = re.compile(rb"uring:(?:shared|limit=([1-9][0-9]{0,18})) ")
+
+
+@frozen
+class Turn:
+    """The key of one process in a queue."""
+
+    item: KeyValue
+    limit: float
+    """The greatest number of holders that it tolerates; infinite for a reader."""
+    value: bytes
+    """The value without the mark of the limit."""
+
+    @classmethod
+    def of(cls, item: KeyValue) -> Turn:
+        mark = _MARK.match(item.value)
+        if mark is None:
+            return cls(item, 1, item.value)
+        return cls(item, int(mark[1]) if mark[1] else math.inf, item.value[mark.end() :])
+
+    @property
+    def token(self) -> int:
+        return self.item.create_revision
+
+
+@frozen
+class Queue:
+    """The processes that hold a lock, and those that wait for it, in the order of arrival."""
+
+    name: bytes
+    holders: Sequence[Turn]
+    waiters: Sequence[Turn]
+
+    @classmethod
+    def of(cls, name: bytes, items: Iterable[KeyValue]) -> Queue:
+        """Return the queue in ``items``, which may include other keys."""
+        own = (Turn.of(item) for item in items if is_in_queue(name, item.key, item.lease))
+        turns = sorted(own, key=lambda turn: turn.token)
+        held, limit = 0, math.inf
+        for turn in turns:
+            limit = min(limit, turn.limit)
+            if held >= limit:
+                break
+            held += 1
+        return cls(name, turns[:held], turns[held:])
+
+
+async def find_names(engine: Engine, after: int, stale: bool) -> tuple[set[bytes], int]:
+    """Return the locks of some leases above ``after``, and the last lease, 0 if none follows."""
+    names, left = set[bytes](), LEASES_SHOWN
+    for _ in range(SEARCH_QUERIES):
+        (found,) = await read(engine, GetLeases(after, left), stale=stale)
+        for holder in found.items:
+            keys = await _keys_of(engine, holder, stale)
+            locks = (key for key in keys if purpose_of(key, holder.lease.id) == "lock")
+            names.update(key.rpartition(b"/")[0] for key in locks)
+        after, left = found.last, left - len(found.items)
+        if not (after and left):
+            break
+    return names, after
+
+
+async def _keys_of(engine: Engine, holder: LeaseHolder, stale: bool) -> list[bytes]:
+    """Return the keys of a lease, of which a list has only the first ones."""
+    names, lease = [item.name for item in holder.items], holder.lease.id
+    is_worker = any(purpose_of(item.key, lease) == "worker" for item in holder.items)
+    if holder.key_count > len(names) and not is_worker:
+        ((_, names),) = await read(engine, GetLease(lease), stale=stale)
+    return [name[1:] for name in names if name[:1] == CLIENT]
+
+
+async def read_queues(engine: Engine, names: Sequence[bytes], stale: bool = False) -> list[Queue]:
+    """Return the queues of those locks among ``names`` that somebody holds."""
+    queues = []
+    for start in range(0, len(names), QUEUES_PER_READ):
+        batch = names[start : start + QUEUES_PER_READ]
+        first_pages = await read(engine, *map(_page, batch), stale=stale)
+        for name, first_page in zip(batch, first_pages, strict=True):
+            page, items = first_page, list[KeyValue]()
+            while True:
+                items += [item for item in page.items if is_in_queue(name, item.key, item.lease)]
+                if not page.more:
+                    break
+                (page,) = await read(engine, _page(name, page.items[-1].name + b"\0"), stale=stale)
+            queues.append(Queue.of(name, items))
+    return [queue for queue in queues if queue.holders]
+
+
+def _page(name: bytes, start: bytes = b"") -> Range:
+    folder = CLIENT + name + b"/"
+    return Range(max(start, folder + b"0"), folder + b"g", PAGE_KEYS, PAGE_BYTES)
+
+
+async def break_lock(engine: Engine, name: bytes, token: int = 0) -> Queue:
+    """End the turns of all holders, or only the one with ``token``; return what was removed.
+
+    This revokes their leases, as if their processes had died.  A client of etcd or of the REST API
+    would not notice that only its key is deleted.  Raises NotFound and other UringErrors.
+    """
+    engine.require(needed(DeleteRange(CLIENT + name + b"/")))
+    text = name.decode(errors="replace")
+    queues = await read_queues(engine, [name])
+    if not queues:
+        raise NotFound(f"nobody holds the lock {text!r}")
+    holders = [turn for turn in queues[0].holders if token in (0, turn.token)]
+    waiters = [turn for turn in queues[0].waiters if turn.token == token]
+    if not (holders or waiters):
+        raise NotFound(f"no process holds or awaits the lock {text!r} with the token {token}")
+    items = [turn.item for turn in (*holders, *waiters)]
+    leases = {item.lease for item in items if is_lock_key(item.key, item.lease)}
+    for lease in leases:  # if the caller may not end one of them, nothing is changed
+        await read(engine, GetLease(lease))
+    for item in items:
+        if item.lease in leases:
+            await write(engine, Revoke(item.lease))
+        else:  # it was stored by hand, or restored from a backup
+            is_same = Compare(item.name, "create", "=", item.create_revision)
+            await write(engine, Txn((is_same,), (DeleteRange(item.name),)))
+    return Queue(name, holders, waiters)
