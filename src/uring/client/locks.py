@@ -13,6 +13,7 @@ from uring.client.arguments import check_timeout, check_ttl
 from uring.client.fencing import FencedKey, LockLost
 from uring.client.keyspace import Value, check_value
 from uring.client.lease import HeldLease
+from uring.client.lock_holders import describe, read_holders
 from uring.client.lock_queue import Place, check_name
 from uring.client.runtime.base import Condition, Task
 from uring.client.shared_locks import SharedPlace
@@ -31,6 +32,9 @@ RELEASE_SECONDS = 5.0
 
 class LockTimeout(Conflict):
     """The lock was not free within the given time."""
+
+    holders: tuple[Value, ...] = ()
+    """The values of those who held it, by default their hosts and processes; empty if unknown."""
 
 
 def _check_wait(wait: float | None) -> float | None:
@@ -131,10 +135,24 @@ class Lock(FencedKey):
         except GeneratorExit:
             self._in_loop(lambda: self._runtime.spawn(self.release()))
             raise
+        except LockTimeout as refusal:
+            raise await self._give_up(refusal) from None
         except BaseException:
             await self.release()
             raise
         return self.token
+
+    async def _give_up(self, refusal: LockTimeout) -> LockTimeout:
+        """Leave the queue, and meanwhile find out whom ``refusal`` should name."""
+        reading = self._runtime.start(read_holders(self._calls, self._runtime, self.name, self.key))
+        try:
+            await self.release()
+            holders = await reading.join()
+        finally:
+            reading.cancel()
+        named = LockTimeout(f"{refusal}{describe(holders)}")
+        named.holders = tuple(holders)
+        return named
 
     async def release(self) -> None:
         """Release the lock, within some seconds, also if this call is cancelled.

@@ -7,6 +7,7 @@ from typing import Any
 
 from attrs import frozen
 
+from uring.client.arguments import check_text
 from uring.client.commands import JSON, encode, path, query
 from uring.client.errors import field, parsing
 from uring.client.key_calls import KeyCalls
@@ -184,6 +185,43 @@ class RestClient(KeyCalls):
     async def abandon_ring_node(self, node: str) -> int:
         """Give the vnodes of a worker that will not be back to others; return their number."""
         return int(await self._field("vnodes", "POST", "/mring/abandon", {"node": node}))
+
+    async def all_locks(self, prefix: str = "", stale: bool = False) -> list[dict[str, Any]]:
+        """Return the locks and elections that are held, by name, with holders and waiters."""
+        pages = await self._pages("/locks", "locks", stale, prefix=prefix)
+        found = {str(each["name"]): each for each in pages}  # a lock can be on several pages
+        return [found[name] for name in sorted(found)]
+
+    async def lock_queue(self, name: str) -> dict[str, Any] | None:
+        """Return the holders and waiters of a lock or an election, None if it is free."""
+        if not check_text("the name", name):
+            return None
+        found = await self._field("locks", "GET", f"/locks{query(name=name)}")
+        return found[0] if found else None
+
+    async def break_lock(self, name: str, token: int | None = None) -> dict[str, Any]:
+        """Take a lock from all its holders, or end only the turn with this fencing token.
+
+        Returns the holders and waiters that were removed.  Their leases are revoked, with all
+        keys.  Raises NotFound if there is nobody to remove.
+        """
+        body = {"name": check_text("the name", name), "token": token}
+        # A repetition would take the lock from its next holder.
+        return await self._do("POST", "/locks/break", body, repeatable=False)
+
+    async def all_leases(self, stale: bool = False) -> list[dict[str, Any]]:
+        """Return all leases, each with its purpose and its first keys."""
+        return await self._pages("/lease", "leases", stale, limit=1000)
+
+    async def _pages(self, target: str, name: str, stale: bool, **parameters: Any) -> list[Any]:
+        """Return the lists ``name`` of all pages, each of which begins after a lease."""
+        found: list[Any] = []
+        after = 0
+        while after is not None:
+            page = await self._do("GET", target + query(stale, after=after, **parameters))
+            found += field(page, name)
+            after = field(page, "after")
+        return found
 
     async def all_schedules(self, stale: bool = False) -> list[dict[str, Any]]:
         """Return all schedules by name, with their last and next runs."""

@@ -879,6 +879,26 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """Give the vnodes of a worker that will not be back to others; return their number."""
         return self._wait("abandon_ring_node", node)
 
+    def all_locks(self, prefix: str = "", stale: bool = False) -> list[dict[str, Any]]:
+        """Return the locks and elections that are held, by name, with holders and waiters."""
+        return self._wait("all_locks", prefix, stale)
+
+    def lock_queue(self, name: str) -> dict[str, Any] | None:
+        """Return the holders and waiters of a lock or an election, None if it is free."""
+        return self._wait("lock_queue", name)
+
+    def break_lock(self, name: str, token: int | None = None) -> dict[str, Any]:
+        """Take a lock from all its holders, or end only the turn with this fencing token.
+
+        Returns the holders and waiters that were removed.  Their leases are revoked, with all
+        keys.  Raises NotFound if there is nobody to remove.
+        """
+        return self._wait("break_lock", name, token)
+
+    def all_leases(self, stale: bool = False) -> list[dict[str, Any]]:
+        """Return all leases, each with its purpose and its first keys."""
+        return self._wait("all_leases", stale)
+
     def all_schedules(self, stale: bool = False) -> list[dict[str, Any]]:
         """Return all schedules by name, with their last and next runs."""
         return self._wait("all_schedules", stale)
