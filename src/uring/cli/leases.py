@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import click
 
-from uring.cli.run import Settings, show, with_blocking_client
+from uring.cli.run import Settings, show, show_json, show_table, with_blocking_client
 from uring.client.rest import RestClient
 
 _lease_id = click.argument("lease_id", metavar="ID", type=click.IntRange(1, 2**63 - 1))
@@ -13,6 +15,28 @@ _lease_id = click.argument("lease_id", metavar="ID", type=click.IntRange(1, 2**6
 @click.group()
 def lease() -> None:
     """Manage leases.  The keys of a lease are deleted unless it is renewed in time."""
+
+
+@lease.command("list")
+@with_blocking_client
+async def list_(client: RestClient, settings: Settings) -> None:
+    """List all leases, with their length in seconds, their purpose, and their first key."""
+    found = await client.all_leases()
+    if settings.json:
+        show_json(found)
+        return
+    rows = [
+        (
+            each["id"],
+            f"{each['ttl']:.10g}",
+            age(each),
+            each.get("purpose"),  # which nodes of 0.2.0 do not tell
+            each["key_count"],
+            key_text(each["keys"][0]) if each["keys"] else each["node"],
+        )
+        for each in found
+    ]
+    show_table(rows, "lease", "ttl", "for", "purpose", "keys", "first key")
 
 
 @lease.command()
@@ -49,3 +73,18 @@ async def revoke(client: RestClient, settings: Settings, lease_id: int) -> None:
     """End the lease ID now, and delete its keys."""
     await client.revoke(lease_id)
     show(settings, {"id": lease_id})
+
+
+def key_text(key: str | dict[str, str]) -> str:
+    """Return a key of an answer, which is in base64 unless it is UTF-8."""
+    return key if isinstance(key, str) else f"base64:{key['base64']}"
+
+
+def age(held: dict[str, Any]) -> str | None:
+    """Return for how long a lease or a lock is held, None if the node does not know."""
+    seconds, is_exact = held["seconds"], held["exact"]
+    if not (seconds or is_exact):
+        return None
+    units = ((86_400, "d"), (3600, "h"), (60, "min"))
+    length, unit = next((each for each in units if seconds >= 2 * each[0]), (1, "s"))
+    return f"{'' if is_exact else '> '}{int(seconds / length)} {unit}"

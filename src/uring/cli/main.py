@@ -31,6 +31,7 @@ COMMANDS: dict[str, dict[str, tuple[str, str]]] = {
     },
     "Coordination": {
         "lock": ("locks.lock", "Run a command while holding a lock."),
+        "locks": ("lock_queues.locks", "Show who holds locks and who waits, or break one."),
         "elect": ("locks.elect", "Run a command as the leader of an election."),
         "cron": ("cron.cron", "Run a command at fixed times, on one of several machines."),
         "schedules": ("schedules.schedules", "Show, pause, or start the runs of schedules."),

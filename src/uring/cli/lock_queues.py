@@ -1,0 +1,79 @@
+"""The command ``uring locks``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import click
+
+from uring.cli import exit_codes
+from uring.cli.leases import age, key_text
+from uring.cli.run import Settings, Stop, one_line, show_json, show_table, with_blocking_client
+from uring.client.rest import RestClient
+
+_HEADS = ("state", "process", "for", "token", "limit")
+
+
+@click.group(invoke_without_command=True)
+@click.pass_context
+def locks(context: click.Context) -> None:
+    """Show who holds locks and leads elections, and who waits.  Break a lock."""
+    if context.invoked_subcommand is None:
+        context.invoke(list_)
+
+
+@locks.command("list")
+@click.argument("prefix", default="")
+@with_blocking_client
+async def list_(client: RestClient, settings: Settings, prefix: str) -> None:
+    """List the holders and waiters of all locks whose names begin with PREFIX."""
+    found = await client.all_locks(prefix)
+    if settings.json:
+        show_json(found)
+        return
+    rows = [(key_text(lock["name"]), *row) for lock in found for row in _rows(lock)]
+    show_table(rows, "lock", *_HEADS)
+
+
+@locks.command("show")
+@click.argument("name")
+@with_blocking_client
+async def show_(client: RestClient, settings: Settings, name: str) -> None:
+    """Show the holders and waiters of the lock NAME.  The exit code is 1 if it is free."""
+    found = await client.lock_queue(name)
+    if found is None:
+        raise Stop(exit_codes.NOT_FOUND, f"nobody holds the lock {name!r}")
+    if settings.json:
+        show_json(found)
+    else:
+        show_table(_rows(found), *_HEADS)
+
+
+@locks.command("break")
+@click.argument("name")
+@click.argument("token", type=click.IntRange(1, 2**63 - 1), required=False)
+@with_blocking_client
+async def break_(client: RestClient, settings: Settings, name: str, token: int | None) -> None:
+    """Take the lock NAME from all its holders, so that the next in the queue gets it.
+
+    With TOKEN, which "uring locks" shows, only the process with this fencing token loses its turn,
+    and nothing happens if the lock has changed hands meanwhile.
+
+    The lease of a holder is revoked, with all its keys, and its fenced writes fail from then on.
+    It is told to stop, but other work may go on for a moment, or for as long as the process hangs.
+    """
+    removed = await client.break_lock(name, token)
+    if settings.json:
+        show_json(removed)
+        return
+    for turns, what in ((removed["holders"], "the lock"), (removed["waiters"], "its place")):
+        for turn in turns:
+            who = one_line(turn["value"]) or "a process"
+            click.echo(f"{who} (token {turn['token']}) has lost {what}")
+
+
+def _rows(lock: dict[str, Any]) -> Iterator[tuple[Any, ...]]:
+    for state, turns in (("holds", lock["holders"]), ("waits", lock["waiters"])):
+        for turn in turns:
+            yield state, turn["value"] or None, age(turn), turn["token"], turn["limit"] or "shared"
