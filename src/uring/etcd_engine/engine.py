@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 from attrs import define, field
 from twisted.internet import defer
-from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.defer import Deferred, DeferredLock, succeed
 from twisted.internet.threads import deferToThread
 from twisted.logger import Logger
 from twisted.python.failure import Failure
@@ -400,5 +400,5 @@ class EtcdEngine(WithoutMembers):
     def held_since(self, lease: int, lock: bytes | None) -> tuple[float, bool]:
         return 0.0, False
 
-    def seconds_since_renewal(self, lease: int) -> float:
-        return 0.0
+    def lease_seconds_left(self, lease: int) -> Deferred[float | None]:
+        return succeed(None)

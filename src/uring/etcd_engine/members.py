@@ -8,6 +8,8 @@ from twisted.internet.defer import Deferred, fail
 
 from uring.engine.interface import BackupSource
 from uring.errors import NotSupported
+from uring.keyspace.commands import Range
+from uring.keyspace.records import KeyValue
 
 
 def not_supported(what: str) -> NotSupported:
@@ -36,5 +38,11 @@ class WithoutMembers:
     def probe_disk(self) -> Deferred[dict[str, Any]]:
         return fail(not_supported("there is no disk to measure"))
 
-    def begin_backup(self) -> BackupSource:
+    def joins(self) -> dict[int, int]:
+        return {}
+
+    def peek(self, query: Range) -> tuple[KeyValue, ...]:
+        return ()
+
+    def begin_backup(self, stale: bool = False) -> BackupSource:
         raise not_supported("there are no backups; use `etcdctl snapshot save`")

@@ -392,3 +392,14 @@ class AuthenticateResponse(Response, frozen=True):
 class AuthStatusResponse(Response, frozen=True):
     enabled: bool = False
     authRevision: Unsigned = 0
+
+
+# -- grpc.health.v1 --------------------------------------------------------------------------------
+
+
+class HealthCheckRequest(Message, frozen=True):
+    service: str = ""
+
+
+class HealthCheckResponse(Message, frozen=True):
+    status: Literal["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"] = "UNKNOWN"
