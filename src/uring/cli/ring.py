@@ -13,7 +13,8 @@ import msgspec
 from uring.cli import exit_codes
 from uring.cli.run import Settings, Stop, show, show_json, show_table, with_blocking_client
 from uring.cli.settings import Parsed
-from uring.client.rest import RestClient, RingNode
+from uring.client import RingNode
+from uring.client.rest import RestClient
 from uring.errors import NotFound
 
 WEIGHT_MAX = 65535
