@@ -244,9 +244,10 @@ class LayeringTests(SynchronousTestCase):
         self.assertEqual(wrong, [])
 
     def test_one_json_library(self) -> None:
-        """JSON is the job of msgspec, apart from two modules that say why they cannot use it."""
+        """JSON is the job of msgspec, apart from three modules that say why they cannot use it."""
         found = [module for module in self.modules if self.imported(module) & {"json", "orjson"}]
-        self.assertEqual(found, ["uring.client.witness_program", "uring.server.logs"])
+        allowed = ["uring.client.json_text", "uring.client.witness_program", "uring.server.logs"]
+        self.assertEqual(found, allowed)
 
     def test_pure_packages(self) -> None:
         """Consensus, placement and keyspace import no Twisted, clock, disk or network."""

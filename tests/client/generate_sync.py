@@ -190,7 +190,7 @@ def imports(body: str, kinds) -> str:
         if owner.__module__.startswith("uring."):
             origins = names_of(owner.__module__) | origins
     lines = {name: f"from {origins[name]} import {name}" for name in sorted(used & origins.keys())}
-    early = [line for name, line in lines.items() if name in needed or "uring." not in line]
+    early = [line for name, line in lines.items() if name in needed or "typing" in line]
     late = [f"    {line}" for line in lines.values() if line not in early]
     return "\n".join([*early, "", "if TYPE_CHECKING:", *late, ""])
 

@@ -36,12 +36,11 @@ if TYPE_CHECKING:
     from uring.client.partitions.owners import Owner
     from uring.client.partitions.partition import Partition
     from uring.client.partitions.shared import Partitions
-    from uring.client.rest import RingNode
+    from uring.client.replies import Reply, RingNode
     from uring.client.schedules.control import PastRun
     from uring.client.schedules.schedule import Run, Schedule
     from uring.client.settings import Settings
     from uring.client.subscription import Subscription
-    from uring.client.transport import Reply
     from uring.client.watch import Change, Snapshot, Watch
     from uring.client.websocket import WebSocketSession
 
@@ -89,12 +88,11 @@ _MODULES = {
     "partitions.owners": ("Owner",),
     "partitions.partition": ("Partition",),
     "partitions.shared": ("Partitions",),
-    "rest": ("RingNode",),
+    "replies": ("Reply", "RingNode"),
     "schedules.control": ("PastRun",),
     "schedules.schedule": ("Run", "Schedule"),
     "settings": ("Settings",),
     "subscription": ("Subscription",),
-    "transport": ("Reply",),
     "watch": ("Change", "Snapshot", "Watch"),
     "websocket": ("WebSocketSession",),
 }

@@ -4,8 +4,7 @@ import warnings
 
 from uring.client.errors import ProtocolError
 from uring.client.keyspace import Swap
-from uring.client.rest import RingNode
-from uring.client.transport import Reply
+from uring.client.replies import Reply, RingNode
 
 __all__ = ["ProtocolError", "Reply", "RingNode", "Swap"]
 

@@ -6,6 +6,8 @@ from typing import Any
 
 from uring.client.errors import InvalidType, InvalidValue
 
+TTL_SECONDS = 10.0
+"""The default time for which a lock outlives its holder."""
 TTL_SECONDS_MIN, TTL_SECONDS_MAX = 1, 30 * 24 * 3600
 
 

@@ -1,4 +1,7 @@
-"""The client, without the choice of a runtime: calls, watches, locks, elections and partitions."""
+"""The client, without the choice of a runtime: calls, watches, locks, elections and partitions.
+
+Each recipe is imported when it is first used, so that short programs start quickly.
+"""
 
 from __future__ import annotations
 
@@ -6,24 +9,24 @@ import math
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, BinaryIO, Literal
 
-from uring.client.arguments import check_number, check_text
+from uring.client.arguments import TTL_SECONDS, check_number, check_text
 from uring.client.configuration import Configuration
 from uring.client.core import CoreClient, Etcd
-from uring.client.elections import Election
-from uring.client.keyspace import Value
-from uring.client.locks import TTL_SECONDS, Lock
 from uring.client.recipes import process_name
 from uring.client.runtime.base import Runtime
-from uring.client.watch import Watch, watch
+from uring.client.values import Value
 
 if TYPE_CHECKING:
     from datetime import timedelta
     from zoneinfo import ZoneInfo
 
+    from uring.client.elections import Election
     from uring.client.groups import Group
+    from uring.client.locks import Lock
     from uring.client.partitions.shared import Partitions
     from uring.client.schedules.schedule import Schedule
     from uring.client.settings import Settings
+    from uring.client.watch import Watch
 
 
 class BaseClient(CoreClient):
@@ -60,6 +63,8 @@ class BaseClient(CoreClient):
         the next one if None.  With ``snapshot``, the present keys come first.  The watch continues
         at the next endpoint when a connection is lost.
         """
+        from uring.client.watch import watch
+
         channel, prefix = check_text("channel", channel), check_text("prefix", prefix)
         start = None if start is None else check_number("start", start)
         return watch(self, channel, prefix, start, snapshot)
@@ -86,6 +91,8 @@ class BaseClient(CoreClient):
         With ``limit``, up to so many can hold the lock.  With ``shared``, any number of readers
         can, but none beside a holder without it.  Turns always go in the order of arrival.
         """
+        from uring.client.locks import Lock
+
         most = math.inf if shared else 1
         if limit is not None:
             most = check_number("limit", limit, 1)
@@ -99,6 +106,8 @@ class BaseClient(CoreClient):
 
         By default, :meth:`Election.run` uses the witness, and :meth:`Election.campaign` does not.
         """
+        from uring.client.elections import Election
+
         return Election(self, name, ttl, witness)
 
     def schedule(

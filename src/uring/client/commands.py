@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
-from urllib.parse import quote, urlencode
 
-import msgspec
-
-from uring.client.errors import InvalidType, field
-from uring.client.keyspace import from_json
+from uring.client.errors import field
+from uring.client.json_text import encode
 from uring.client.transport import Answer, Request, unanswered
+from uring.client.values import from_json
 from uring.errors import NotSupported, UringError
 
 if TYPE_CHECKING:
@@ -101,32 +99,17 @@ def _route(name: str, fields: dict[str, Any]) -> tuple[str, str, Any]:
     return "PUT", target, value.encode() if isinstance(value, str) else from_json(value)
 
 
-def encode(body: Any) -> bytes:
-    """Return JSON.  Raises InvalidType."""
-    try:
-        _refuse_bytes(body)
-        return msgspec.json.encode(body)
-    except (TypeError, ValueError, RecursionError, msgspec.EncodeError) as error:
-        raise InvalidType(f"an argument cannot be sent: {error}") from None
-
-
-def _refuse_bytes(value: Any) -> None:
-    """Raise TypeError for bytes, which the encoder would turn into text without a word."""
-    if isinstance(value, bytes | bytearray | memoryview):
-        raise TypeError("it has bytes where text is expected")
-    if isinstance(value, dict | list | tuple):
-        for each in value.values() if isinstance(value, dict) else value:
-            if not isinstance(each, str | int):
-                _refuse_bytes(each)
-
-
 def path(*segments: str) -> str:
     """Return a path; each segment is escaped, slashes in keys included."""
+    from urllib.parse import quote  # calls over the WebSocket never need it
+
     return "".join("/" + quote(segment, safe="") for segment in segments)
 
 
 def query(stale: bool = False, /, **parameters: Any) -> str:
     """Return the query of a URL with its question mark, or nothing."""
+    from urllib.parse import urlencode
+
     if stale:
         parameters["consistency"] = "stale"
     return f"?{urlencode(parameters)}" if parameters else ""

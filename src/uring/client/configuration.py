@@ -5,9 +5,7 @@ from __future__ import annotations
 import os
 import warnings
 from collections.abc import Sequence
-from typing import Any
-
-from attrs import frozen
+from typing import Any, NamedTuple
 
 from uring.client.arguments import check_seconds
 from uring.client.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
@@ -19,8 +17,7 @@ _TIMEOUT_SECONDS_MIN = 0.001
 _TOKEN_BYTES_MAX = 4096
 
 
-@frozen
-class Configuration:
+class Configuration(NamedTuple):
     endpoints: tuple[str, ...]
     etcd: str | None
     """The address of an etcd cluster; the endpoints are then only names for the embedded API."""

@@ -6,11 +6,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-import msgspec
-
-from uring.client.commands import Command, encode
+from uring.client.commands import Command
 from uring.client.feeds import Feed
 from uring.client.framing import WebSocket
+from uring.client.json_text import decode, encode
 from uring.client.runtime.base import Cancellable, Future, Runtime, resolve
 from uring.client.transport import Answer
 
@@ -126,7 +125,7 @@ class Connection:
     def received(self, text: bytes) -> None:
         """Handle a message of the node."""
         try:
-            message = msgspec.json.decode(text)
+            message = decode(text)
             is_reply = "code" in message
             rid = (message if is_reply else next(iter(message.values()))).get("rid")
             call, feed = self._calls.get(rid) if is_reply else None, self._feeds.get(rid)

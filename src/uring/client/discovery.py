@@ -14,9 +14,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-import msgspec
-
 from uring.client.endpoints import DEFAULT_ENDPOINT
+from uring.client.json_text import decode, encode
 
 DIRECTORY = Path(f"/tmp/uring-{os.getuid()}")
 
@@ -51,7 +50,7 @@ def announced(endpoints: Sequence[str], data: Path) -> Iterator[None]:
     path = DIRECTORY / f"{os.getpid()}.json"
     with path.with_suffix(".new").open("wb") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
-        file.write(msgspec.json.encode({"endpoints": list(endpoints), "data": str(data)}))
+        file.write(encode({"endpoints": list(endpoints), "data": str(data)}))
         file.flush()
         os.rename(file.name, path)  # the file appears with its lock
         try:
@@ -75,7 +74,7 @@ def running(data: Path | None = None) -> tuple[str, ...]:
                     path.unlink()  # the owner was killed
                     continue
                 except BlockingIOError:
-                    cluster = msgspec.json.decode(file.read())
+                    cluster = decode(file.read())
             if data is None or str(data) == cluster["data"]:
                 is_here = os.path.dirname(cluster["data"]) == os.getcwd()
                 found.append((is_here, path.stat().st_mtime, tuple(cluster["endpoints"])))

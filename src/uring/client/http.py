@@ -21,7 +21,7 @@ from uring.errors import Unavailable
 
 
 class TreqClient:
-    """Sends requests over persistent connections; see :class:`uring.client.network.Network`."""
+    """Sends requests over persistent connections; see :class:`uring.client.network.Http`."""
 
     def __init__(
         self, reactor: Any, addresses: AddressRotation, trust: TlsTrust, http: Any = None
@@ -32,6 +32,12 @@ class TreqClient:
         self.pool.retryAutomatically = False
         agent = Agent(addresses, trust, connectTimeout=CONNECT_SECONDS, pool=self.pool)
         self.http: Any = http or treq.client.HTTPClient(agent)
+
+    def close_idle(self) -> Deferred[Any]:
+        return self.pool.closeCachedConnections()
+
+    async def close(self) -> None:
+        await self.close_idle()
 
     async def send(
         self, request: Request, headers: Mapping[str, str], endpoint: str, limit: float
@@ -132,10 +138,10 @@ class TwistedTransport(Transport):
         if not self._current:
             # All names were tried: another node may answer at another address of a name.
             self.addresses.first += 1
-            self._pool.closeCachedConnections()
+            self._treq.close_idle()
 
     async def close(self) -> None:
-        await self._pool.closeCachedConnections()
+        await self._treq.close()
 
     async def _pause(self, seconds: float) -> None:
         await deferLater(self._reactor, seconds)

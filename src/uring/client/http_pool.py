@@ -37,7 +37,7 @@ class _Connection:
 
 
 class HttpPool:
-    """See :class:`uring.client.network.Network` for the methods."""
+    """See :class:`uring.client.network.Http`."""
 
     def __init__(self, runtime: Runtime, network: Network) -> None:
         self._runtime, self._network = runtime, network
@@ -64,7 +64,7 @@ class HttpPool:
         answer = await self._exchange(connection, request, headers, endpoint, lambda: limit, write)
         answer.expect(200)
 
-    def close(self) -> list[_Connection]:
+    def close_idle(self) -> list[_Connection]:
         """Close the idle connections, and return them."""
         idle, self._idle = self._idle, {}
         connections = [each for some in idle.values() for each in some if each.is_open]
@@ -72,8 +72,8 @@ class HttpPool:
             connection.stream.abort()
         return connections
 
-    async def until_closed(self) -> None:
-        for connection in self.close():
+    async def close(self) -> None:
+        for connection in self.close_idle():
             while connection.is_open:
                 await connection.changed.wait()
 

@@ -1,16 +1,22 @@
-"""Calls for keys, transactions and leases."""
+"""Calls for keys, transactions and leases.
+
+The classes of results are imported when they are needed, because attrs takes long to import.
+"""
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any, Literal, overload
+from typing import TYPE_CHECKING, Any, Literal, overload
 
 from uring.client.arguments import check_number, check_text, check_ttl
 from uring.client.commands import Command
 from uring.client.errors import InvalidType, InvalidValue, field, parsing
-from uring.client.keyspace import Item, Page, Swap, TxnResult, Value, from_json, parse_item, to_json
 from uring.client.transport import Answer, Limits, Transport
+from uring.client.values import Value, from_json, to_json
 from uring.errors import NotFound, NotSupported
+
+if TYPE_CHECKING:
+    from uring.client.keyspace import Item, Page, Swap, TxnResult
 
 
 class KeyCalls:
@@ -54,7 +60,11 @@ class KeyCalls:
         answer = await self._run(Command(name, fields))
         if answer.expect(200, 404).code == 404:
             return None
-        return parse_item(answer.data) if detail else from_json(answer.data)
+        if not detail:
+            return from_json(answer.data)
+        from uring.client.keyspace import parse_item
+
+        return parse_item(answer.data)
 
     async def put(
         self,
@@ -96,6 +106,8 @@ class KeyCalls:
 
     async def cas(self, key: str, check: Value | None, store: Value) -> Swap:
         """Store ``store`` if ``key`` has the value ``check`` (None: if it does not exist)."""
+        from uring.client.keyspace import Swap
+
         expected = None if check is None else to_json(check)
         fields = {"key": check_text("key", key), "check": expected, "store": to_json(store)}
         answer = (await self._write("Cas", fields)).expect(201, 409)
@@ -130,6 +142,8 @@ class KeyCalls:
 
         With ``revision``, they are those of that revision.
         """
+        from uring.client.keyspace import Page, parse_item
+
         fields: dict[str, Any] = {"prefix": check_text("prefix", prefix), "limit": limit}
         if cursor:
             fields["cursor"] = cursor
@@ -165,6 +179,8 @@ class KeyCalls:
         A transaction is ``repeatable`` if it does no harm when it is carried out twice.  Only data
         in etcd needs this: our own nodes carry out each one once.
         """
+        from uring.client.keyspace import TxnResult, parse_item
+
         fields = {
             "compare": as_list("compare", compare),
             "then": as_list("then", then),

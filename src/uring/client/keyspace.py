@@ -1,16 +1,29 @@
-"""Keys, values and transactions, and their JSON."""
+"""The results of calls for keys, and the parts of transactions."""
 
 from __future__ import annotations
 
-from base64 import b64decode, b64encode
 from typing import Any
 
 from attrs import frozen
 
-from uring.client.errors import InvalidType, parsing
+from uring.client.errors import parsing
+from uring.client.values import Value, check_value, from_json, to_json
 
-Value = str | bytes
-"""A text, or bytes that are not UTF-8."""
+__all__ = [
+    "Item",
+    "Page",
+    "Swap",
+    "TxnResult",
+    "Value",
+    "check_value",
+    "compare",
+    "delete_op",
+    "from_json",
+    "get_op",
+    "parse_item",
+    "put_op",
+    "to_json",
+]
 
 
 @frozen
@@ -60,28 +73,6 @@ def parse_item(found: Any) -> Item:
             int(found["revision"]),
             int(found.get("lease", 0)),
         )
-
-
-def check_value(value: Any) -> Any:
-    """Return ``value``.  Raises InvalidType unless it is a text or bytes."""
-    if not isinstance(value, str | bytes | bytearray | memoryview):
-        raise InvalidType(
-            f"a value must be str or bytes, not {type(value).__name__}; convert it, for example "
-            "by str() or json.dumps()"
-        )
-    return value
-
-
-def to_json(value: Value) -> Any:
-    """Return a value as it is in JSON: a text, or {"base64": ...} for bytes."""
-    if isinstance(value, str):
-        return value
-    return {"base64": b64encode(check_value(value)).decode()}
-
-
-def from_json(found: Any) -> Value:
-    """Return the value that :func:`to_json` was given."""
-    return b64decode(found["base64"]) if isinstance(found, dict) else str(found)
 
 
 def compare(key: str, target: str, to: Value | int, op: str = "=") -> dict[str, Any]:

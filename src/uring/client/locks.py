@@ -7,7 +7,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
-from attrs import define, field
+from attrs import define, field, setters
 
 from uring.client.arguments import check_timeout, check_ttl
 from uring.client.fencing import FencedKey, LockLost
@@ -24,8 +24,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Lock", "LockLost", "LockTimeout", "check_name"]
 
-TTL_SECONDS = 10.0
-"""The default time for which a lock outlives its holder."""
 RELEASE_SECONDS = 5.0
 """Time-out of a release: after it, the lock is free when its lease expires."""
 
@@ -41,7 +39,7 @@ def _check_wait(wait: float | None) -> float | None:
     return check_timeout("wait", wait)
 
 
-@define(eq=False)
+@define(eq=False, on_setattr=setters.NO_OP)  # converters would slow down each assignment
 class Lock(FencedKey):
     """One turn at the lock ``name``, by :meth:`uring.client.Client.lock`; use each only once.
 

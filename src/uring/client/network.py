@@ -1,7 +1,8 @@
-"""The protocol of connections, which each runtime implements."""
+"""Connections and HTTP, which each runtime implements."""
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Protocol
 
@@ -24,17 +25,8 @@ class Receiver(Protocol):
     def connection_lost(self, error: BaseException | None, /) -> None: ...
 
 
-class Network(Protocol):
-    """Opens connections to nodes, and sends requests of the REST API."""
-
-    has_streams: bool
-    """False if a test has replaced the HTTP client, so that calls must not open connections."""
-
-    async def connect(self, endpoint: str, receiver: Receiver, timeout: float) -> Stream:
-        """Open a connection, with TLS for https://.  Raises Unreachable."""
-
-    def tls_failure(self, endpoint: str, error: BaseException | None) -> Exception | None:
-        """Return TlsFailed if a connection was lost because of its TLS handshake."""
+class Http(Protocol):
+    """Sends requests of the REST API over persistent connections."""
 
     async def send(
         self, request: Request, headers: Mapping[str, str], endpoint: str, limit: float
@@ -55,8 +47,44 @@ class Network(Protocol):
         and what ``write`` raises.
         """
 
+    def close_idle(self) -> object:
+        """Begin to close the connections that were kept for the next request."""
+
+    async def close(self) -> None:
+        """Close these connections, and wait for their end."""
+
+
+class Network(ABC):
+    """The way to the nodes."""
+
+    has_streams = True
+    """False if a test has replaced the HTTP client, so that calls must not open connections."""
+    _http: Http | None = None
+
+    @abstractmethod
+    async def connect(self, endpoint: str, receiver: Receiver, timeout: float) -> Stream:
+        """Open a connection, with TLS for https://.  Raises Unreachable."""
+
+    @abstractmethod
+    def tls_failure(self, endpoint: str, error: BaseException | None) -> Exception | None:
+        """Return TlsFailed if a connection was lost because of its TLS handshake."""
+
+    @abstractmethod
+    def _open_http(self) -> Http:
+        """Import and create the HTTP client, which most programs never need."""
+
+    @property
+    def http(self) -> Http:
+        if self._http is None:
+            self._http = self._open_http()
+        return self._http
+
     def rotate(self) -> None:
         """Let new connections begin with the next address of each name."""
+        if self._http is not None:
+            self._http.close_idle()
 
     async def close(self) -> None:
         """Close the connections that were kept for the next request."""
+        if self._http is not None:
+            await self._http.close()

@@ -3,27 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
-
-from attrs import frozen
+from typing import TYPE_CHECKING, Any
 
 from uring.client.arguments import check_text
-from uring.client.commands import JSON, encode, path, query
+from uring.client.commands import JSON, path, query
 from uring.client.errors import field, parsing
+from uring.client.json_text import encode
 from uring.client.key_calls import KeyCalls
-from uring.client.keyspace import Swap
-from uring.client.transport import Answer, Reply, Request
+from uring.client.transport import Answer, Request
 from uring.errors import Conflict, NotFound, OutcomeUnknown
 
+if TYPE_CHECKING:
+    from uring.client.keyspace import Swap
+    from uring.client.replies import Reply, RingNode, parse_ring
+
 __all__ = ["RestClient", "RingNode", "Swap", "parse_ring"]
-
-
-@frozen
-class RingNode:
-    """One node of the ring and the vnodes it owns."""
-
-    id: str
-    vnodes: tuple[int, ...]
 
 
 class RestClient(KeyCalls):
@@ -42,6 +36,8 @@ class RestClient(KeyCalls):
         Put, Delete, Cas.  Returns their replies in the same order; each may be a refusal.  They are
         no transaction, and are not sent again if their outcome is unknown, unless all are Get.
         """
+        from uring.client.replies import Reply
+
         body = [{name: dict(fields)} for name, fields in commands]
         are_reads = all(name == "Get" for name, _ in commands)
         found = await self._do("POST", "/kv" + query(stale), body, repeatable=are_reads)
@@ -144,16 +140,16 @@ class RestClient(KeyCalls):
         await self._do("POST", "/mring", {"size": size, "hold": hold})
 
     async def ring_nodes(self) -> list[RingNode]:
-        return parse_ring(await self._do("GET", "/mring/node"))
+        return _ring(await self._do("GET", "/mring/node"))
 
     async def add_ring_node(self, node: str) -> list[RingNode]:
         """Add a node and return the whole ring; raises PreconditionFailed before it has a size."""
-        return parse_ring(await self._do("POST", "/mring/node", {"node": node}))
+        return _ring(await self._do("POST", "/mring/node", {"node": node}))
 
     async def remove_ring_node(self, node: str) -> list[RingNode]:
         """Remove a node and return the others; raises NotFound if the ring has no such node."""
         answer = await self._remove(path("mring", "node", node))
-        return parse_ring(answer.data) if answer.code == 200 else await self.ring_nodes()
+        return _ring(answer.data) if answer.code == 200 else await self.ring_nodes()
 
     async def plan_ring(
         self,
@@ -172,7 +168,7 @@ class RestClient(KeyCalls):
         answer = await self._ask("POST", "/mring/commit", {"plan": plan})
         if answer.is_repeated and answer.code == Conflict.status:
             raise OutcomeUnknown("the ring has changed, possibly by an earlier attempt: read it")
-        return parse_ring(answer.expect(200).data)
+        return _ring(answer.expect(200).data)
 
     async def ring_vnode(self, vnode: int) -> dict[str, Any]:
         """Return the owner, target, state and replicas of a vnode."""
@@ -263,7 +259,18 @@ class RestClient(KeyCalls):
         return answer.expect(200, 204)
 
 
-def parse_ring(answer: Any) -> list[RingNode]:
-    """Return the nodes of a ring, in the order of adding.  Raises ProtocolError."""
-    with parsing(answer, "a ring"):
-        return [RingNode(str(node["id"]), tuple(map(int, node["vnodes"]))) for node in answer]
+def _ring(answer: Any) -> list[RingNode]:
+    from uring.client.replies import parse_ring
+
+    return parse_ring(answer)
+
+
+if not TYPE_CHECKING:  # which would take every name for a valid one
+
+    def __getattr__(name: str) -> object:
+        """Import the results when they are first used, because attrs takes long to import."""
+        if name not in __all__:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from uring.client import keyspace, replies
+
+        return getattr(keyspace if name == "Swap" else replies, name)

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from copy import copy
 from functools import partial
+from typing import NamedTuple
 
-from attrs import define
-
-from uring.client.commands import Command, encode
+from uring.client.commands import Command
 from uring.client.connection import SUBPROTOCOL, Connection
 from uring.client.errors import unreachable
 from uring.client.framing import NoWebSocket, WebSocket
+from uring.client.json_text import encode
 from uring.client.network import Network
 from uring.client.runtime.base import Condition, Runtime, Task
 from uring.client.transport import Answer, Call, Limits, Request, Transport
@@ -25,8 +25,7 @@ _REFUSALS = (Unauthorized.status, TooManyFailures.status, Unavailable.status)
 """Answers of a node to the handshake that it would give to any request."""
 
 
-@define
-class _Fallback:
+class _Fallback(NamedTuple):
     """The knowledge that a node must be asked by REST, which holds ``until`` some time."""
 
     until: float
@@ -34,7 +33,6 @@ class _Fallback:
     """True for a node of version 0.1, whose WebSocket serves for one watch."""
 
 
-@define(eq=False)
 class _Lane:
     """A connection, or the attempt to open it."""
 
@@ -83,9 +81,9 @@ class SharedTransport(Transport):
     def fetch(
         self, path: str, write: Callable[[bytes], object], limit: float | None = None
     ) -> Awaitable[None]:
-        """Pass a body to ``write``; see :meth:`uring.client.network.Network.fetch`."""
+        """Pass a body to ``write``; see :meth:`uring.client.network.Http.fetch`."""
         limit = limit or self.attempt_seconds
-        return self.network.fetch(path, self._authorization, self.endpoint, limit, write)
+        return self.network.http.fetch(path, self._authorization, self.endpoint, limit, write)
 
     async def open(self, socket: WebSocket, timeout: float) -> None:
         """Connect a WebSocket that is not shared to the present endpoint."""
@@ -105,7 +103,7 @@ class SharedTransport(Transport):
         await self._runtime.sleep(seconds)
 
     async def _send(self, request: Request, endpoint: str, limit: float) -> Answer:
-        answer = await self.network.send(request, self._authorization, endpoint, limit)
+        answer = await self.network.http.send(request, self._authorization, endpoint, limit)
         if self._is_closed:
             await self.network.close()
         return answer

@@ -3,30 +3,22 @@
 from __future__ import annotations
 
 import socket
-from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping
+from abc import abstractmethod
+from collections.abc import Callable
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
 from uring.client.endpoints import SECURE, host_and_port
 from uring.client.errors import standard_tls_failure, unreachable
-from uring.client.network import Receiver, Stream
+from uring.client.network import Http, Network, Receiver, Stream
 from uring.client.runtime.base import Future, Runtime
-from uring.client.transport import Answer, Request
 
 if TYPE_CHECKING:
     import ssl
 
-    from uring.client.http_pool import HttpPool
 
-
-class SocketNetwork(ABC):
-    """See :class:`uring.client.network.Network`.
-
-    A thread looks up the name and connects, because the former can block.
-    """
-
-    has_streams = True
+class SocketNetwork(Network):
+    """A thread looks up the name and connects, because the former can block."""
 
     def __init__(
         self, runtime: Runtime, ca: str | None, unix_socket: Callable[[], str] | None
@@ -34,7 +26,6 @@ class SocketNetwork(ABC):
         self._runtime, self._ca, self._unix_socket = runtime, ca, unix_socket
         self._first = 0
         """The address of each name to begin with."""
-        self._pool: HttpPool | None = None
 
     @abstractmethod
     async def _attach(
@@ -106,37 +97,14 @@ class SocketNetwork(ABC):
         sock.settimeout(timeout)
         return self._secure(sock, self._context, host) if endpoint.startswith(SECURE) else sock
 
-    @property
-    def _http(self) -> HttpPool:
-        if self._pool is None:
-            from uring.client.http_pool import HttpPool  # most programs never need it
+    def _open_http(self) -> Http:
+        from uring.client.http_pool import HttpPool
 
-            self._pool = HttpPool(self._runtime, self)
-        return self._pool
-
-    async def send(
-        self, request: Request, headers: Mapping[str, str], endpoint: str, limit: float
-    ) -> Answer:
-        return await self._http.send(request, headers, endpoint, limit)
-
-    async def fetch(
-        self,
-        path: str,
-        headers: Mapping[str, str],
-        endpoint: str,
-        limit: float,
-        write: Callable[[bytes], object],
-    ) -> None:
-        await self._http.fetch(path, headers, endpoint, limit, write)
+        return HttpPool(self._runtime, self)
 
     def rotate(self) -> None:
         self._first += 1
-        if self._pool is not None:
-            self._pool.close()
-
-    async def close(self) -> None:
-        if self._pool is not None:
-            await self._pool.until_closed()
+        super().rotate()
 
 
 def _connected(family: int, address: Any, timeout: float) -> socket.socket:

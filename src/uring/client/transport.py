@@ -5,13 +5,11 @@ from __future__ import annotations
 import os
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, Protocol, Self
-
-import msgspec
-from attrs import define, frozen
+from typing import Any, NamedTuple, Protocol, Self
 
 from uring.client import endpoints as addresses
 from uring.client.errors import TlsFailed, Unreachable, error_from, none_reachable
+from uring.client.json_text import json_or_text
 from uring.errors import OutcomeUnknown, Unavailable, UringError
 
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 1.0
@@ -28,14 +26,12 @@ REPLICATED_ERRORS = (404, 409, 412)
 gets the error of its first attempt.  Other errors say nothing about earlier attempts."""
 
 
-@define(unsafe_hash=True)  # one is made for each call, and a frozen class would be slower
-class Reply:
-    """One reply: ``code`` is the status as in HTTP, ``error`` the problem if it was refused."""
+class Status:
+    """``code`` is the status as in HTTP, and ``error`` the problem if the request was refused."""
 
-    rid: int | None
+    __slots__ = ()
     code: int
-    data: Any
-    error: Any = None
+    error: Any
 
     def expect(self, *codes: int) -> Self:
         """Return self if the code is one of ``codes``, otherwise raise UringError."""
@@ -48,18 +44,22 @@ class Reply:
         return error_from(self.code, self.error)
 
 
-@define
-class Answer(Reply):
+class Answer(Status):
     """A reply on the WebSocket or, without ``rid``, an HTTP response with its JSON or text."""
 
-    is_repeated: bool = False
-    """Whether an earlier attempt, whose answer was lost, may have taken effect."""
-    etag: str = ""
+    __slots__ = ("code", "data", "error", "etag", "is_repeated", "rid")
+
+    def __init__(
+        self, rid: int | None, code: int, data: Any, error: Any = None, etag: str = ""
+    ) -> None:
+        self.rid, self.code, self.data, self.error, self.etag = rid, code, data, error, etag
+        self.is_repeated = False
+        """Whether an earlier attempt, whose answer was lost, may have taken effect."""
 
     @classmethod
     def of(cls, code: int, body: bytes, etag: str = "") -> Self:
         data = json_or_text(body)
-        return cls(None, code, data, data, False, etag)
+        return cls(None, code, data, data, etag)
 
 
 class Call(Protocol):
@@ -75,8 +75,7 @@ class Call(Protocol):
     def for_http(self) -> Request | None: ...
 
 
-@frozen
-class Request:
+class Request(NamedTuple):
     method: str
     path: str
     body: bytes | None = None
@@ -99,8 +98,7 @@ class Request:
         return self
 
 
-@frozen
-class Limits:
+class Limits(NamedTuple):
     """The time-outs and retries of a call; see :class:`uring.client.Client`."""
 
     timeout: float
@@ -257,14 +255,6 @@ def unanswered(is_read: bool, reason: str) -> UringError:
     if is_read:
         return Unavailable(reason)
     return OutcomeUnknown(f"{reason}; the request may still take effect")
-
-
-def json_or_text(body: bytes) -> Any:
-    """Return the JSON of a body; its text if it is not JSON, and None if it is empty."""
-    try:
-        return msgspec.json.decode(body) if body else None
-    except msgspec.DecodeError:
-        return body.decode("utf-8", "replace")
 
 
 def authorization(token: str | None) -> dict[str, str]:

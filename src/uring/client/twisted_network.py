@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from twisted.internet.defer import CancelledError
 from twisted.internet.protocol import Factory, Protocol, connectionDone
 from twisted.python.failure import Failure
 
 from uring.client.errors import unreachable
-from uring.client.network import Receiver, Stream
+from uring.client.network import Http, Network, Receiver, Stream
 from uring.client.reactor import AddressRotation, cancellable
 from uring.client.tls import TlsTrust, tls_failure
-from uring.client.transport import Answer, Request
-
-if TYPE_CHECKING:
-    from uring.client.http import TreqClient
 
 
 class _Stream(Protocol):
@@ -44,26 +39,20 @@ class _Stream(Protocol):
         self.transport.abortConnection()
 
 
-class TwistedNetwork:
-    """See :class:`uring.client.network.Network`."""
-
+class TwistedNetwork(Network):
     def __init__(self, reactor: Any, ca: str | None, http: Any, unix_socket: str | None) -> None:
         self.has_streams = http is None
         self._addresses = AddressRotation(reactor, unix_socket=unix_socket)
         self._reactor, self._ca, self._replacement = reactor, ca, http
-        self._treq: TreqClient | None = None
 
     @cached_property
     def _trust(self) -> TlsTrust:
         return TlsTrust(self._ca)
 
-    @property
-    def _http(self) -> TreqClient:
-        if self._treq is None:
-            from uring.client.http import TreqClient  # importing treq takes long
+    def _open_http(self) -> Http:
+        from uring.client.http import TreqClient
 
-            self._treq = TreqClient(self._reactor, self._addresses, self._trust, self._replacement)
-        return self._treq
+        return TreqClient(self._reactor, self._addresses, self._trust, self._replacement)
 
     async def connect(self, endpoint: str, receiver: Receiver, timeout: float) -> Stream:
         factory = Factory.forProtocol(lambda: _Stream(receiver))
@@ -80,26 +69,6 @@ class TwistedNetwork:
     def tls_failure(self, endpoint: str, error: BaseException | None) -> Exception | None:
         return None if error is None else tls_failure(endpoint, error)
 
-    async def send(
-        self, request: Request, headers: Mapping[str, str], endpoint: str, limit: float
-    ) -> Answer:
-        return await self._http.send(request, headers, endpoint, limit)
-
-    async def fetch(
-        self,
-        path: str,
-        headers: Mapping[str, str],
-        endpoint: str,
-        limit: float,
-        write: Callable[[bytes], object],
-    ) -> None:
-        await self._http.fetch(path, headers, endpoint, limit, write)
-
     def rotate(self) -> None:
         self._addresses.first += 1
-        if self._treq is not None:
-            self._treq.pool.closeCachedConnections()
-
-    async def close(self) -> None:
-        if self._treq is not None:
-            await self._treq.pool.closeCachedConnections()
+        super().rotate()

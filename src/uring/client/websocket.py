@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Any
 
 from attrs import define, field
 
-from uring.client.commands import encode
 from uring.client.errors import TlsFailed, Unreachable, none_reachable
 from uring.client.framing import NoWebSocket, WebSocket
+from uring.client.json_text import encode, json_or_text
+from uring.client.replies import Reply
 from uring.client.runtime.base import Condition, Future, Runtime, resolve
 from uring.client.subscription import Subscription
-from uring.client.transport import Reply, json_or_text
 from uring.errors import OutcomeUnknown, Unavailable, UringError
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ import re
 from typing import Any, TypeVar
 
 import msgspec
-from attrs import define, frozen
+from attrs import define
 from twisted.internet.defer import CancelledError
 from twisted.internet.interfaces import IProtocol
 from twisted.web.client import _HTTP11ClientFactory
@@ -50,13 +50,8 @@ class Refusal(Exception):
     """etcd has refused a request, which had no effect.  The text is etcd's."""
 
 
-@frozen
-class EtcdRequest(Request):
-    changes_nothing: bool = False
-
-    @property
-    def is_read(self) -> bool:
-        return self.changes_nothing
+class _Read(Request):
+    is_read = True
 
 
 class _QuietFactory(_HTTP11ClientFactory):
@@ -119,9 +114,8 @@ class Calls:
         A request that may have taken effect is sent again only with ``is_read`` or ``again``.
         Raises Refusal, and UringError if no endpoint could serve the request.
         """
-        request = EtcdRequest(
-            "POST", f"/v3/{path}", to_json(message), repeatable=again, changes_nothing=is_read
-        )
+        kind = _Read if is_read else Request
+        request = kind("POST", f"/v3/{path}", to_json(message), repeatable=again)
         answer = await self.transport.ask(request)
         if answer.code != 200:
             raise Refusal(error_of(answer.data)[0])

@@ -19,14 +19,25 @@ from uring.client.socket_network import SocketNetwork
 if TYPE_CHECKING:
     import ssl
 
+READ_BYTES = 1 << 16
+
 _tasks: set[asyncio.Future[Any]] = set()
 """A loop has only weak references to its tasks."""
 
 
-class _Protocol(asyncio.Protocol):
+class _Protocol(asyncio.BufferedProtocol):
+    """A plain protocol would get 256 KiB for each read, which costs three more system calls."""
+
     def __init__(self, receiver: Receiver) -> None:
-        self.data_received = receiver.data_received  # type: ignore[method-assign,assignment]
+        self._receiver = receiver
+        self._buffer = memoryview(bytearray(READ_BYTES))
         self.connection_lost = receiver.connection_lost  # type: ignore[method-assign,assignment]
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self._buffer
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self._receiver.data_received(self._buffer[:nbytes].tobytes())
 
 
 class _AsyncioNetwork(SocketNetwork):

@@ -56,7 +56,7 @@ class _Reader:
         return self._descriptor
 
     def logPrefix(self) -> str:
-        return "uring.client"
+        return "uring-client"
 
     def doRead(self) -> None:
         self._read()

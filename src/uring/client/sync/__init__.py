@@ -10,16 +10,12 @@ Start with ``facade.py``: the classes in ``generated.py`` use it to pass their c
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
+import uring.client
 from uring.client import base
 from uring.client.configuration import configure
-from uring.client.elections import Leader
-from uring.client.fencing import LockLost
-from uring.client.keyspace import Item, Page, Swap, TxnResult, compare, delete_op, get_op, put_op
-from uring.client.locks import LockTimeout
-from uring.client.partitions.owners import Owner
-from uring.client.rest import RingNode
 from uring.client.runtime.threaded import ThreadedRuntime
-from uring.client.schedules.control import PastRun
 from uring.client.sync.facade import Facade, present
 from uring.client.sync.generated import (
     BaseClient,
@@ -35,8 +31,27 @@ from uring.client.sync.generated import (
     Settings,
     Watch,
 )
-from uring.client.transport import Reply
-from uring.client.watch import Change, Snapshot
+
+if TYPE_CHECKING:
+    from uring.client import (
+        Change,
+        Item,
+        Leader,
+        LockLost,
+        LockTimeout,
+        Owner,
+        Page,
+        PastRun,
+        Reply,
+        RingNode,
+        Snapshot,
+        Swap,
+        TxnResult,
+        compare,
+        delete_op,
+        get_op,
+        put_op,
+    )
 
 __all__ = [
     "Change",
@@ -69,6 +84,14 @@ __all__ = [
     "get_op",
     "put_op",
 ]
+
+if not TYPE_CHECKING:  # which would take every name for a valid one
+
+    def __getattr__(name: str) -> object:
+        """Import a name when it is first used: most programs need few of them."""
+        if name in __all__:
+            return getattr(uring.client, name)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
 class Client(BaseClient):

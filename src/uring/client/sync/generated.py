@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, Sequence, ValuesView
-from datetime import datetime, timedelta
+from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any, BinaryIO, Literal, Self, overload
-from zoneinfo import ZoneInfo
 
-from uring.client.locks import TTL_SECONDS
+from uring.client.arguments import TTL_SECONDS
 from uring.client.sync.facade import Facade
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, ItemsView, KeysView, Sequence, ValuesView
+    from datetime import datetime, timedelta
+    from zoneinfo import ZoneInfo
+
     from uring.client.elections import Leader
     from uring.client.keyspace import Item, Page, Swap, TxnResult, Value
     from uring.client.partitions.owners import Owner
-    from uring.client.rest import RingNode
+    from uring.client.replies import Reply, RingNode
     from uring.client.schedules.control import PastRun
-    from uring.client.transport import Reply
     from uring.client.watch import News
 
 

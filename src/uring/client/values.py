@@ -1,0 +1,33 @@
+"""The values of keys, and their form in JSON."""
+
+from __future__ import annotations
+
+from base64 import b64decode, b64encode
+from typing import Any
+
+from uring.client.errors import InvalidType
+
+Value = str | bytes
+"""A text, or bytes that are not UTF-8."""
+
+
+def check_value(value: Any) -> Any:
+    """Return ``value``.  Raises InvalidType unless it is a text or bytes."""
+    if not isinstance(value, str | bytes | bytearray | memoryview):
+        raise InvalidType(
+            f"a value must be str or bytes, not {type(value).__name__}; convert it, for example "
+            "by str() or json.dumps()"
+        )
+    return value
+
+
+def to_json(value: Value) -> Any:
+    """Return a value as it is in JSON: a text, or {"base64": ...} for bytes."""
+    if isinstance(value, str):
+        return value
+    return {"base64": b64encode(check_value(value)).decode()}
+
+
+def from_json(found: Any) -> Value:
+    """Return the value that :func:`to_json` was given."""
+    return b64decode(found["base64"]) if isinstance(found, dict) else str(found)
