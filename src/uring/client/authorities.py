@@ -1,8 +1,21 @@
-"""The certificate authorities that a client trusts."""
+"""The files of a client for TLS: the authorities that it trusts, and its own certificate.
+
+The witness program imports this module, so it uses only the standard library.
+"""
 
 from __future__ import annotations
 
+import os
+import socket
 import ssl
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Generic, TypeVar
+
+from uring.inputs.files import InputError, expand, pem_file, read_pem
+
+T = TypeVar("T")
 
 
 def authorities(file: str | None, certificate: tuple[str, str] | None = None) -> ssl.SSLContext:
@@ -11,16 +24,112 @@ def authorities(file: str | None, certificate: tuple[str, str] | None = None) ->
     ``certificate`` has the files of the client's own certificate and its key.  Raises ValueError if
     a file cannot be used.
     """
-    try:
-        context = ssl.create_default_context(cafile=file)
-    except OSError as error:  # includes SSLError
-        raise ValueError(f"{file}: {error.strerror}") from None
+    context = ssl.create_default_context() if file is None else _trusting(file)
     # Set by default since Python 3.13.  It refuses certificates without key identifiers, which
     # many private authorities issue, and which the client for Twisted accepts.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if certificate is not None:
-        try:
-            context.load_cert_chain(*certificate)
-        except OSError as error:
-            raise ValueError(f"{' and '.join(certificate)}: {error.strerror}") from None
+        _present(context, *certificate)
     return context
+
+
+def _trusting(file: str) -> ssl.SSLContext:
+    with pem_file(file) as path:
+        try:
+            return ssl.create_default_context(cafile=path)
+        except ssl.SSLError:
+            raise InputError(file, "has no valid certificate in the format PEM") from None
+
+
+def _present(context: ssl.SSLContext, certificate: str, key: str) -> None:
+    """Let ``context`` present all certificates in the file: the client's, and those above it."""
+
+    def refuse_password() -> bytes:  # otherwise OpenSSL would prompt for one
+        raise InputError(key, "the key is encrypted; decrypt it with `openssl pkey`")
+
+    with pem_file(certificate) as certificate_path, pem_file(key) as key_path:
+        try:
+            context.load_cert_chain(certificate_path, key_path, refuse_password)
+        except ssl.SSLError as error:
+            _trusting(certificate)  # raises if the problem is in this file
+            if b"PRIVATE KEY" not in read_pem(key):
+                cause = "has no private key in the format PEM; name its file (key=, --key)"
+            else:
+                cause = f"cannot be used as the key of {certificate} ({error.reason or 'damaged'})"
+            raise InputError(key, cause) from None
+
+
+def own_certificate(certificate: str | None, key: str | None) -> tuple[str, str] | None:
+    """Return the absolute paths of a certificate and its key, which may be in the same file.
+
+    Raises ValueError if they cannot be used.
+    """
+    if certificate is None:
+        if key is not None:
+            raise ValueError("a key needs its certificate (cert=FILE, --cert FILE, URING_CERT)")
+        return None
+    key = key or certificate
+    _present(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), certificate, key)
+    # They are read again for connections, perhaps after a chdir.
+    return os.path.abspath(expand(certificate)), os.path.abspath(expand(key))
+
+
+def file_versions(*files: str | None) -> list[object]:
+    """Return a value that changes whenever one of the files is written or replaced."""
+    versions: list[object] = []
+    for file in filter(None, files):
+        try:
+            found = os.stat(expand(file))
+        except OSError:
+            versions.append(None)
+        else:
+            versions.append((found.st_ino, found.st_size, found.st_ctime_ns))
+    return versions
+
+
+class Renewable(Generic[T]):
+    """The result of ``load``, which is called again when one of the files has changed.
+
+    Raises the ValueError of the first call.  Later errors leave the previous result in use, because
+    a certificate and its key are not replaced at the same instant.
+    """
+
+    def __init__(self, load: Callable[[], T], *files: str | None) -> None:
+        self._load, self._files = load, files
+        self._versions = file_versions(*files)
+        self._loaded = load()
+
+    def current(self) -> T:
+        versions = file_versions(*self._files)
+        if versions != self._versions:
+            with suppress(ValueError):
+                self._loaded, self._versions = self._load(), versions
+        return self._loaded
+
+
+def renewable_context(
+    file: str | None, certificate: tuple[str, str] | None
+) -> Renewable[ssl.SSLContext]:
+    """Return :func:`authorities` for a program that outlives its certificates."""
+    return Renewable(partial(authorities, file, certificate), file, *certificate or ())
+
+
+def names_at(
+    address: tuple[str, int], file: str | None, certificate: tuple[str, str] | None, timeout: float
+) -> list[str]:
+    """Return the names in the trusted certificate of a server, or none if that fails.
+
+    This is for the message about a wrong name: the module ``ssl`` does not show a certificate that
+    it has refused.  Nothing but the handshake is sent.
+    """
+    try:
+        context = authorities(file, certificate)
+        context.check_hostname = False
+        with (
+            socket.create_connection(address, timeout) as plain,
+            context.wrap_socket(plain, server_hostname=address[0]) as secure,
+        ):
+            names = (secure.getpeercert() or {}).get("subjectAltName", ())
+    except (OSError, ValueError):
+        return []
+    return [str(name[1]) for name in names if name[0] in ("DNS", "IP Address")]
