@@ -9,11 +9,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.keyspace.base import KeyspaceTestCase
-from uring.keyspace import idempotency, state_machine
+from uring.keyspace import idempotency, leases, state_machine
 from uring.keyspace.commands import (
     KEEP_LEASE,
     Command,
     DeleteRange,
+    Expire,
     Grant,
     Once,
     Put,
@@ -35,6 +36,12 @@ ONCE = st.builds(
     st.sampled_from(["", "x" * 256]) | st.text("abc", min_size=1, max_size=3),
     st.builds(Put, KEYS, st.sampled_from([b"v", bytes(600)]), st.just(0)),
 )
+LEASES = st.integers(0, 6)
+ENDINGS = st.one_of(
+    st.builds(Revoke, LEASES),
+    st.builds(Expire, LEASES, st.integers(0, 1)),
+    st.builds(Put, st.sampled_from([b"ka", b"kz"]), st.just(b""), LEASES),
+)
 
 
 class FastPathTests(KeyspaceTestCase):
@@ -52,6 +59,21 @@ class FastPathTests(KeyspaceTestCase):
         self.assertEqual(self.outcome(commands), expected)
         answers = [self.query(Range(name)) for name in NAMES]
         self.assertEqual(self.machine.get_keys(self.state, NAMES), answers)
+
+    @settings(deadline=None)
+    @given(st.lists(st.tuples(st.sampled_from(b"abcdefghij"), LEASES)), st.lists(ENDINGS))
+    def test_leases_that_end(self, keys, endings) -> None:
+        """Reading the keys of several leases together changes neither outcome nor budget."""
+
+        def outcome():
+            self.setUp()
+            self.apply(*[Grant(1000)] * 5, *[Put(b"k%c" % name, b"", of) for name, of in keys])
+            return self.apply(*endings), dict(self.state.iterate(b"")), self.machine.work.steps
+
+        with patch.multiple(state_machine, ENTRY_KEYS=6, DELETED_BYTES_MAX=70, LEASE_PART_BYTES=1):
+            with patch.object(leases, "keys_of_neighbours", lambda *arguments: {}):
+                expected = outcome()
+            self.assertEqual(outcome(), expected)
 
     @settings(deadline=None)
     @given(st.lists(ONCE | st.just(DeleteRange(b"kb")), max_size=12))

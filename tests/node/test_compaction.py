@@ -9,7 +9,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.commands import put
 from tests.support.disk import JOURNAL_BYTES
 from tests.support.node import TICK, make_bench
-from uring.keyspace.commands import PutResult
+from uring.keyspace.commands import Grant, PutResult
+from uring.node.upkeep import log_compaction
 from uring.node.upkeep.log_compaction import THROTTLE_SECONDS
 from uring.raft.messages import Vote, VoteResponse
 
@@ -31,6 +32,18 @@ class WriteTests(SynchronousTestCase):
         self.assertTrue(state.is_behind)
         bench.reader.run_all()
         self.assertFalse(state.is_behind)
+
+    def test_work_since_the_flush(self):
+        """A few entries that take long to apply lead to a flush, so that a restart is short."""
+        self.patch(log_compaction, "REPLAY_STEPS", 100)
+        for count, is_flushed in ((1, False), (100, True)):
+            bench = make_bench(self.mktemp())
+            self.addCleanup(bench.close)
+            bench.settle()
+            bench.node.engine.submit([Grant(1000)] * count, lambda results: None)
+            bench.settle()
+            state = bench.directory.state
+            self.assertEqual(state.synced_index == state.applied_index, is_flushed)
 
     def test_size_of_the_log(self):
         """A limit for the bytes of the log leads to a flush before the journal is half full."""

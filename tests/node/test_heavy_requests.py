@@ -28,6 +28,7 @@ from uring.keyspace.keys import AUTH
 from uring.node import applier
 from uring.node.members import bootstrap
 from uring.node.requests import queries
+from uring.node.requests.proposals import REST_SECONDS
 from uring.raft.types import EntryKind
 
 ALL = Range(b"k", b"l")
@@ -88,6 +89,16 @@ class PostponedTests(LeaderTestCase):
         self.assertEqual((other[0].revision, later[0].revision), (10, 15))
         proposals = self.bench.node.proposals
         self.assertEqual((proposals.waiting, proposals.waiting_bytes), (0, 0))
+
+    def test_store_is_behind(self):
+        """Postponed commands wait for the store, but not for long, and others do not wait."""
+        heavy, proposals = [], self.bench.node.proposals
+        proposals.has_room = lambda: False
+        self.engine.submit([delete(key) for key in self.keys[:4]], heavy.extend)
+        self.bench.settle()
+        self.assertEqual((self.do(put("other", "1"))[0].revision, heavy), (10, []))
+        self.pass_ticks(round(REST_SECONDS / TICK) + 1)
+        self.assertEqual([each.revision for each in heavy], [8, 9, 11, 12])
 
     def test_time_out(self):
         """A request that makes progress has more time than the time-out."""
@@ -161,11 +172,22 @@ class ReadTests(LeaderTestCase):
 
     def test_count_with_a_limit(self):
         """It visits the whole range, so it does not run in the reactor."""
+        self.patch(queries, "SMALL_BUDGET", Budget(3, 10_000))
         answers = self.bench.query(Range(b"k", b"l", limit=1, count_all=True), stale=True)
         self.assertEqual((answers, self.bench.reader.pending), ([], 1))
 
+    def test_short_list(self):
+        """It needs no thread, which may be busy with writing large changes."""
+        self.assertEqual(self.bench.query(ALL, stale=True)[0].count, 4)
+
+    def test_count_of_large_values(self):
+        """The disk reads the values of keys that are counted, so they count for the reactor."""
+        self.patch(queries, "SMALL_BUDGET", Budget(100, 1000))
+        self.assertEqual(self.bench.query(Range(b"k", b"l", count_only=True), stale=True), [])
+
     def test_long_query(self):
         """It does not keep the thread that shorter ones need."""
+        self.patch(queries, "SMALL_BUDGET", Budget(1, 10_000))
         self.patch(queries, "READER_BUDGET", Budget(3, 10_000))
         scanner = self.bench.node.context.scanner = StallableDisk()
         long, short = self.bench.query(ALL), self.bench.query(Range(b"ka", b"kc"))
@@ -186,6 +208,7 @@ class ReadTests(LeaderTestCase):
         self.add_token(ADMIN)
         guard, answers = self.add_token(Token("1" * 16, tokens.digest("r"), "read")), []
         removal = tokens.remove(self.read(tokens.QUERY), "1" * 16)
+        self.patch(queries, "SMALL_BUDGET", Budget(0, 0))
         guard.query([ALL], answers.extend, stale=True)
         self.bench.submit(removal)
         self.bench.clock.advance(0)

@@ -141,6 +141,36 @@ class LeaseExpiryTests(SynchronousTestCase):
         self.pass_(STEP)
         self.assertEqual(len(self.said), 4)
 
+    def end_one_of_many(self, seconds):
+        """Let the first of several leases end, which takes ``seconds``."""
+        callbacks = []
+        self.leases.count_keys = lambda lease: lease_expiry.KEYS_EACH_TICK
+        self.leases.submit = lambda some, done: (self.said.extend(some), callbacks.append(done))
+        self.lead()
+        self.leases.on_applied([Lease(each, 1000, True) for each in range(1, 6)])
+        while not self.said:
+            self.pass_(STEP)
+        self.pass_(seconds)
+        callbacks.pop()([])
+
+    def test_rest(self) -> None:
+        """Leases that end together take at most half of the time."""
+        self.patch(lease_expiry, "REPEAT_SECONDS", 10 * STEP)
+        self.end_one_of_many(3 * STEP)
+        self.pass_(2 * STEP)
+        self.assertEqual(len(self.said), 1)
+        self.pass_(STEP)
+        self.assertEqual(len(self.said), 2)
+
+    def test_store_is_behind(self) -> None:
+        """A single lease does not wait for the store, and the next ones only for some time."""
+        self.leases.has_room = lambda: False
+        self.end_one_of_many(0)
+        self.pass_(lease_expiry.REPEAT_SECONDS - STEP)
+        self.assertEqual(len(self.said), 1)
+        self.pass_(2 * STEP)
+        self.assertEqual(len(self.said), 2)
+
     def test_heap_is_bounded(self) -> None:
         """A lease that is renewed a thousand times keeps no thousand deadlines."""
         self.lead()

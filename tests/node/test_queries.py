@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.commands import get, put, values
 from tests.support.node import Bench, make_bench
 from uring.errors import Unavailable
+from uring.keyspace.budget import Budget
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT
@@ -31,6 +32,10 @@ class NodeTestCase(SynchronousTestCase):
 
 
 class QueryTests(NodeTestCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.patch(queries, "SMALL_BUDGET", Budget(0, 0))  # as if the ranges had many keys
+
     def test_in_a_thread(self) -> None:
         """A query that may read many keys does not keep the reactor; others are answered."""
         for stale in (True, False):

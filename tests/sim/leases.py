@@ -161,7 +161,7 @@ class Holder:
 
     def _attach(self, life: Life, lease: int) -> None:
         """Store keys twice in one request, which a small budget divides among several entries."""
-        keys = [f"held {lease} {number}" for number in range(self.random.choice((1, 1, 4)))] * 2
+        keys = [f"held {lease} {number}" for number in range(self.random.choice((1, 4)))] * 2
         values = [f"{key} {place}".ljust(700, ".") for place, key in enumerate(keys)]
 
         def done(results: Sequence[Any]) -> None:

@@ -12,6 +12,7 @@ from tests.sim import stores
 from uring.api.schema import events
 from uring.keyspace import history as records
 from uring.keyspace import idempotency, sessions, state_machine
+from uring.keyspace.budget import Budget
 from uring.node import applier, snapshot_transfer
 from uring.node.requests import proposals, queries
 from uring.node.upkeep import lease_expiry
@@ -22,7 +23,7 @@ from uring.watch import history, hub
 
 SHARE = 0.3
 """The share of clusters in which one limit is small."""
-LIMITS: tuple[tuple[str, tuple[ModuleType, ...], tuple[int, ...]], ...] = (
+LIMITS: tuple[tuple[str, tuple[ModuleType, ...], tuple[object, ...]], ...] = (
     ("WINDOW", (sessions, proposals), (1, 2, 5)),
     ("BATCH_COMMANDS_MAX", (proposals,), (1, 2)),
     ("CHUNK_BYTES", (snapshot_transfer,), (1, 300)),
@@ -41,10 +42,12 @@ LIMITS: tuple[tuple[str, tuple[ModuleType, ...], tuple[int, ...]], ...] = (
     ("PAGE_BYTES", (events,), (1, 500)),
     ("PAGE_MAX", (events,), (1, 2)),
     ("MOVED_MAX", (handoffs,), (0, 3)),
+    ("WRITE_BYTES", (value_log,), (1, 500)),
+    ("REPLAY_STEPS", (compaction,), (50, 500)),
+    ("VISITED_EACH_TICK", (lease_expiry,), (2,)),
+    ("SMALL_BUDGET", (queries,), (Budget(0, 0), Budget(2, 1000))),
     ("ENTRY_BYTES", (state_machine,), (1, 200)),
     ("ENTRY_KEYS", (state_machine,), (1, 3)),
-    ("DELETED_BYTES_MAX", (state_machine,), (2000,)),
-    ("LEASE_PART_BYTES", (state_machine,), (1,)),
     ("ONCE_SMALL_BYTES", (idempotency,), (20,)),
     ("SLICE_STEPS", (applier,), (1, 5)),
     ("KEYS_EACH_TICK", (lease_expiry,), (1,)),
@@ -65,4 +68,7 @@ def small_limits(random: Random) -> Iterator[None]:
                 value = random.choice(values)
                 for module in modules:
                     stack.enter_context(patch.object(module, name, value))
+        if random.random() < 2 * SHARE:  # leases end in parts only if both are small
+            sizes = {"DELETED_BYTES_MAX": 1000, "LEASE_PART_BYTES": random.choice((1, 1500))}
+            stack.enter_context(patch.multiple(state_machine, **sizes))
         yield

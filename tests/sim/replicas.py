@@ -43,7 +43,8 @@ def digest_of(state: StateStore, resolve: Callable[..., bytes]) -> tuple[int, in
     changed: dict[bytes, bytes | None] = {}
     for generation in (*state._pending.writing, state._pending.current):
         changed |= generation.writes
-        history |= {DATA + key: value for key, value in generation.appended.items() if key >= end}
+        appended = generation.appended.items()
+        history |= {DATA + key: bytes(value) for key, value in appended if key >= end}
     total = stored.digest
     for key, value in changed.items():
         record = DATA + key

@@ -5,7 +5,9 @@ from __future__ import annotations
 from unittest.mock import patch
 
 from tests.store.base import DirectoryTestCase, gather
+from uring.keyspace.changes import Change, LargeEncoding, encode
 from uring.store import state as state_module
+from uring.store import value_log
 from uring.store.records import DATA
 from uring.store.snapshots import SnapshotSummary
 
@@ -33,6 +35,18 @@ class AppendedTests(DirectoryTestCase):
         transaction.append(b"c99", bytes(100_000))
         transaction.commit(10, 1)
         self.assertTrue(self.state.wants_write)
+
+    def test_in_pieces(self) -> None:
+        """A value that is produced while it is written is read like any other, also before."""
+        changes = [Change(1, b"k%d" % number, b"", bytes(300)) for number in range(20)]
+        transaction = self.state.begin()
+        transaction.append(b"c99", LargeEncoding.of(b"head", changes))
+        transaction.commit(10, 1)
+        expected = [(b"c99", b"head" + encode(changes))]
+        self.assertEqual(list(self.state.iterate(b"c99")), expected)
+        with patch.object(value_log, "WRITE_BYTES", 1000):
+            self.state.write_all()
+        self.assertEqual(list(self.state.iterate(b"c99")), expected)
 
     def test_deleted(self) -> None:
         """A range is deleted in pieces, and what was committed before is written first."""

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from attrs import define, field
 
 from uring.store.database import range_of
+from uring.store.values import Value
 
 
 @define
@@ -39,7 +40,8 @@ class MemoryState:
             else:
                 self.put(key, value)
 
-    append = put
+    def append(self, key: bytes, value: Value) -> None:
+        self.put(key, bytes(value))
 
     def delete(self, key: bytes) -> None:
         """Remove ``key``; that it does not exist is no error."""
@@ -89,7 +91,8 @@ class MemoryTransaction:
         """Store several values; None deletes a key."""
         self._written.update(values)
 
-    append = put
+    def append(self, key: bytes, value: Value) -> None:
+        self.put(key, bytes(value))
 
     def delete(self, key: bytes) -> None:
         """Remove ``key``; that it does not exist is no error."""

@@ -39,9 +39,11 @@ def answer(state: Readable, queries: Sequence[Query]) -> list[Any]:
         return [Refused("too_large", str(excess))] * len(queries)
 
 
-def answer_within(state: Readable, queries: Sequence[Query], budget: Budget) -> list[Any]:
-    """Return the answers to the queries of one request.  Raises OverBudget."""
-    request = _Request(Metered(state, budget))
+def answer_within(
+    state: Readable, queries: Sequence[Query], budget: Budget, charges_values: bool = False
+) -> list[Any]:
+    """Return the answers to the queries of one request.  Raises OverBudget; see Metered."""
+    request = _Request(Metered(state, budget, charges_values=charges_values))
     return [request.answer(query) for query in queries]
 
 

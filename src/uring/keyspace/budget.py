@@ -32,6 +32,8 @@ class Work:
 
     parts: int = 0
     """Commands, and the comparisons and operations in them."""
+    alone: int = 0
+    """Commands that were applied on their own, which takes far longer than a plain put."""
     keys: int = 0
     """Keys that were visited in ranges, or deleted with their leases."""
     size: int = 0
@@ -40,7 +42,7 @@ class Work:
     @property
     def steps(self) -> int:
         """A measure of the time that the work has taken; a step takes some microseconds."""
-        return self.parts + self.keys + (self.size >> 10)
+        return self.parts + 8 * self.alone + self.keys + (self.size >> 10)
 
 
 @define(eq=False)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import io
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import TypeAlias
 
 import msgspec
+from attrs import frozen
 from msgspec import Struct
 
 from uring.keyspace.commands import Txn, TxnResult
@@ -64,18 +64,41 @@ def encode(changes: Sequence[Change]) -> bytes:
     return _ENCODER.encode(changes)
 
 
-def encode_after(head: bytes, changes: Sequence[Change]) -> bytes:
-    """Return ``head + encode(changes)``, in half the time and memory if the changes are large."""
-    array_header = _ENCODER.encode([None] * len(changes)).removesuffix(_NIL * len(changes))
-    buffer = io.BytesIO()
-    buffer.write(head + array_header)
-    for change in changes:
-        buffer.write(_ENCODER.encode(change))
-    return buffer.getvalue()  # this is no copy
+@frozen
+class LargeEncoding:
+    """Stands for ``head + encode(changes)``, without a second copy of the values in memory.
+
+    For 32 MiB, the copy alone would keep the reactor for 0.1 s.
+    """
+
+    head: bytes
+    changes: Sequence[Change]
+    size: int
+
+    @classmethod
+    def of(cls, head: bytes, changes: Sequence[Change]) -> LargeEncoding:
+        return cls(head, changes, sum(map(len, cls(head, changes, 0))))
+
+    def without_head(self) -> LargeEncoding:
+        return LargeEncoding(b"", self.changes, self.size - len(self.head))
+
+    def __len__(self) -> int:
+        return self.size
+
+    def __iter__(self) -> Iterator[bytes]:
+        """Yield the encoding in pieces."""
+        count = len(self.changes)
+        yield self.head + _ENCODER.encode([None] * count).removesuffix(_NIL * count)
+        yield from map(_ENCODER.encode, self.changes)
+
+    def __bytes__(self) -> bytes:
+        return b"".join(self)
 
 
-def decode(data: bytes | memoryview) -> list[Change]:
+def decode(data: bytes | memoryview | LargeEncoding) -> list[Change]:
     """Return the changes that :func:`encode` was given.  Raises :exc:`ValueError`."""
+    if isinstance(data, LargeEncoding):
+        return list(data.changes)
     try:
         return _DECODER.decode(data)
     except (msgspec.MsgspecError, RecursionError) as problem:

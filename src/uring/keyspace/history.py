@@ -17,7 +17,7 @@ from operator import attrgetter, itemgetter
 from attrs import frozen
 from msgspec import Struct
 
-from uring.keyspace.changes import Change, Event, decode, encode, encode_after
+from uring.keyspace.changes import Change, Event, LargeEncoding, decode, encode
 from uring.keyspace.commands import Compact, CompactResult, Range, Refused
 from uring.keyspace.state import Readable, Transaction
 
@@ -34,7 +34,7 @@ class Record(Struct, frozen=True, gc=False):
 
     first: int
     last: int
-    changes: bytes | memoryview
+    changes: bytes | LargeEncoding
 
 
 def present(state: Readable) -> tuple[int, int]:
@@ -98,10 +98,10 @@ def _store(
             transaction.append(_key(last), head + data)
             records.append(Record(first, last, data))
             return size + len(data)
-    elif first == last:  # this can have 32 MiB, so it is not copied
-        value = encode_after(head, changes)
+    elif first == last:
+        value = LargeEncoding.of(head, changes)
         transaction.append(_key(last), value)
-        records.append(Record(first, last, memoryview(value)[_U64_BYTES:]))
+        records.append(Record(first, last, value.without_head()))
         return size + len(value) - _U64_BYTES
     middle = bisect_right(changes, (first + last) // 2, key=attrgetter("revision"))
     size = _store(transaction, changes[:middle], size, records)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import heapq
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 
@@ -28,6 +27,7 @@ from uring.keyspace.limits import (
 )
 from uring.keyspace.records import (
     KEY_SPACES,
+    LEASED,
     SYSTEM,
     KeyValue,
     lease_of,
@@ -63,6 +63,8 @@ class Batch:
     events: list[Event] = field(factory=list, init=False)
     leases: list[Lease] = field(factory=list, init=False)
     """Leases that were granted, renewed or ended, as they are now."""
+    ending: dict[int, list[bytes]] = field(factory=dict, init=False)
+    """The keys of leases that the next commands end, as far as they were read in advance."""
     auth_changed: bool = field(default=False, init=False)
     floor: int = field(default=0, init=False)
     """The oldest revision that can be read, if a command has changed it."""
@@ -120,16 +122,14 @@ def delete_all(
     transaction: Transaction, items: Sequence[KeyValue], batch: Batch, label: str = ""
 ) -> DeleteResult:
     """Delete keys that were just read; see :func:`put` for the revision."""
-    revision, detached = batch.revision + 1, Counter[int]()
+    revision, detached = batch.revision + 1, dict[int, list[bytes]]()
     for item in items:
-        name, record = item.name, item.record
-        if held := lease_of(record):
-            leases.unlink(transaction, held, name)
-            detached[held] += 1
-        transaction.delete(name)
-        batch.events.append(Change(revision, name, b"", record, label))
-    for lease, count in detached.items():
-        leases.add_to_count(transaction, lease, -count)
+        if item.record[0] >= LEASED:
+            detached.setdefault(lease_of(item.record), []).append(item.name)
+    transaction.put_all({item.name: None for item in items})
+    batch.events += [Change(revision, item.name, b"", item.record, label) for item in items]
+    for lease, names in detached.items():
+        leases.detach_all(transaction, lease, names)
     return DeleteResult(batch.revision + bool(items), tuple(items))
 
 

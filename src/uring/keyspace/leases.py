@@ -14,7 +14,7 @@ A lease with the length 0 has ended, and is only there until its remaining keys 
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice, repeat
 from operator import attrgetter
 
@@ -105,9 +105,35 @@ def keys_of(state: Readable, lease: int, limit: int = LEASE_KEYS_MAX) -> list[by
     return [key[len(prefix) :] for key in islice(state.iterate_keys(prefix), count)]
 
 
-def attached(transaction: Transaction, lease: int, work: Work) -> Iterator[KeyValue]:
-    """Yield the keys that are attached to ``lease``, in ascending order."""
-    names = keys_of(transaction, lease)
+def keys_of_neighbours(
+    transaction: Transaction, ids: Sequence[int], limit: int
+) -> dict[int, list[bytes]]:
+    """Return :func:`keys_of` for the first leases with up to ``limit`` keys together.
+
+    Leases that end together were mostly granted together, so one iteration finds all their keys.
+    If the keys of many other leases lie between them, some leases are left out.
+    """
+    transaction.get_all([_record(lease) for lease in ids if 0 < lease < _ID_END])
+    counts, total = dict[int, int](), 0
+    for lease in ids:
+        count = count_keys(transaction, lease)
+        if total + count > limit:
+            break
+        if count:
+            counts[lease], total = count, total + count
+    if not counts:
+        return {}
+    found: dict[int, list[bytes]] = {lease: [] for lease in counts}
+    first, end = _attached(min(counts)), _attached(max(counts), b"\xff")  # after all key spaces
+    links = transaction.iterate_keys(b"a", first, end)
+    for link in islice(links, 2 * total):
+        if (names := found.get(_ID.unpack_from(link, 1)[0])) is not None:
+            names.append(link[1 + _ID.size :])
+    return {lease: names for lease, names in found.items() if len(names) == counts[lease]}
+
+
+def attached(transaction: Transaction, names: list[bytes], work: Work) -> Iterator[KeyValue]:
+    """Yield the keys with the ``names`` that :func:`keys_of` has returned."""
     work.keys += len(names)
     for name, record in read_all(transaction, names):
         if record is not None:
@@ -151,13 +177,13 @@ def attach(transaction: Transaction, lease: int, name: bytes) -> None:
 
 def detach(transaction: Transaction, lease: int, name: bytes) -> None:
     """Detach a key from ``lease``."""
-    unlink(transaction, lease, name)
-    add_to_count(transaction, lease, -1)
+    detach_all(transaction, lease, (name,))
 
 
-def unlink(transaction: Transaction, lease: int, name: bytes) -> None:
-    """Detach one of many keys; :func:`add_to_count` must follow."""
-    transaction.delete(_attached(lease, name))
+def detach_all(transaction: Transaction, lease: int, names: Sequence[bytes]) -> None:
+    prefix = _attached(lease)
+    transaction.put_all({prefix + name: None for name in names})
+    add_to_count(transaction, lease, -len(names))
 
 
 def add_to_count(transaction: Transaction, lease: int, change: int) -> None:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Protocol
 
+from uring.keyspace.changes import LargeEncoding
+
 
 class Readable(Protocol):
     """The state, or a transaction over it."""
@@ -40,7 +42,7 @@ class Transaction(Readable, Protocol):
     def put_all(self, values: Mapping[bytes, bytes | None]) -> None:
         """Store several values; None deletes a key."""
 
-    def append(self, key: bytes, value: bytes) -> None:
+    def append(self, key: bytes, value: bytes | LargeEncoding) -> None:
         """Store ``value`` under a new key that no command will read."""
 
     def delete(self, key: bytes) -> None:

@@ -205,18 +205,36 @@ def _apply_all(transaction: Transaction, commands: list[Command], batch: Batch) 
                 return results
             seen = len(batch.events)
             work.parts += 1
+            work.alone += 1
             results.append(_apply(transaction, each, batch))
             keys.note_tokens(transaction, batch, seen)
             if batch.auth_changed:
                 return results
+        batch.ending.clear()
     return results
 
 
 def _fast_path(command: Command) -> Callable[..., list[Any]] | None:
     """Return the function that applies several commands of this kind together, if there is one."""
+    if type(command) is Expire or type(command) is Revoke:
+        return _prepare_endings
     if type(command) is Once:
         return _put_all_once if _is_plain_put(command.command) else None
     return _put_all if _is_plain_put(command) else None
+
+
+def _prepare_endings(
+    transaction: Transaction, commands: list[Any], batch: Batch, size_end: int
+) -> list[Any]:
+    """Read the keys of leases that end one after the other, which is slow for each on its own.
+
+    The end of a lease does not change the keys of another one.  No command is applied here.
+    """
+    if batch.version > 1 and len(commands) > 1:
+        ids = [each.lease for each in commands]
+        batch.ending = leases.keys_of_neighbours(transaction, ids, ENTRY_KEYS)
+        transaction.get_all([name for names in batch.ending.values() for name in names])
+    return []
 
 
 def _put_all_once(
@@ -331,7 +349,8 @@ def _end_lease(transaction: Transaction, command: Revoke | Expire, batch: Batch)
 def _end_in_parts(transaction: Transaction, lease: Lease, batch: Batch) -> Lease:
     """Delete a lease with its keys if they fit into one revision, otherwise some of the keys."""
     size_max = LEASE_PART_BYTES if lease.is_ending else DELETED_BYTES_MAX
-    items, is_all = _first_keys(leases.attached(transaction, lease.id, batch.work), size_max)
+    names = batch.ending.pop(lease.id, None) or leases.keys_of(transaction, lease.id)
+    items, is_all = _first_keys(leases.attached(transaction, names, batch.work), size_max)
     if not is_all:
         items, _ = _first_keys(iter(items), LEASE_PART_BYTES)
     batch.revision = keys.delete_all(transaction, items, batch).revision

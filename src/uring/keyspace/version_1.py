@@ -116,7 +116,7 @@ def end_lease(transaction: Transaction, lease: Lease, batch: Batch) -> Lease:
     """Delete a lease and all its keys, however large they are."""
     part: list[KeyValue] = []
     size = 0
-    for item in leases.attached(transaction, lease.id, batch.work):
+    for item in leases.attached(transaction, leases.keys_of(transaction, lease.id), batch.work):
         size += len(item.record)
         if size > DELETED_BYTES_MAX:  # the history can store the rest only at another revision
             batch.revision = keys.delete_all(transaction, part, batch).revision

@@ -50,6 +50,7 @@ class Components:
             clock.seconds,
             context.measures,
             version=lambda: min(state.cluster_version, RULES),
+            has_room=lambda: state.has_room,
         )
         self.reads = LinearizableReads(settings, life)
         self._load_tokens()
@@ -75,6 +76,7 @@ class Components:
             self.proposals.add,
             step=2 * settings.tick,
             count_keys=partial(leases.count_keys, state),
+            has_room=lambda: state.has_room,
         )
         self.lease_endings = LeaseEndings(state, clock.seconds, settings.request_timeout)
         self.budget_check = BudgetCheck(context)

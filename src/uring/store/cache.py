@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sized
 from itertools import islice
 
 from attrs import define, field
@@ -76,10 +76,10 @@ class RecordCache:
         self.records, self._absent, self._size = {}, [], 0
 
 
-def size_of(keys: Collection[bytes], values: Iterable[bytes | None]) -> int:
+def size_of(keys: Collection[bytes], values: Iterable[Sized | None]) -> int:
     """Return the estimated memory of records in bytes."""
     return sum(map(len, keys)) + _length_of(values) + len(keys) * RECORD_OVERHEAD
 
 
-def _length_of(values: Iterable[bytes | None]) -> int:
+def _length_of(values: Iterable[Sized | None]) -> int:
     return sum(map(len, filter(None, values)))

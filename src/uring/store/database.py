@@ -26,8 +26,9 @@ READ_BYTES = 8 * MIB
 """The size of the values at which a read of several keys ends."""
 UNLIMITED = b"\xff" * 8192
 """Greater than all keys of the replicated state, which have little more than 4096 bytes."""
-_CHUNK, _CHUNK_BYTES = 256, MIB
-"""The limits for the items that are read at once, while a gate is held."""
+_CHUNK, _CHUNK_BYTES = 256, 4 * MIB
+"""The limits for the items that are read at once, while a gate is held.  Each chunk begins with a
+seek, which reads the last value of the previous one again."""
 _FIRST_CHUNK, _FIRST_CHUNK_BYTES = 4, 4096
 """The limits at the start of an iteration, because many callers need only the first items."""
 

@@ -9,6 +9,8 @@ from weakref import WeakSet
 from attrs import define, field
 from sortedcontainers import SortedDict, SortedList
 
+from uring.store.values import Value
+
 Item = tuple[bytes, bytes]
 Stored = Callable[[bytes, bytes], Iterator[Item]]
 """Yields the items below an overlay, from a key up to, but not including, another one."""
@@ -25,7 +27,7 @@ class Overlay:
     Changes are sorted when an iteration begins, so that writers do not pay for the order.
     """
 
-    unsorted: dict[bytes, bytes | None] = field(factory=dict)
+    unsorted: dict[bytes, Value | None] = field(factory=dict)
     """The changes since the last iteration began; None deletes a key.  The owner adds to them."""
     _sorted: _SortedChanges = field(factory=lambda: _SortedChanges(), init=False)
     _iterators: WeakSet[Iterator[Item]] = field(factory=WeakSet, init=False)
@@ -46,7 +48,7 @@ class Overlay:
 
 @define(eq=False)
 class _SortedChanges:
-    _changes: dict[bytes, bytes | None] = field(factory=dict)
+    _changes: dict[bytes, Value | None] = field(factory=dict)
     _present: SortedList = field(factory=SortedList)
     """The changed keys that have a value."""
     _hidden: SortedDict = field(factory=SortedDict)
@@ -56,7 +58,7 @@ class _SortedChanges:
     def copy(self) -> _SortedChanges:
         return _SortedChanges(dict(self._changes), self._present.copy(), self._hidden.copy())
 
-    def update(self, changes: Mapping[bytes, bytes | None]) -> None:
+    def update(self, changes: Mapping[bytes, Value | None]) -> None:
         added = []
         for key, value in changes.items():
             was_present = self._changes.get(key) is not None
@@ -73,7 +75,7 @@ class _SortedChanges:
         if not self._present or next(self._present.irange(start), stop) >= stop:
             return unchanged
         keys = self._present.irange(start, stop, inclusive=(True, False))
-        changed = ((key, value) for key in keys if (value := self._changes[key]) is not None)
+        changed = ((key, bytes(value)) for key in keys if (value := self._changes[key]) is not None)
         return heapq.merge(changed, unchanged)
 
     def _unchanged(self, stored: Stored, start: bytes, stop: bytes) -> Iterator[Item]:

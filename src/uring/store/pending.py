@@ -16,6 +16,7 @@ from attrs import define, field
 from uring.store.cache import size_of
 from uring.store.overlay import Overlay
 from uring.store.records import Covered
+from uring.store.values import Value
 
 PENDING_BYTES = 2 << 20
 """The size from which a generation is written, which takes a thread some 12 ms."""
@@ -26,7 +27,7 @@ class Generation:
     """The changes of several commits, which are written together or not at all."""
 
     writes: dict[bytes, bytes | None] = field(factory=dict)
-    appended: dict[bytes, bytes] = field(factory=dict)
+    appended: dict[bytes, Value] = field(factory=dict)
     """The new records that only iterators read."""
     covered: Covered | None = None
     """The last log entry of this generation; None while more commits are added to it."""
@@ -34,6 +35,7 @@ class Generation:
     """Whether nothing was committed, not even that an entry without effect was applied."""
     size: int = 0
     """The size of all committed records, including those that were replaced."""
+    has_deletions: bool = False
     has_job: bool = False
     """Whether a job will write it.  Otherwise only a view has needed it, and may never be read."""
     written: bool = False
@@ -41,11 +43,12 @@ class Generation:
     on_written: list[Callable[[], None]] = field(factory=list)
     """Called after the write, before any later one."""
 
-    def add(self, writes: Mapping[bytes, bytes | None], appended: Mapping[bytes, bytes]) -> int:
+    def add(self, writes: Mapping[bytes, bytes | None], appended: Mapping[bytes, Value]) -> int:
         """Add the changes of one commit, and return their size."""
         self.is_empty = False
         self.appended.update(appended)
         self.writes.update(writes)
+        self.has_deletions = self.has_deletions or None in writes.values()
         size = size_of(writes, writes.values()) + size_of(appended, appended.values())
         self.size += size
         return size
@@ -70,7 +73,11 @@ class Pending:
         """Whether a job is writing a generation.  Each job writes all older ones, too."""
         return bool(self.writing) and self.writing[0].has_job
 
-    def add(self, writes: Mapping[bytes, bytes | None], appended: Mapping[bytes, bytes]) -> None:
+    def has_deletions(self) -> bool:
+        """Tell whether keys are deleted, for which the writer reads their neighbours."""
+        return any(each.has_deletions for each in (*self.writing, self.current))
+
+    def add(self, writes: Mapping[bytes, bytes | None], appended: Mapping[bytes, Value]) -> None:
         """Add the changes of one commit."""
         self.size += self.current.add(writes, appended)
         if self._overlay is not None:

@@ -42,6 +42,8 @@ DELETED_AT_ONCE = 1000
 LARGE, PENDING_MAX = 8, 24
 """The limits for the changes that no thread is writing, and for all pending changes, as multiples
 of ``gather_bytes``.  The second one has room for the largest entry, and for small ones after it."""
+ROOM = 3
+"""The same for the pending changes from which work that can wait should do so."""
 
 
 @define(eq=False)
@@ -185,11 +187,12 @@ class StateStore:
         if transaction.cluster_version is not None:
             self.cluster_version = transaction.cluster_version
         # The thread that writes is too slow, so this one helps.  It would take too long with large
-        # changes, which are written here only if the caller has not waited for them.
+        # changes or with deletions, which are written here only if the caller has not waited.
         pending = self._pending
-        is_full = pending.has_job and pending.current.size >= self.gather_bytes
-        if is_full and (was_behind or pending.size < LARGE * self.gather_bytes):
-            self.write_all()
+        if pending.has_job and pending.current.size >= self.gather_bytes:
+            is_quick = pending.size < LARGE * self.gather_bytes and not pending.has_deletions()
+            if is_quick or was_behind:
+                self.write_all()
 
     @property
     def is_behind(self) -> bool:
@@ -199,6 +202,11 @@ class StateStore:
         """
         pending, unit = self._pending, self.gather_bytes
         return pending.current.size >= LARGE * unit or pending.size >= PENDING_MAX * unit
+
+    @property
+    def has_room(self) -> bool:
+        """Whether a large commit would not make the store fall behind; see :attr:`is_behind`."""
+        return self._pending.size < ROOM * self.gather_bytes
 
     @property
     def wants_write(self) -> bool:

@@ -11,6 +11,7 @@ from attrs import define, field
 from uring.raft.types import ConfState
 from uring.store.database import range_of
 from uring.store.overlay import Item, Overlay
+from uring.store.values import Value
 
 
 class Store(Protocol):
@@ -30,7 +31,7 @@ class StateTransaction:
     installations: int
     """The number of snapshots that the store had installed when this transaction began."""
     writes: dict[bytes, bytes | None] = field(factory=dict, init=False)
-    appended: dict[bytes, bytes] = field(factory=dict, init=False)
+    appended: dict[bytes, Value] = field(factory=dict, init=False)
     # The new membership, addresses of the members, and cluster version; None for no change.
     conf_state: ConfState | None = field(default=None, init=False)
     addresses: dict[int, str] | None = field(default=None, init=False)
@@ -64,7 +65,7 @@ class StateTransaction:
         if self._overlay is not None:
             self._overlay.unsorted.update(values)
 
-    def append(self, key: bytes, value: bytes) -> None:
+    def append(self, key: bytes, value: Value) -> None:
         """Store ``value`` under a new key, which only iterators, views and snapshots will read.
 
         The key begins with ``c``, and is greater than all earlier ones.  The value does not begin

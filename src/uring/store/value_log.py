@@ -24,6 +24,7 @@ from uring.store.cache import RECORD_OVERHEAD
 from uring.store.failures import StoreDamaged
 from uring.store.leveldb import WRITE_BUFFER, Readable, open_cursor, step_back, sync_directory
 from uring.store.records import APPENDED, APPENDED_END
+from uring.store.values import Value, pieces_of
 
 FILE_BYTES = 16 << 20
 """After a flush, a new file is begun if the last one has at least this size."""
@@ -32,6 +33,9 @@ UNFLUSHED_BYTES = WRITE_BUFFER // 2
 INLINE_BYTES = 4 << 20
 """The limit for the values of one batch that are stored in LevelDB.  It would keep several copies
 of them in memory, and read a whole value again with each small key in the same block."""
+WRITE_BYTES = 3 << 20
+"""Values are joined up to this size.  The disk gets a very large value in such parts, one
+after the other, because the journal's syncs wait for everything that it has been given."""
 SUFFIX = ".values"
 MARK = b"\xff"
 """The first byte of a pointer.  No appended value begins with it."""
@@ -55,6 +59,10 @@ class ValueFile:
             self.size += os.pwrite(self._descriptor, data[self.size - end :], self.size)
         # This starts the writeback.  A sync of all values at once would delay the journal's syncs.
         os.posix_fadvise(self._descriptor, end - len(data), 0, os.POSIX_FADV_DONTNEED)
+
+    def wait_for_disk(self) -> None:
+        """Wait until the content is written.  Only :meth:`sync` also makes the name durable."""
+        os.fdatasync(self._descriptor)
 
     def sync(self) -> None:
         size = self.size
@@ -95,7 +103,7 @@ class ValueLog:
         unsynced = self.files[-1].size - self.files[-1].synced
         return self._unflushed > UNFLUSHED_BYTES or unsynced > 2 * UNFLUSHED_BYTES
 
-    def store(self, values: Mapping[bytes, bytes], size: int) -> Iterable[tuple[bytes, bytes]]:
+    def store(self, values: Mapping[bytes, Value], size: int) -> Iterable[tuple[bytes, bytes]]:
         """Write the values of appended keys; return what LevelDB must store under these keys.
 
         ``size`` is the size of all other changes in the same batch.
@@ -104,9 +112,10 @@ class ValueLog:
             self._logs = None  # the flush does not contain what LevelDB writes to a new log
         last_resort = UNFLUSHED_BYTES * 3 // 2  # LevelDB flushes by itself later
         may_be_flushed = self._logs is not None or self._unflushed > last_resort
-        stored: Iterable[tuple[bytes, bytes]] = values.items()
+        stored: list[tuple[bytes, bytes]] = []
         if may_be_flushed and (inline := sum(map(len, values.values()))) <= INLINE_BYTES:
             size += inline
+            stored = [(key, bytes(value)) for key, value in values.items()]
         elif values:
             stored = self._append(values)
             if may_be_flushed:
@@ -116,20 +125,24 @@ class ValueLog:
             self.sync()
         return stored
 
-    def _append(self, values: Mapping[bytes, bytes]) -> list[tuple[bytes, bytes]]:
+    def _append(self, values: Mapping[bytes, Value]) -> list[tuple[bytes, bytes]]:
         last = self.files[-1]
         if last.synced == last.size >= FILE_BYTES:
             last = ValueFile(self._path / f"{next(iter(values)).hex()}{SUFFIX}")
             self.files = (*self.files, last)
-        pointers, offset = [], last.size
+        pointers, joined, offset = [], list[bytes](), last.size
         for key, value in values.items():
-            pointers.append((key, _POINTER.pack(MARK, offset, len(value), crc32(value))))
-            offset += len(value)
-        if offset - last.size <= INLINE_BYTES:
-            last.append(b"".join(values.values()))
-        else:  # joining them would double their memory, and hold the interpreter lock
-            for value in values.values():
-                last.append(value)
+            start, checksum = offset, 0
+            for piece in pieces_of(value):
+                if offset - last.size >= WRITE_BYTES:
+                    last.append(b"".join(joined))
+                    joined.clear()
+                    if not isinstance(value, bytes):
+                        last.wait_for_disk()
+                joined.append(piece)
+                offset, checksum = offset + len(piece), crc32(piece, checksum)
+            pointers.append((key, _POINTER.pack(MARK, start, offset - start, checksum)))
+        last.append(b"".join(joined))
         return pointers
 
     def sync(self) -> None:

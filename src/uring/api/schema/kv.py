@@ -36,7 +36,7 @@ from uring.keyspace.limits import KEY_BYTES_MAX, TXN_OPERATIONS_MAX
 from uring.keyspace.records import CLIENT, KeyValue, value_start
 
 
-def previous_value(item: KeyValue | None) -> str | dict[str, str] | None:
+def previous_value(item: KeyValue | None) -> str | dict[str, bytes] | None:
     """Return the value of a key before a change."""
     return None if item is None else text_or_base64(item.value)
 

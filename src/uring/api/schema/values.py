@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from base64 import b64encode
 from typing import Any
 
 import msgspec
@@ -15,12 +14,12 @@ dumps = msgspec.json.Encoder().encode
 """Returns a value as JSON.  Keys and values of clients go through :func:`text_or_base64` first."""
 
 
-def text_or_base64(value: bytes) -> str | dict[str, str]:
+def text_or_base64(value: bytes) -> str | dict[str, bytes]:
     """Return ``value`` as text if it is UTF-8."""
     try:
         return value.decode()
     except UnicodeDecodeError:
-        return {"base64": b64encode(value).decode()}
+        return {"base64": value}  # dumps() encodes it, without a copy
 
 
 def key_name(key: str) -> bytes:

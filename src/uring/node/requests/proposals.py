@@ -41,6 +41,8 @@ BATCH_PARTS_MAX = 4096
 """Comparisons and operations of the transactions in one entry, unless a single one has more."""
 BATCH_BYTES_MAX = 1024 * 1024
 """Bytes of encoded commands in one entry, unless a single command is larger."""
+REST_SECONDS = 1.0
+"""The longest time that postponed commands wait for the store to write the earlier changes."""
 
 
 class QueuedCommands(Struct, eq=False):
@@ -88,6 +90,8 @@ class Proposals:
     """The revision of the tokens that this node has applied."""
     version: Callable[[], int] = lambda: 1
     """Returns the cluster version whose rules apply to new batches."""
+    has_room: Callable[[], bool] = lambda: True
+    """Tells whether the store has written the earlier changes."""
     _queue: deque[QueuedCommands] = field(factory=deque, init=False)
     _batches: dict[int, Batch] = field(factory=dict, init=False)
     """By sequence number, ascending."""
@@ -97,6 +101,8 @@ class Proposals:
     """No batch is made until those up to this sequence number are settled."""
     _slow_clients: set[object] = field(factory=set, init=False)
     """The clients that go to the end of the queue then."""
+    _rest_until: float = field(default=0.0, init=False)
+    """Until this time, they stay there unless the store has room."""
     waiting: int = field(default=0, init=False)
     waiting_bytes: int = field(default=0, init=False)
 
@@ -161,6 +167,10 @@ class Proposals:
             return None
         if self._slow_clients:
             self._move_back_slow_clients()
+            if self.has_room() or self.seconds() >= self._rest_until:
+                self._slow_clients.clear()
+            elif self._queue[0].client in self._slow_clients:
+                return None  # otherwise the store would fall behind, and everybody would wait
         requests, count, size = self._dequeue()
         self._sequence = sequence = self._sequence + 1
         if requests[0].is_slow:
@@ -198,7 +208,7 @@ class Proposals:
 
     def _move_back_slow_clients(self) -> None:
         """Let other clients go first.  The time-out begins again, as the others make progress."""
-        clients, self._slow_clients = self._slow_clients, set()
+        clients = self._slow_clients
         slow = [each for each in self._queue if each.client in clients]
         self._queue = deque(each for each in self._queue if each.client not in clients)
         for each in slow:
@@ -264,6 +274,7 @@ class Proposals:
                 continue
             if applied.is_postponed and place >= len(results):
                 self._slow_clients.add(each.client)
+                self._rest_until = self.seconds() + REST_SECONDS
                 if len(found) < each.count:
                     self._repeat(_rest_of(each, found))
                     continue

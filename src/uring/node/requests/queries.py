@@ -40,9 +40,11 @@ from uring.store.view import StateView
 T = TypeVar("T")
 SWITCH_SECONDS = 0.0001
 QUICK_KEYS = 100
-"""Ranges with a higher limit are read in a thread."""
+"""Ranges with a higher limit are read in a thread, unless they stay within SMALL_BUDGET."""
 QUICK_PARTS = 400
-"""So are transactions with more comparisons and operations."""
+"""Transactions with more comparisons and operations always are."""
+SMALL_BUDGET = Budget(keys=QUICK_KEYS, size=128 << 10)
+"""A thread must wait until the pending changes are written, which a short list need not."""
 REACTOR_BUDGET = Budget(keys=1000, size=2 << 20)
 READER_BUDGET = Budget(keys=20_000, size=8 << 20)
 SCANS_MAX = 256
@@ -87,14 +89,20 @@ def short_switch_interval() -> Iterator[None]:
 
 
 def _is_slow(query: Query | Op) -> bool:
-    """Tell whether a query is unlikely to stay within the budget of the reactor."""
+    """Tell whether a query is too much for the reactor, whichever keys exist."""
     if type(query) is Txn:
         ops = (*query.then, *query.otherwise)
         return count_parts(query) > QUICK_PARTS or any(map(_is_slow, ops))
-    if type(query) is not Range:
+    return type(query) is Range and query.revision > 0
+
+
+def _is_open_ended(query: Query | Op) -> bool:
+    """Tell whether a query visits many keys if they exist."""
+    if type(query) is Txn:
+        return any(map(_is_open_ended, (*query.then, *query.otherwise)))
+    if type(query) is not Range or not query.end:
         return False
-    is_short = 0 < query.limit <= QUICK_KEYS and not (query.count_all or query.count_only)
-    return query.revision > 0 or (bool(query.end) and not is_short)
+    return not 0 < query.limit <= QUICK_KEYS or query.count_all or query.count_only
 
 
 def _reads_single_keys(read: WaitingRead) -> bool:
@@ -212,7 +220,8 @@ class QueryRunner:
             elif any(map(_is_slow, queries)):
                 raise OverBudget
             else:
-                answers = answer_within(state, queries, REACTOR_BUDGET)
+                budget = SMALL_BUDGET if any(map(_is_open_ended, queries)) else REACTOR_BUDGET
+                answers = answer_within(state, queries, budget, charges_values=True)
         except OverBudget:
             self._read_in_thread(queries, self._checked_again(reads[0]))
             return 0

@@ -8,6 +8,7 @@ count, because renewals may have been waiting in its sockets.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from heapq import heapify, heappop, heappush
 
 from attrs import define, field
@@ -17,8 +18,10 @@ from uring.keyspace.commands import Expire, Lease
 
 READ_EACH_TICK = 2_000
 """Leases that a new leader reads per tick, which takes some milliseconds."""
-EXPIRE_EACH_TICK = 1000
-"""Leases that may end per tick."""
+EXPIRE_EACH_TICK = 150
+"""Leases that may end per tick, which takes some 10 ms."""
+VISITED_EACH_TICK = 5000
+"""Entries of the heap that are taken per tick.  All can be void after many leases have ended."""
 KEYS_EACH_TICK = 1000
 """No further lease ends in a tick when the others have so many keys.  The budget of a log entry
 limits their size."""
@@ -34,6 +37,8 @@ class LeaseExpiry:
     step: float
     """The most seconds that one tick may count for."""
     count_keys: Callable[[int], int] = lambda lease: 0
+    has_room: Callable[[], bool] = lambda: True
+    """Tells whether the store has written the earlier changes."""
     _is_leading: bool = field(default=False, init=False)
     _now: float = field(default=0.0, init=False)
     """The seconds that this node has led."""
@@ -45,6 +50,8 @@ class LeaseExpiry:
     """The last lease that a new leader has read; None after the last one."""
     _paused_until: float = field(default=0.0, init=False)
     """While many keys are being deleted: when to stop waiting for that."""
+    _room_until: float = field(default=0.0, init=False)
+    """When to stop waiting for the store after that."""
 
     @property
     def measured(self) -> int:
@@ -96,11 +103,13 @@ class LeaseExpiry:
         heappush(self._due, (deadline, lease))
 
     def _expire(self) -> None:
-        if self._now < self._paused_until:
+        if self._now < self._paused_until or (self._now < self._room_until and not self.has_room()):
             return
         expired: list[Expire] = []
         keys = 0
-        while self._due and self._due[0][0] <= self._now:
+        for _ in range(VISITED_EACH_TICK):
+            if not self._is_due():
+                break
             if len(expired) >= EXPIRE_EACH_TICK or keys >= KEYS_EACH_TICK:
                 break
             deadline, lease = heappop(self._due)
@@ -116,7 +125,17 @@ class LeaseExpiry:
         # Expiries that wait in the log would delay the writes of all clients.
         if keys:
             self._paused_until = self._now + REPEAT_SECONDS
-        self.submit(expired, self._resume)
+        self.submit(expired, partial(self._resume, self._now))
 
-    def _resume(self, results: object) -> None:
+    def _is_due(self) -> bool:
+        return bool(self._due) and self._due[0][0] <= self._now
+
+    def _resume(self, began: float, results: object) -> None:
+        """Continue after an expiry.  If more leases are due, first rest as long as it took.
+
+        The other half of the time is for clients, and for a follower that catches up.
+        """
         self._paused_until = 0.0
+        if self._is_due():
+            self._paused_until = self._now + min(self._now - began, REPEAT_SECONDS)
+            self._room_until = self._now + REPEAT_SECONDS

@@ -72,7 +72,7 @@ class LeaseTimes:
                 self._renewed[lease.id] = now
         for event in events if ended else ():
             suffix = event.name[-SUFFIX_BYTES:]
-            if isinstance(event, Change) and event.kv is None and suffix in ended:
+            if suffix in ended and isinstance(event, Change) and not event.new:
                 self._release(event.name[1:-SUFFIX_BYTES], ended[suffix], since)
 
     def _release(self, lock: bytes, rank: Rank, since: Since) -> None:

@@ -21,6 +21,9 @@ from uring.store.records import ENTRY, ENTRY_END
 HELD_BYTES = 1 << 30
 """The size of the log in the database above which a flush does not keep the entries that followers
 need after the snapshots that they are receiving."""
+REPLAY_STEPS = 300_000
+"""The work of the state machine after which the database is flushed.  A node that is killed must
+repeat it before it serves again, which takes some seconds."""
 THROTTLE_SECONDS = 8.0
 """Writes to the last quarter of the journal are delayed, so that it lasts at least this long.  A
 flush can wait for seconds while LevelDB merges tables, and a full journal would stop all writes."""
@@ -32,6 +35,8 @@ class Compaction:
     transfers: SnapshotTransfers
     _is_writing: bool = field(default=False, init=False)
     _is_busy: bool = field(default=False, init=False)
+    _flushed_steps: int = field(default=0, init=False)
+    """The work of the state machine when the last flush began."""
     _waiting: list[Callable[[], None]] = field(factory=list, init=False)
     """Callbacks for the end of the next flush."""
     _released: tuple[int, int] | None = field(default=None, init=False)
@@ -48,6 +53,7 @@ class Compaction:
         entries = state.applied_index - state.synced_index
         if (
             entries >= context.settings.log_entries_max
+            or context.state_machine.work.steps - self._flushed_steps >= REPLAY_STEPS
             or (entries > 0 and log.journal.used >= context.settings.log_bytes_max)
             or log.journal.is_half_full
             or state.database.values.wants_flush
@@ -97,7 +103,7 @@ class Compaction:
             self._waiting.append(then)
         if self._is_busy or context.installing:
             return
-        self._is_busy = True
+        self._is_busy, self._flushed_steps = True, context.state_machine.work.steps
         waiting, self._waiting = self._waiting, []
         job = context.directory.state.sync(*self._boundaries())
 
