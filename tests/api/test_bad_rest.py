@@ -50,12 +50,12 @@ class BadBodyTests(SiteTestCase):
 
     async def test_sizes(self) -> None:
         """A value of the limit is stored and read; one byte more is refused."""
-        value = "v" * (1 << 20)
+        value = "v" * (3 << 19)
         self.assertEqual((await self.request("POST", "/kv/k", {"value": value})).code, 201)
         self.assertEqual((await self.request("GET", "/kv/k")).json()["value"], value)
         more = await self.request("POST", "/kv/k", {"value": value + "v"})
         self.assertEqual(more.code, 400)
-        emoji = "🐍" * (1 << 18)
+        emoji = "🐍" * (3 << 17)
         self.assertEqual((await self.request("POST", "/kv/k", {"value": emoji})).code, 201)
         more = await self.request("POST", "/kv/k", {"value": emoji + "v"})
         self.assertEqual(more.code, 400)

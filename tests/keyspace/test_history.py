@@ -122,13 +122,14 @@ class CompactionTests(HistoryTestCase):
         for _ in range(99):
             self.apply(Put(A, bytes(1000)))
         size = history.present(self.state)[1]
-        self.assertEqual(history.excess(self.state, 100, size)[0], 0)
-        self.assertEqual(history.excess(self.state, 80, size)[0], 100 - 70)
-        floor, before = history.excess(self.state, 1000, size // 2)
+        self.assertEqual(history.excess(self.state, 100, size), 0)
+        self.assertEqual(history.excess(self.state, 80, size), 100 - 70)
+        floor = history.excess(self.state, 1000, size // 2)
+        before = history.size_before(self.state, floor)
         self.assertAlmostEqual((size - before) / (size // 2), 7 / 8, 1)
         self.apply(Compact(floor))
         self.delete_compacted()
-        self.assertEqual(history.excess(self.state, 1000, size // 2), (floor, before))
+        self.assertEqual(history.excess(self.state, 1000, size // 2), floor)
 
     def test_recovery(self) -> None:
         """After a recovery, no revision of the old cluster can be read or watched."""

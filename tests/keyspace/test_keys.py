@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from tests.keyspace.base import KeyspaceTestCase
 from tests.support.memory_state import MemoryState
 from uring.keyspace import keys
-from uring.keyspace.commands import DeleteRange, Put, PutResult, Range, Refused, Txn
+from uring.keyspace.commands import DeleteRange, Grant, Once, Put, PutResult, Range, Refused, Txn
 from uring.keyspace.keys import after
 from uring.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 
@@ -34,7 +34,7 @@ class PutTests(KeyspaceTestCase):
         self.assertEqual((item.create_revision, item.version), (5, 1))
 
     def test_limits(self) -> None:
-        """Keys have 1 to 4096 bytes and are in a key space; values have up to 1 MiB."""
+        """Keys have 1 to 4096 bytes and are in a key space; values have up to 1.5 MiB."""
         for put in (
             Put(b"k", b""),
             Put(b"k" * (KEY_BYTES_MAX + 2), b""),
@@ -138,3 +138,14 @@ class RangeTests(KeyspaceTestCase):
         self.patch(MemoryState, "iterate", counted)
         self.assertEqual(self.folders(b"b"), ([b"b"], [b"big/"], False))
         self.assertLess(len(read), 5)
+
+
+class Version2Tests(KeyspaceTestCase):
+    version = 2
+
+    def test_limits(self) -> None:
+        """Entries of this version keep its limits of values and lease IDs."""
+        self.assertIsInstance(self.one(Put(A, bytes(2**20))), PutResult)
+        large = Put(A, bytes(2**20 + 1))
+        for command in (large, Once("a", large), Txn((), (large,)), Grant(5000, 2**63)):
+            self.assertEqual(self.one(command).code, "bad_request")

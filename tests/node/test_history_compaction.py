@@ -11,6 +11,7 @@ from tests.support.node import TICK, Bench, make_bench
 from uring.keyspace import history
 from uring.keyspace.commands import Range, RangeResult
 from uring.keyspace.records import CLIENT
+from uring.node.upkeep import history_compaction
 
 
 class HistoryCompactionTests(SynchronousTestCase):
@@ -51,6 +52,41 @@ class HistoryCompactionTests(SynchronousTestCase):
         floor, newest = history.floor(state), history.present(state)[0]
         self.assertLess(floor, newest - 5)
         self.assertGreater(floor, newest - 12)
+
+    def floor(self, bench: Bench, seconds: float = 0) -> int:
+        for _ in range(round(seconds / TICK)):
+            bench.pass_time(TICK)
+            bench.settle()
+        return history.floor(bench.directory.state)
+
+    def test_age(self) -> None:
+        """Without limits, young changes are kept, and the newest ones at any age."""
+        self.patch(history_compaction, "NEWEST_REVISIONS", 8)
+        bench = self.start(history_seconds=10)
+        self.puts(bench, 20)
+        self.assertEqual(self.floor(bench, 5), 0)
+        self.puts(bench, 20)
+        self.assertEqual(self.floor(bench, 4), 21)
+        self.assertIn(self.floor(bench, 20), (41 - 8, 41 - 7))
+
+    def test_client_compacts(self) -> None:
+        self.patch(history_compaction, "NEWEST_REVISIONS", 8)
+        bench = self.start(history_seconds=1, client_compacts=True)
+        self.puts(bench, 20)
+        self.assertEqual(self.floor(bench, 3), 0)
+
+    def test_caps(self) -> None:
+        """The cap and the free space win over the age, with one warning."""
+        self.patch(history_compaction, "NEWEST_BYTES", 1000)
+        self.patch(history_compaction, "CAP_BYTES", 40_000)
+        for spare, kept, advice in ((10**9, 17, "--history-bytes"), (40_000, 8, "free space")):
+            bench = self.start(disk_reserve=10**6, free_bytes=lambda n=spare: 10**6 + n)
+            events: list[Any] = []
+            bench.node.context.log.observer = events.append
+            self.puts(bench, 60, "x" * 1000)
+            self.assertApproximates(61 - self.floor(bench), kept, 2)
+            (warning,) = (each for each in events if "cap" in each["log_format"])
+            self.assertIn(advice, warning["advice"])
 
     def test_old_revision(self) -> None:
         """Old revisions are read in a thread."""

@@ -2,44 +2,14 @@
 
 from __future__ import annotations
 
-from twisted.trial.unittest import SynchronousTestCase
-
+from tests.node.bench_cluster import BenchClusterTestCase
 from tests.support.commands import get, put, values
-from tests.support.node import TICK, make_bench
 from uring.keyspace.state_machine import StateMachine
-from uring.node.members.cluster_version import VERSION
-from uring.peers.hello import Hello
 
 
-class StalledDiskTests(SynchronousTestCase):
+class StalledDiskTests(BenchClusterTestCase):
     def setUp(self) -> None:
-        self.benches = {n: make_bench(self.mktemp(), n == 1, n) for n in (1, 2, 3)}
-        for bench in self.benches.values():
-            self.addCleanup(bench.close)
-            bench.settle()
-        leader = self.benches[1].node
-        for n in (2, 3):
-            instance = self.benches[n].directory.identity.instance_id
-            leader.admission.on_hello(
-                Hello(1, b"", n, instance, f"host:{n}", cluster_version=VERSION)
-            )
-            self.benches[n].node.admission.clusters[1] = b"c" * 16
-            added = leader.membership.request("add", n)
-            self.pass_time(2)
-            self.successResultOf(added)
-        self.assertEqual(leader.raft.conf_state.voters, (1, 2, 3))
-
-    def pass_time(self, seconds: float) -> None:
-        """Deliver all messages, and let the disks work that are not stalled."""
-        for _ in range(round(seconds / TICK)):
-            for node_id, bench in self.benches.items():
-                bench.pass_time(TICK)
-                if bench.disk.since is None:
-                    bench.settle()
-                sent, bench.mesh.sent = bench.mesh.sent, []
-                for to, message in sent:
-                    if to in self.benches:
-                        self.benches[to].node.peers.receive(node_id, [message])
+        self.assertEqual(self.found(3).node.raft.conf_state.voters, (1, 2, 3))
 
     def test_leader(self) -> None:
         """Another node leads and accepts writes, and the old leader catches up afterwards."""

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from tests.sim.process import Host
     from tests.sim.world import World
 
-OLDER, NEWER = VERSION - 1, VERSION
+NEWER = VERSION
 SHARE = 0.3
 """Of the worlds, those in which not all nodes have the newest program from the beginning."""
 
@@ -27,13 +27,14 @@ class Upgrade:
         self.world = world
         self.random = world.random("versions")
         self.is_mixed = self.random.random() < SHARE
+        self.older = self.random.randrange(1, NEWER)
         self._chance: dict[int, Random] = {}
 
     def first_versions(self, hosts: dict[int, Host], members: int) -> int:
         """Give each host its program, and return the version that the cluster begins with."""
         for host in hosts.values():
             host.cluster_version = (
-                self.random.choice((OLDER, OLDER, NEWER)) if self.is_mixed else NEWER
+                self.random.choice((self.older, self.older, NEWER)) if self.is_mixed else NEWER
             )
         return min(host.cluster_version for host in hosts.values() if host.id <= members)
 
@@ -54,7 +55,7 @@ class Upgrade:
         if not back and host.cluster_version < NEWER:
             self._change(host, NEWER, "upgraded")
         elif back and self._may_go_back(host):
-            self._change(host, OLDER, "downgraded")
+            self._change(host, self.older, "downgraded")
 
     def _may_go_back(self, host: Host) -> bool:
         """As far as an operator can see: the cluster may be about to be at the next version."""

@@ -20,7 +20,7 @@ from uring.errors import Conflict, NotFound, Unavailable, UringError
 from uring.keyspace.commands import Command, Query
 from uring.keyspace.encoding import Proposal, encode
 from uring.keyspace.keys import auth_revision
-from uring.keyspace.state_machine import StateMachine
+from uring.keyspace.state_machine import RULES, StateMachine
 from uring.watch import Hub, Sink, Subscription, Watch
 from uring.watch.history import History
 
@@ -85,6 +85,7 @@ class FakeEngine:
     holding: bool = False
     held: list[Callable[[], None]] = field(factory=list)
     known: dict[int, str] = field(factory=lambda: {1: "127.0.0.1:8081"})
+    joined: dict[int, int] = field(factory=dict)
     leader: int = 1
     silent_elections: int = 1
     """The time since the last contact with a leader, unless the state is current."""
@@ -159,7 +160,7 @@ class FakeEngine:
             return
         self.applied += 1
         revision = auth_revision(self.state)
-        data = encode(Proposal(1, 1, self.applied, self.applied, list(commands), revision))
+        data = encode(Proposal(1, 1, self.applied, self.applied, list(commands), revision, RULES))
         applied = self.state_machine.apply(self.state, self.applied, data)
         assert applied.results is not None
         if applied.auth_changed:
@@ -284,9 +285,17 @@ class FakeEngine:
         """See Engine."""
         return 5.0, lock is not None
 
-    def seconds_since_renewal(self, lease: int) -> float:
+    def lease_seconds_left(self, lease: int) -> Deferred[float | None]:
         """See Engine."""
-        return 5.0
+        return succeed(15.5)
+
+    def peek(self, query: Any) -> Any:
+        """See Engine."""
+        return self.state_machine.query(self.state, query).items
+
+    def joins(self) -> dict[int, int]:
+        """See Engine."""
+        return self.joined
 
     def members(self) -> dict[int, str]:
         """See Engine."""
@@ -298,7 +307,7 @@ class FakeEngine:
             return fail(self.error)
         return succeed({"writes_ms": [0.5]})
 
-    def begin_backup(self) -> FakeBackup:
+    def begin_backup(self, stale: bool = False) -> FakeBackup:
         """See Engine."""
         if self.error is not None:
             raise self.error

@@ -193,9 +193,9 @@ class Guard:
         self._watching.add(subscription)
         return subscription
 
-    def begin_backup(self) -> BackupSource:
+    def begin_backup(self, stale: bool = False) -> BackupSource:
         self.require(ADMIN)
-        backup = self.engine.begin_backup()
+        backup = self.engine.begin_backup(stale)
         self._backups.add(backup)
         return backup
 
@@ -219,8 +219,10 @@ class Guard:
     history = _readable("history")
     warnings = _readable("warnings")
     held_since = _readable("held_since")
-    seconds_since_renewal = _readable("seconds_since_renewal")
+    lease_seconds_left = _readable("lease_seconds_left")
     members = _readable("members")
+    peek = _readable("peek")
+    joins = _readable("joins")
 
     def probe_disk(self) -> Deferred[dict[str, Any]]:
         why = self._objection(READ)

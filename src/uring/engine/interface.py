@@ -13,7 +13,8 @@ from uring.auth.tokens import Access
 from uring.engine.callbacks import Check, Done
 from uring.engine.metrics import Measures
 from uring.errors import UringError
-from uring.keyspace.commands import Command, Query
+from uring.keyspace.commands import Command, Query, Range
+from uring.keyspace.records import KeyValue
 from uring.watch import Sink, Subscription, Watch
 
 T = TypeVar("T")
@@ -97,6 +98,9 @@ class Engine(Protocol):
     ) -> None:
         """Read one or more ``queries``; linearizable unless ``stale``."""
 
+    def peek(self, query: Range) -> tuple[KeyValue, ...]:
+        """Return a few keys from this node's own state, however old.  Raises Unavailable."""
+
     def compute(self, work: Callable[[], T]) -> Deferred[T]:
         """Return the result of ``work``, which runs in a thread.  Errback: its exception."""
 
@@ -121,8 +125,11 @@ class Engine(Protocol):
         If the second value is false, it may be longer: the node has not seen the beginning.
         """
 
-    def seconds_since_renewal(self, lease: int) -> float:
-        """Return the time since ``lease`` was granted or renewed, as this node saw it."""
+    def lease_seconds_left(self, lease: int) -> Deferred[float | None]:
+        """Return the remaining time of ``lease`` at the leader; None if it does not measure it.
+
+        Errback: Unavailable.
+        """
 
     def probe_disk(self) -> Deferred[dict[str, Any]]:
         """Measure some synced writes to this node's disk: ``{"writes_ms": [...]}``."""
@@ -130,8 +137,14 @@ class Engine(Protocol):
     def members(self) -> dict[int, str]:
         """Return id -> advertised address ("host:port") of every member, learners included."""
 
-    def begin_backup(self) -> BackupSource:
-        """Begin to read the whole state as it is now.  Raises Unavailable."""
+    def joins(self) -> dict[int, int]:
+        """Return id -> the revision at which it joined last, of present and of former members."""
+
+    def begin_backup(self, stale: bool = False) -> BackupSource:
+        """Begin to read the whole state as it is now.  Raises Unavailable.
+
+        With ``stale``, a cluster without tokens needs no quorum for this.
+        """
 
     def add_member(
         self, node_id: int, address: str | None, as_learner: bool = False

@@ -4,6 +4,9 @@ The key of a record is ``c`` and its last revision.  Its value is the size of al
 and the changes.  ``r`` holds the present revision and the size of all records.  ``f`` holds the
 floor: the revision that the history was compacted to.  Older revisions are never shown, and each
 node deletes their records when it has time.
+
+A snapshot has only the newest records.  The node that receives it has ``h``: the oldest revision
+that this node can read, if that is above the floor.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ from __future__ import annotations
 import heapq
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
+from functools import partial
 from itertools import filterfalse, takewhile
 from operator import attrgetter, itemgetter
 
@@ -21,12 +25,17 @@ from uring.keyspace.changes import Change, Event, LargeEncoding, decode, encode
 from uring.keyspace.commands import Compact, CompactResult, Range, Refused
 from uring.keyspace.state import Readable, Transaction
 
-PRESENT, _FLOOR, _RECORD = b"r", b"f", b"c"
+PRESENT, _FLOOR, _RECEIVED, _RECORD = b"r", b"f", b"h", b"c"
+ALL_RECORDS = _RECORD, b"d"
+"""The first key and the end of the range of all records."""
 _U64_BYTES = 8
 RECORD_BYTES = 256 << 10
 """A record is read as a whole, so larger ones are split, but never within a revision."""
 KEPT_SHARE = 7 / 8
 """The share of the limits that a compaction keeps, so that one is not needed at every change."""
+SNAPSHOT_BYTES = 64 << 20
+PARTIAL_SNAPSHOTS_VERSION = 3
+"""The size of the records in a snapshot, and the first cluster version in which it is limited."""
 
 
 class Record(Struct, frozen=True, gc=False):
@@ -51,6 +60,22 @@ def present(state: Readable) -> tuple[int, int]:
 def floor(state: Readable) -> int:
     """Return the oldest revision that can be read, 0 if there was no compaction."""
     return int.from_bytes(state.get(_FLOOR) or b"")
+
+
+def oldest(state: Readable) -> int:
+    """Return the oldest revision that this node can read.  No command may depend on it."""
+    return max(floor(state), int.from_bytes(state.get(_RECEIVED) or b""))
+
+
+def snapshot_part(state: Readable) -> tuple[tuple[bytes, bytes], dict[bytes, bytes | None]]:
+    """Return the range of records that a snapshot leaves out, and the keys that it replaces.
+
+    All nodes have the other records, so the result is the same on all of them.
+    """
+    newest, size = present(state)
+    first = _first_after(state, range(oldest(state), newest), size - SNAPSHOT_BYTES)
+    received = first.to_bytes(_U64_BYTES) if first > floor(state) else None
+    return (_RECORD, _key(first)), {_RECEIVED: received}
 
 
 def compacted_keys(state: Readable) -> tuple[bytes, bytes]:
@@ -144,7 +169,7 @@ def record_before(state: Readable, name: bytes, revision: int) -> bytes | None:
 
 def compact(transaction: Transaction, command: Compact, revision: int) -> CompactResult | Refused:
     """Raise the floor; ``revision`` is the present one."""
-    wrong = refusal(transaction, command.revision, revision)
+    wrong = _refusal(floor(transaction), command.revision, revision)
     if wrong is None and command.revision == floor(transaction):
         wrong = Refused("compacted", f"the history was already compacted to {command.revision}")
     if wrong is not None:
@@ -155,7 +180,10 @@ def compact(transaction: Transaction, command: Compact, revision: int) -> Compac
 
 def refusal(state: Readable, revision: int, newest: int) -> Refused | None:
     """Return why ``revision`` cannot be read, or None; ``newest`` is the present one."""
-    oldest = floor(state)
+    return _refusal(oldest(state), revision, newest)
+
+
+def _refusal(oldest: int, revision: int, newest: int) -> Refused | None:
     if revision < oldest:
         return Refused(
             "compacted", f"revision {revision} was compacted; the oldest one is {oldest}"
@@ -167,28 +195,29 @@ def refusal(state: Readable, revision: int, newest: int) -> Refused | None:
     return None
 
 
-def _size_before(state: Readable, revision: int) -> int:
+def size_before(state: Readable, revision: int) -> int:
     """Return the size of the records before the one with ``revision``."""
     for _, record in state.iterate(_RECORD, _key(revision)):
         return int.from_bytes(record[:_U64_BYTES])
     return present(state)[1]
 
 
-def excess(state: Readable, revisions_max: int, bytes_max: int) -> tuple[int, int]:
-    """Return the revision to compact to, and the size of the records before it.
+def _first_after(state: Readable, revisions: range, size: int) -> int:
+    """Return the first revision after records of ``size`` bytes, or the end of ``revisions``."""
+    if size_before(state, revisions.start) >= size:
+        return revisions.start
+    return revisions.start + bisect_left(revisions, size, key=partial(size_before, state))
 
-    The revision is the floor if neither limit is exceeded.
-    """
+
+def excess(state: Readable, revisions_max: int, bytes_max: int) -> int:
+    """Return the revision to compact to; the floor if neither limit is exceeded."""
     newest, size = present(state)
-    target = oldest = floor(state)
-    if newest - oldest > revisions_max:
+    target = first = floor(state)
+    if newest - first > revisions_max:
         target = newest - int(revisions_max * KEPT_SHARE)
-    if size - _size_before(state, oldest) > bytes_max:
-        dropped = size - int(bytes_max * KEPT_SHARE)
-        revisions = range(target, newest)
-        place = bisect_left(revisions, dropped, key=lambda each: _size_before(state, each))
-        target += place
-    return target, _size_before(state, target)
+    if size - size_before(state, first) > bytes_max:
+        target = _first_after(state, range(target, newest), size - int(bytes_max * KEPT_SHARE))
+    return target
 
 
 # -- old revisions ---------------------------------------------------------------------------------

@@ -21,7 +21,9 @@ from uring.keyspace.commands import (
     RangeResult,
 )
 from uring.keyspace.limits import (
+    EARLIER_VALUE_BYTES_MAX,
     KEY_BYTES_MAX,
+    LARGER_VALUES_VERSION,
     RANGE_BYTES_MAX,
     VALUE_BYTES_MAX,
 )
@@ -81,10 +83,15 @@ def problem(name: bytes, end: bytes = b"") -> str:
     return ""
 
 
-def put_problem(command: Put) -> str:
+def value_bytes_max(version: int) -> int:
+    """Return the size of the largest value by the rules of the cluster ``version``."""
+    return VALUE_BYTES_MAX if version >= LARGER_VALUES_VERSION else EARLIER_VALUE_BYTES_MAX
+
+
+def put_problem(command: Put, version: int) -> str:
     """Return what is wrong with ``command`` in any state, or nothing."""
-    if command.value is not None and len(command.value) > VALUE_BYTES_MAX:
-        return f"a value must have at most {VALUE_BYTES_MAX} bytes"
+    if command.value is not None and len(command.value) > value_bytes_max(version):
+        return f"a value must have at most {value_bytes_max(version)} bytes"
     return problem(command.key)
 
 

@@ -44,7 +44,10 @@ _COUNTERS = b"n"
 _PAIR = struct.Struct(">QQ")
 _TRIPLE = struct.Struct(">QQQ")
 _ID = struct.Struct(">Q")
-_ID_END = 1 << 63
+ID_END = 1 << 64
+EARLIER_ID_END = 1 << 63
+LARGER_IDS_VERSION = 3
+"""From this cluster version on, the upper half of the IDs stands for etcd's negative ones."""
 ID_STEPS = (1,) * 16 + (1000,) * 128
 """How the search for a free ID proceeds, if clients have chosen up to 100,000 of the next ones."""
 OTHER_KEYS = "the lease has keys that this token does not have access to"
@@ -67,7 +70,7 @@ def load(state: Readable, lease: int) -> Lease:
 
 
 def _read(state: Readable, lease: int) -> bytes | None:
-    return state.get(_record(lease)) if 0 < lease < _ID_END else None
+    return state.get(_record(lease)) if 0 < lease < ID_END else None
 
 
 def _to_lease(lease: int, record: bytes) -> Lease:
@@ -92,7 +95,7 @@ def lock_suffix(lease: int) -> bytes:
 
 def list_all(state: Readable, after: int, count: int) -> list[Lease]:
     """Return up to ``count`` leases with IDs greater than ``after``, in ascending order."""
-    records = islice(state.iterate(b"l", _record(after + 1)), count)
+    records = islice(state.iterate(b"l", _record(after) + b"\0"), count)
     return [_to_lease(_ID.unpack(key[1:])[0], record) for key, record in records]
 
 
@@ -113,7 +116,7 @@ def keys_of_neighbours(
     Leases that end together were mostly granted together, so one iteration finds all their keys.
     If the keys of many other leases lie between them, some leases are left out.
     """
-    transaction.get_all([_record(lease) for lease in ids if 0 < lease < _ID_END])
+    transaction.get_all([_record(lease) for lease in ids if 0 < lease < ID_END])
     counts, total = dict[int, int](), 0
     for lease in ids:
         count = count_keys(transaction, lease)
@@ -203,8 +206,9 @@ def grant(transaction: Transaction, command: Grant, version: int = 2) -> Lease |
             "bad_request",
             f"the ttl of a lease must be from {LEASE_TTL_MS_MIN} to {LEASE_TTL_MS_MAX} ms",
         )
-    if not 0 <= command.id < _ID_END:
-        return Refused("bad_request", f"the ID of a lease must be from 1 to {_ID_END - 1}")
+    end = ID_END if version >= LARGER_IDS_VERSION else EARLIER_ID_END
+    if not 0 <= command.id < end:
+        return Refused("bad_request", f"the ID of a lease must be from 1 to {end - 1}")
     last, count = _PAIR.unpack(transaction.get(_COUNTERS) or bytes(16))
     if count >= LEASES_MAX:
         return Refused(

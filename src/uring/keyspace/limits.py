@@ -5,8 +5,11 @@ Those that replicas check are rules of the state machine: other values need a ne
 
 KEY_BYTES_MAX = 4096
 """Keys are parts of URLs and of every index block of the store."""
-VALUE_BYTES_MAX = 1 << 20
-"""One message between nodes must have room for many values."""
+VALUE_BYTES_MAX = 3 << 19
+"""As in etcd.  Kubernetes stores objects of 1 MiB, and adds its own fields to them."""
+EARLIER_VALUE_BYTES_MAX = 1 << 20
+LARGER_VALUES_VERSION = 3
+"""The limit of earlier cluster versions, and the first one with the present limit."""
 COMMAND_BYTES_MAX = 2 * VALUE_BYTES_MAX + KEY_BYTES_MAX + 128
 """One encoded command.  A comparison and a put of the largest value fit."""
 

@@ -47,16 +47,16 @@ from uring.keyspace.history import Record
 from uring.keyspace.keys import Batch
 from uring.keyspace.limits import (
     DELETED_BYTES_MAX,
+    EARLIER_VALUE_BYTES_MAX,
     ENTRY_BYTES,
     ENTRY_KEYS,
     KEY_BYTES_MAX,
     LEASE_PART_BYTES,
-    VALUE_BYTES_MAX,
 )
 from uring.keyspace.records import CLIENT, LEASED, SYSTEM, KeyValue, lease_of, new_record
 from uring.keyspace.state import Readable, Transaction, read_all
 
-RULES = 2
+RULES = 3
 """The last cluster version that has changed what entries do."""
 
 _CLIENT = CLIENT[0]
@@ -178,9 +178,9 @@ class StateMachine:
     def digest(self, state: Readable) -> bytes:
         """Return a hash of the whole state.  It is equal on all replicas at the same index."""
         digest = hashlib.blake2b(digest_size=16)
-        compacted, end = history.compacted_keys(state)
+        (compacted, end), local = history.snapshot_part(state)
         for key, value in state.iterate(b""):
-            if not compacted <= key < end:
+            if not (compacted <= key < end or key in local):
                 digest.update(_PAIR.pack(len(key), len(value)) + key + value)
         return digest.digest()
 
@@ -250,12 +250,12 @@ def _put_all_once(
 
 
 def _is_plain_put(command: Command) -> bool:
-    """Tell whether ``command`` is a valid put of a client's key, without a lease."""
+    """Tell whether ``command`` puts a client's key without a lease, and is valid in any version."""
     return (
         type(command) is Put
         and not command.lease
         and command.value is not None
-        and len(command.value) <= VALUE_BYTES_MAX
+        and len(command.value) <= EARLIER_VALUE_BYTES_MAX
         and 0 < len(command.key) - 1 <= KEY_BYTES_MAX
         and command.key[0] == _CLIENT
     )

@@ -71,7 +71,7 @@ def attempt(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult |
     batch.work.parts += parts
     if parts > TXN_PARTS_MAX:
         raise OverBudget(validation.TOO_MANY_PARTS)
-    wrong = validation.problem(command)
+    wrong = validation.problem(command, batch.version)
     if wrong:
         return Refused("bad_request", wrong)
     budget = Budget(TXN_KEYS_MAX, RANGE_BYTES_MAX)

@@ -35,9 +35,19 @@ def only_reads(op: Op) -> bool:
     return type(op) is Range
 
 
-def problem(txn: Txn, is_query: bool = False) -> str:
-    """Return what is wrong with ``txn``, or nothing.  Only a query can read old revisions."""
-    wrong = _problem(txn, 1, is_query)
+def largest_value(op: Op) -> int:
+    """Return the size of the largest value that ``op`` may store."""
+    if type(op) is Txn:
+        return max(map(largest_value, (*op.then, *op.otherwise)), default=0)
+    return len(op.value or b"") if type(op) is Put else 0
+
+
+def problem(txn: Txn, version: int = 1, is_query: bool = False) -> str:
+    """Return what is wrong with ``txn`` in the cluster ``version``, or nothing.
+
+    Only a query can read old revisions.
+    """
+    wrong = _problem(txn, 1, version, is_query)
     if wrong:
         return wrong
     try:
@@ -49,7 +59,7 @@ def problem(txn: Txn, is_query: bool = False) -> str:
     return ""
 
 
-def _problem(txn: Txn, depth: int, is_query: bool) -> str:
+def _problem(txn: Txn, depth: int, version: int, is_query: bool) -> str:
     if depth > TXN_DEPTH_MAX:
         return f"transactions can be nested at most {TXN_DEPTH_MAX} levels deep"
     for part in (txn.compares, txn.then, txn.otherwise):
@@ -63,11 +73,13 @@ def _problem(txn: Txn, depth: int, is_query: bool) -> str:
             return wrong
     for op in (*txn.then, *txn.otherwise):
         if isinstance(op, Txn):
-            wrong = _problem(op, depth + 1, is_query)
+            wrong = _problem(op, depth + 1, version, is_query)
         elif isinstance(op, Range) and op.revision and not is_query:
             return "a transaction can read only the present revision"
+        elif isinstance(op, Put):
+            wrong = keys.put_problem(op, version)
         else:
-            wrong = keys.put_problem(op) if isinstance(op, Put) else keys.problem(op.key, op.end)
+            wrong = keys.problem(op.key, op.end)
         if wrong:
             return wrong
     return ""

@@ -14,6 +14,7 @@ from attrs import define, field
 
 from uring.keyspace.state_machine import Applied
 from uring.node.context import Context
+from uring.node.members import joins
 from uring.node.members.cluster_version import ClusterVersion
 from uring.node.members.member import decode_member
 from uring.raft.membership import decode_conf_change
@@ -97,6 +98,9 @@ class Applier:
         ids = {*conf_state.voters, *conf_state.learners, *conf_state.voters_outgoing}
         kept = {node_id: member for node_id, member in members.items() if node_id in ids}
         transaction.addresses = {each: member.line() for each, member in kept.items()}
+        version = transaction.cluster_version or self.cluster_version.current
+        if version >= joins.SINCE_VERSION:
+            joins.record(transaction, context.members.keys(), kept.keys())
         was_member, context.members = context.id in context.members, kept
         if was_member and context.id not in kept and entry.index >= raft.commit:
             # The leader sends nothing to a removed member, so nothing else ends its leadership

@@ -17,6 +17,7 @@ from uring.node.monitoring.health import HealthReports
 from uring.node.monitoring.timeline import Timeline
 from uring.node.outbox import Outbox
 from uring.node.requests.budget_check import BudgetCheck
+from uring.node.requests.lease_time import RemainingLeaseTime
 from uring.node.requests.proposals import Proposals
 from uring.node.requests.proposer import Proposer
 from uring.node.requests.queries import QueryRunner
@@ -61,10 +62,9 @@ class Components:
             context, self.admission, self.cluster_version, self.serving
         )
         self.queries = QueryRunner(context)
-        self.history_compaction = HistoryCompaction(context, self.queries, self.proposals.add)
         self.hub = Hub(
             clock=clock,
-            history=History(context.state_machine.revision(state), history.floor(state)),
+            history=History(context.state_machine.revision(state), history.oldest(state)),
             submit=context.reader.submit,
             open_view=self._open_view,
             read=self.queries.read,
@@ -82,6 +82,7 @@ class Components:
         self.budget_check = BudgetCheck(context)
         self.token_repair = TokenRepair(context, self.proposals.add)
         self.lease_times = LeaseTimes(now)
+        self.lease_time = RemainingLeaseTime(context, self.serving, self.leases, self.lease_times)
         self.backups = Backups(context)
         self.transfers = SnapshotTransfers(context)
         self.compaction = Compaction(context, self.transfers)
@@ -89,6 +90,9 @@ class Components:
         self.timeline = Timeline(settings.node_id, now)
         self.health = HealthReports(
             context, self.serving, self.proposals, self.timeline, self.space, self.hub
+        )
+        self.history_compaction = HistoryCompaction(
+            context, self.queries, self.proposals.add, self.health.least_spare_bytes
         )
         self.applier = Applier(context, self.cluster_version)
         self.outbox = Outbox(clock, context.send, context.runner.guard)
@@ -144,7 +148,7 @@ class Components:
     def on_state_replaced(self) -> None:
         """Follow a snapshot that has replaced the state, before the log begins after it."""
         context, state = self.context, self.context.directory.state
-        self.hub.state_replaced(context.state_machine.revision(state), history.floor(state))
+        self.hub.state_replaced(context.state_machine.revision(state), history.oldest(state))
         self.lease_times.reset(context.clock.seconds())
         self._load_tokens()
 

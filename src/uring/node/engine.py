@@ -15,12 +15,17 @@ from uring.engine.callbacks import Check, Done, one_by_one, with_refusals
 from uring.engine.interface import Position
 from uring.engine.metrics import Measures
 from uring.errors import Unavailable, UringError
-from uring.keyspace.commands import Command, Once, Query, Revoke, RevokeWithin, Txn
+from uring.keyspace import keys
+from uring.keyspace.commands import Command, Once, Query, Range, Revoke, RevokeWithin, Txn
+from uring.keyspace.records import KeyValue
+from uring.keyspace.state import Readable
+from uring.keyspace.state_machine import RULES
 from uring.keyspace.validation import only_reads
 from uring.node.backup.running import Backup
 from uring.node.backup.schedule import PeriodicBackups
 from uring.node.components import Components
 from uring.node.context import Context
+from uring.node.members import joins
 from uring.node.members.pending_change import Action
 from uring.node.monitoring.disk_probe import DiskProbe
 from uring.peers.hello import NEWEST, OLDEST
@@ -77,6 +82,11 @@ class NodeEngine:
             problems = [self.node.serving.unavailable()] * len(commands)
         elif self.node.space.low:
             problems = [self.node.space.refusal(each, leader) for each in commands]
+        if self.node.cluster_version.current < RULES:
+            pairs = zip(commands, problems or [None] * len(commands), strict=True)
+            problems = [
+                problem or self.node.cluster_version.too_new(each) for each, problem in pairs
+            ]
         if self.node.cluster_version.current == 1:
             commands, problems = self._for_version_1(commands, problems)
         if problems and any(problems):
@@ -128,6 +138,9 @@ class NodeEngine:
             self.node.reads.add(queries, done, context.clock.seconds(), check)
             context.schedule_turn()
 
+    def peek(self, query: Range) -> tuple[KeyValue, ...]:
+        return keys.read(self._own_state(), query, 0).items
+
     def compute(self, work: Callable[[], T]) -> Deferred[T]:
         if not self.context.runner.is_running:
             return fail(Unavailable(STOPPING))
@@ -140,12 +153,21 @@ class NodeEngine:
             raise problem
         return self.node.hub.subscribe(watch, sink)
 
-    def begin_backup(self) -> Backup:
+    def begin_backup(self, stale: bool = False) -> Backup:
         self._check_running()
+        stale = stale and self.is_member and not (self.access.required or self.context.installing)
         problem = self.node.serving.refusal()
-        if problem is not None:
+        if problem is not None and not stale:
             raise problem
-        return self.node.backups.begin()
+        backup = self.node.backups.begin()
+        backup.needs_quorum = not stale
+        return backup
+
+    def _own_state(self) -> Readable:
+        self._check_running()
+        if self.context.installing:
+            raise self.node.serving.unavailable()
+        return self.context.directory.state
 
     def _check_running(self) -> None:
         if not self.context.runner.is_running:
@@ -174,6 +196,9 @@ class NodeEngine:
 
     def members(self) -> dict[int, str]:
         return self.context.addresses()
+
+    def joins(self) -> dict[int, int]:
+        return joins.load(self._own_state())
 
     def add_member(
         self, node_id: int, address: str | None, as_learner: bool = False
@@ -282,8 +307,10 @@ class NodeEngine:
         since = self.node.lease_times.since(lease, lock)
         return self.context.clock.seconds() - since.at, since.is_exact
 
-    def seconds_since_renewal(self, lease: int) -> float:
-        return self.context.clock.seconds() - self.node.lease_times.renewed(lease)
+    def lease_seconds_left(self, lease: int) -> Deferred[float | None]:
+        if not self.context.runner.is_running:
+            return fail(Unavailable(STOPPING))
+        return self.node.lease_time.seconds_left(lease)
 
     def probe_disk(self) -> Deferred[dict[str, Any]]:
         if self.probe is None or not self.context.runner.is_running:

@@ -97,6 +97,7 @@ class Node(Components):
         self.proposals.fail_all("the node is stopping")
         self.lease_endings.stop()
         self.queries.stop()
+        self.lease_time.stop()
         self.reads.fail(Unavailable("the node is stopping"))
         self.membership.fail_all()
         self.hub.stop()
@@ -156,15 +157,16 @@ class Node(Components):
         self.space.tick(now)
         self.serving.tick(now)
         self.hub.sweep()
-        self.history_compaction.tick(self.raft.is_leader and not context.installing)
+        self.history_compaction.tick(self.raft.is_leader)
         self.leases.tick(self.raft.is_leader and not context.installing, gap)
         if not context.installing:
             self.lease_endings.tick(now)
             self.token_repair.tick(self.raft.is_leader)
+        self.lease_time.tick(now)
         self.budget_check.tick()
         self.health.tick(now)
         self.backups.tick(now)
         if self.backups.running and (problem := self.serving.refusal()) is not None:
-            self.backups.end_all(problem)  # the token may have been removed meanwhile
+            self.backups.quorum_lost(problem)
         self.proposer.tick()
         self.loop.schedule()

@@ -32,10 +32,14 @@ class NodeSettings:
     """The same for the used bytes of the journal.  A half full journal is always flushed."""
     trailing_entries: int = 10_000
     """Applied entries that stay in the log for followers, at the most."""
-    history_entries: int = 100_000
-    """The number of revisions that are kept, for watches and for reads."""
-    history_bytes: int = 64 << 20
-    """The size of the changes that are kept, in bytes."""
+    history_entries: int | None = None
+    """The number of revisions that are kept at the most, for watches and for reads."""
+    history_bytes: int | None = None
+    """The size of the changes that are kept at the most, in bytes."""
+    history_seconds: float = 600.0
+    """Changes are kept for this time, within those limits (see history_compaction.py)."""
+    client_compacts: bool = False
+    """Whether changes are kept at any age, within those limits."""
     host: str = ""
     """The name of the machine or container."""
     data_dir: str = ""

@@ -16,7 +16,7 @@ from attrs import define, field
 from twisted.python.failure import Failure
 
 from uring.errors import stops_node_on_error
-from uring.keyspace.history import compacted_keys
+from uring.keyspace.history import PARTIAL_SNAPSHOTS_VERSION, compacted_keys, snapshot_part
 from uring.node.context import Context
 from uring.peers.codec import decode_messages, encode_messages
 from uring.peers.framing import PeerLimits
@@ -48,6 +48,8 @@ class Outgoing:
 
     message: InstallSnapshot
     reader: SnapshotReader
+    limits_history: bool = False
+    """Whether the follower gets only the newest changes."""
     position: bytes = b""
     """Where the last chunk begins."""
     offset: int = 0
@@ -62,6 +64,8 @@ class Outgoing:
 
     def read(self) -> Part:
         """Return the part at the present position and offset.  Runs in a thread."""
+        if self._chunk is None and self.limits_history:
+            self.reader.select(*snapshot_part(self.reader))
         if self._chunk is None or self._chunk[0] != self.position:
             self._chunk = self.position, *self.reader.read(self.position, CHUNK_BYTES)
         _, data, following = self._chunk
@@ -107,7 +111,8 @@ class SnapshotTransfers:
             reader.close()
             self.context.raft.report_snapshot(message.to, False)
             return
-        outgoing = Outgoing(message, reader, acknowledged=now)
+        limits_history = state.cluster_version >= PARTIAL_SNAPSHOTS_VERSION
+        outgoing = Outgoing(message, reader, limits_history, acknowledged=now)
         self._outgoing[message.to] = outgoing
         index = message.snapshot.meta.index
         self.context.log.info("sending snapshot {index} to node {to}", index=index, to=message.to)

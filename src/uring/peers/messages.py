@@ -13,6 +13,7 @@ Announce        any node: membership               leader: membership
 SnapshotChunk   leader: snapshot_transfer          follower: snapshot_transfer
 SnapshotAck     follower: snapshot_transfer        leader: snapshot_transfer
 Report          any node: health                   any node: health
+LeaseTime...    any node, leader: lease_time       leader, any node: lease_time
 ==============  =================================  =============================================
 """
 
@@ -136,6 +137,22 @@ class Report(_Addressed, frozen=True, kw_only=True):
     has_watches: bool = True
 
 
+class LeaseTimeRequest(_Addressed, frozen=True, kw_only=True):
+    """A question for the remaining time of a lease, whose ID has 8 bytes.  Cluster version 3."""
+
+    number: int
+    lease: bytes
+
+
+class LeaseTimeReply(_Addressed, frozen=True, kw_only=True):
+    """The answer to the request ``number``.  A new leader may not measure the lease yet."""
+
+    number: int
+    lease: bytes
+    is_measured: bool
+    left_ms: int
+
+
 Envelope: TypeAlias = (
     Forward
     | ForwardRefused
@@ -145,4 +162,6 @@ Envelope: TypeAlias = (
     | SnapshotChunk
     | SnapshotAck
     | Report
+    | LeaseTimeRequest
+    | LeaseTimeReply
 )

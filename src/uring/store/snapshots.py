@@ -7,9 +7,11 @@ and the value.  The digest is the SHA-256 of all records, and does not depend on
 from __future__ import annotations
 
 import hashlib
+import heapq
 import shutil
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from itertools import chain
 from pathlib import Path
 
 from attrs import define, field, frozen
@@ -30,6 +32,7 @@ from uring.store.leveldb import (
 from uring.store.records import (
     CHECKPOINT,
     COVERED,
+    DATA,
     FORMAT,
     FORMAT_VERSION,
     IDENTITY,
@@ -90,9 +93,15 @@ class SnapshotReader(StateView):
     meta: SnapshotMeta
     _skipped: tuple[bytes, bytes]
     """The first key that the snapshot leaves out, and the end of this range."""
+    _replaced: dict[bytes, bytes | None] = field(factory=dict, init=False)
     _tally: _Tally = field(factory=_Tally, init=False)
     _frontier: bytes = field(default=SNAPSHOT_START, init=False)
     _ended: bool = field(default=False, init=False)
+
+    def select(self, skipped: tuple[bytes, bytes], replaced: Mapping[bytes, bytes | None]) -> None:
+        """Before the first chunk: skip another range, and replace keys, or omit them for None."""
+        self._skipped = DATA + skipped[0], DATA + skipped[1]
+        self._replaced = {DATA + key: value for key, value in sorted(replaced.items())}
 
     def read(self, from_key: bytes, max_bytes: int) -> tuple[bytes, bytes | None]:
         """Return a chunk and the position of the next one, None after the last.
@@ -135,10 +144,16 @@ class SnapshotReader(StateView):
 
     def _items(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Yield the records from ``start`` on.  The gate is held until the iterator is dropped."""
+        replaced = self._replaced.items()
+        added = [(key, value) for key, value in replaced if key >= start and value is not None]
+        return heapq.merge(added, self._stored(start)) if added else self._stored(start)
+
+    def _stored(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
         skipped, end = self._skipped
         with self._reading() as source, open_cursor(source.db, fill_cache=False) as cursor:
-            for key in walk(cursor, start, SNAPSHOT_END):
-                if not skipped <= key < end:
+            before = walk(cursor, start, skipped)
+            for key in chain(before, walk(cursor, max(start, end), SNAPSHOT_END)):
+                if key not in self._replaced:
                     yield key, resolve(source.files, key, cursor.value())
 
     def summary(self) -> SnapshotSummary:

@@ -56,7 +56,7 @@ class History:
             self._tail.append(record)
             self._size += _memory_of(record)
             self.last = record.last
-        self.floor = applied.floor or self.floor
+        self.floor = max(applied.floor, self.floor)
         while self._size > TAIL_BYTES:
             self._size -= _memory_of(self._tail.popleft())
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from twisted.internet.defer import CancelledError
@@ -19,6 +20,13 @@ ELECTION_SECONDS = 2.0
 """The time for the election of a leader.  Clients that give up earlier use another node."""
 
 
+async def _catch_up(login: Login, method: Method) -> None:
+    """Wait for the newest tokens.  Those that this node knows suffice for calls about itself."""
+    engine = login.authenticator.engine
+    if not (method.is_local and engine.is_member and engine.position().node_id in engine.members()):
+        await login.catch_up()
+
+
 async def respond(
     login: Login, token: str, method: Method, request: Any, is_waiting: Callable[[float], bool]
 ) -> Response:
@@ -32,7 +40,7 @@ async def respond(
     began = clock.seconds()
     while True:
         try:
-            await login.catch_up()
+            await _catch_up(login, method)
             if method.call is None:
                 return login.authenticate(request)
             return await method.call(login.engine(token), request)
@@ -51,7 +59,8 @@ async def respond(
 async def open_stream(login: Login, token: str, method: Method, stream: Stream) -> Receiver:
     """Start a call whose responses do not answer single requests.  Raises EtcdError."""
     try:
-        await until_served(login.authenticator.engine, login.catch_up, stream.needs_leader)
+        catch_up = partial(_catch_up, login, method)
+        await until_served(login.authenticator.engine, catch_up, stream.needs_leader)
         assert method.open is not None
         return method.open(login.engine(token), stream)
     except CancelledError:

@@ -5,15 +5,17 @@ Each node stores its own address in the keyspace when it starts, as etcd's membe
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from itertools import count, filterfalse
 from urllib.parse import urlsplit
 
 from uring.api.etcd import errors
 from uring.api.etcd.headers import header
 from uring.api.schema.decode import check_address
-from uring.api.schema.members import RemoveNode
+from uring.auth.permissions import ADMIN
 from uring.engine.interface import Engine
-from uring.engine.requests import read, update
-from uring.errors import BadRequest, Conflict, NotFound
+from uring.engine.requests import ATTEMPTS, update, write
+from uring.errors import BadRequest, Conflict, NotFound, Overloaded
 from uring.etcd_protocol.messages import (
     Member,
     MemberAddRequest,
@@ -25,10 +27,35 @@ from uring.etcd_protocol.messages import (
 )
 from uring.keyspace.commands import Compare, Put, Range, RangeResult, Txn
 from uring.keyspace.keys import after
-from uring.keyspace.records import MISSING, SYSTEM
+from uring.keyspace.records import MISSING, SYSTEM, KeyValue
 
 _URLS = SYSTEM + b"etcd/"
 """The prefix of the keys with the URLs of the members; the ID follows."""
+_ASSIGNED = SYSTEM + b"etcd-id/"
+"""The same for empty keys, which reserve the IDs that MemberAdd has chosen."""
+ID_END = 1 << 63
+
+
+def is_inherited(item: KeyValue, node_id: int, joins: Mapping[int, int]) -> bool:
+    """Tell whether a key about a member is older than it, and so about an earlier one."""
+    return item.mod_revision <= joins.get(node_id, 0)
+
+
+def _by_id(engine: Engine, prefix: bytes) -> dict[int, KeyValue]:
+    named = {
+        item.name.removeprefix(prefix): item for item in engine.peek(Range(prefix, after(prefix)))
+    }
+    # Release 0.1.0 let clients store any key here.
+    return {int(name): item for name, item in named.items() if name.isdigit() and len(name) < 20}
+
+
+def _client_urls(engine: Engine) -> dict[int, str]:
+    joins = engine.joins()
+    return {
+        node_id: item.value.decode(errors="replace")
+        for node_id, item in _by_id(engine, _URLS).items()
+        if not is_inherited(item, node_id, joins)
+    }
 
 
 async def publish(engine: Engine, node_id: int, url: str) -> None:
@@ -37,34 +64,33 @@ async def publish(engine: Engine, node_id: int, url: str) -> None:
 
     def change(found: RangeResult) -> Txn:
         old = found.items[0] if found.items else MISSING
-        puts = (Put(name, url.encode()),) if old.value != url.encode() else ()
+        is_stored = old.value == url.encode() and not is_inherited(old, node_id, engine.joins())
+        puts = () if is_stored else (Put(name, url.encode()),)
         return Txn((Compare(name, "mod", "=", old.mod_revision),), puts)
 
     await update(engine, Range(name), change)
 
 
 async def member_list(engine: Engine, request: MemberListRequest) -> MembersResponse:
-    return MembersResponse(header(engine, 0), await members(engine, not request.linearizable))
+    """Return the members; as in etcd, only a linearizable list needs a quorum."""
+    if request.linearizable or engine.position().node_id not in engine.members():
+        await engine.catch_up()
+    return MembersResponse(header(engine, 0), await members(engine))
 
 
-async def members(engine: Engine, stale: bool = False) -> tuple[Member, ...]:
-    """Return the members as soon as the URL of this node is stored, if it is a member.
+async def members(engine: Engine) -> tuple[Member, ...]:
+    """Return the members that this node knows, as soon as its own URL is stored, if it can be.
 
     Clients may use only the URLs in the list from then on.
     """
     own_id = engine.position().node_id
-    while True:
-        (found,) = await read(engine, Range(_URLS, after(_URLS)), stale=stale)
-        urls = {
-            item.name.removeprefix(_URLS): item.value.decode(errors="replace")
-            for item in found.items
-        }
-        if b"%d" % own_id in urls or own_id not in engine.members():
+    while own_id not in (urls := _client_urls(engine)):
+        if own_id not in engine.members() or not engine.status()["leader"]:
             break
         await engine.access.next_update()
     listed = []
     for member in engine.status()["members"]:
-        url = urls.get(b"%d" % member["id"])
+        url = urls.get(member["id"])
         name = f"node-{member['id']}" if url else ""  # etcd: no name means unstarted
         listed.append(
             Member(
@@ -80,16 +106,34 @@ async def members(engine: Engine, stale: bool = False) -> tuple[Member, ...]:
 
 async def add(engine: Engine, request: MemberAddRequest) -> MemberAddResponse:
     """Add a member, which must then be started with the ID in the response."""
+    address = _address(request.peerURLs)
     await engine.catch_up()
-    status = engine.status()
-    added_id = 1 + max((*engine.members(), *status["connected"]))
-    try:
-        await engine.add_member(added_id, _address(request.peerURLs), True)
-    except Conflict:
-        raise errors.PEER_URL_EXISTS from None
-    present = await members(engine)
-    (added,) = (member for member in present if added_id == member.ID)
-    return MemberAddResponse(header(engine, 0), added, present)
+    engine.require(ADMIN)
+    for _ in range(ATTEMPTS):
+        if address in engine.members().values():
+            raise errors.PEER_URL_EXISTS
+        added_id = _unused_id(engine)
+        name = b"%b%d" % (_ASSIGNED, added_id)
+        (reserved,) = await write(engine, Txn((Compare(name, "mod", "=", 0),), (Put(name, b""),)))
+        if not reserved.succeeded:
+            continue
+        try:
+            await engine.add_member(added_id, address, True)
+        except Conflict:
+            raise errors.PEER_URL_EXISTS from None
+        present = await members(engine)
+        for member in present:
+            # Another API may have been used to add a node with this ID at the same time.
+            if (added_id, (f"http://{address}",)) == (member.ID, member.peerURLs):
+                return MemberAddResponse(header(engine, 0), member, present)
+    raise Overloaded("the members change too often at the moment; try again later")
+
+
+def _unused_id(engine: Engine) -> int:
+    used = {*engine.members(), *engine.status()["connected"], *engine.joins()}
+    used |= {*_by_id(engine, _URLS), *_by_id(engine, _ASSIGNED)}
+    following = max(used, default=0) + 1
+    return following if following < ID_END else next(filterfalse(used.__contains__, count(1)))
 
 
 def _address(urls: tuple[str, ...]) -> str:
@@ -103,10 +147,12 @@ def _address(urls: tuple[str, ...]) -> str:
 
 async def remove(engine: Engine, request: MemberRequest) -> MembersResponse:
     try:
-        await RemoveNode(request.ID).apply(engine)
+        await engine.remove_member(request.ID)
     except NotFound:
         raise errors.MEMBER_NOT_FOUND from None
-    return MembersResponse(header(engine, 0), await members(engine))
+    # A node that has removed itself may never apply this change.
+    others = tuple(member for member in await members(engine) if member.ID != request.ID)
+    return MembersResponse(header(engine, 0), others)
 
 
 async def update_member(engine: Engine, request: MemberUpdateRequest) -> MembersResponse:

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from uring.api.etcd import errors
 from uring.api.etcd.errors import Code, EtcdError
 from uring.api.etcd.headers import header
+from uring.api.etcd.lease_ids import signed, unsigned
 from uring.auth.permissions import ADMIN
 from uring.engine.interface import Engine
 from uring.engine.requests import read, write
@@ -158,8 +159,7 @@ async def change(
     except Conflict as error:
         raise await _reason(engine, command, error) from None
     except BadRequest as error:
-        # Only duplicate keys are not found by the checks before the command is proposed.
-        raise (errors.DUPLICATE_KEY if isinstance(command, commands.Txn) else error) from None
+        raise (errors.DUPLICATE_KEY if str(error) == validation.DUPLICATE_KEY else error) from None
 
 
 async def _import(
@@ -250,9 +250,9 @@ def to_put(request: PutRequest) -> commands.Put:
     if len(request.value) > VALUE_BYTES_MAX:
         raise errors.TOO_LARGE
     value = None if request.ignore_value else request.value
-    if request.lease < 0:
-        raise errors.LEASE_NOT_FOUND
-    return commands.Put(name, value, KEEP_LEASE if request.ignore_lease else request.lease)
+    return commands.Put(
+        name, value, KEEP_LEASE if request.ignore_lease else unsigned(request.lease)
+    )
 
 
 def _to_delete(request: DeleteRangeRequest) -> commands.DeleteRange:
@@ -273,6 +273,8 @@ def _to_txn(request: TxnRequest, depth: int = 1) -> commands.Txn:
 def _to_compare(compare: Compare) -> commands.Compare:
     name, end = _bounds_with_rings(compare.key, compare.range_end)
     operand = getattr(compare, _OPERANDS[compare.target])
+    if compare.target == "LEASE":
+        operand = unsigned(operand)
     target: commands.Target = compare.target.lower()  # type: ignore[assignment]
     return commands.Compare(name, target, _OPERATORS[compare.result], operand, end)
 
@@ -303,7 +305,7 @@ def _ranges(request: TxnRequest) -> Iterator[RangeRequest]:
 def to_kv(item: Record) -> KeyValue:
     key = SYSTEM_KEYS + item.key if item.name[:1] == SYSTEM else item.key
     return KeyValue(
-        key, item.create_revision, item.mod_revision, item.version, item.value, item.lease
+        key, item.create_revision, item.mod_revision, item.version, item.value, signed(item.lease)
     )
 
 

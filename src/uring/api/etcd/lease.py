@@ -6,6 +6,7 @@ from typing import Any
 
 from uring.api.etcd import errors
 from uring.api.etcd.headers import header
+from uring.api.etcd.lease_ids import signed, unsigned
 from uring.engine.interface import Engine
 from uring.engine.requests import read, write
 from uring.errors import Conflict
@@ -35,17 +36,17 @@ async def grant(engine: Engine, request: LeaseGrantRequest) -> LeaseGrantRespons
     if seconds * 1000 > LEASE_TTL_MS_MAX:
         raise errors.TTL_TOO_LARGE
     try:
-        (lease,) = await write(engine, Grant(seconds * 1000, request.ID))
+        (lease,) = await write(engine, Grant(seconds * 1000, unsigned(request.ID)))
     except Conflict:
-        ((existing, _),) = await read(engine, GetLease(request.ID))
+        ((existing, _),) = await read(engine, GetLease(unsigned(request.ID)))
         if existing.alive:
             raise errors.LEASE_EXISTS from None
         raise
-    return LeaseGrantResponse(header(engine), lease.id, seconds)
+    return LeaseGrantResponse(header(engine), signed(lease.id), seconds)
 
 
 async def revoke(engine: Engine, request: LeaseRequest) -> Response:
-    (lease,) = await write(engine, Revoke(request.ID))
+    (lease,) = await write(engine, Revoke(unsigned(request.ID)))
     if not lease.ttl_ms:
         raise errors.LEASE_NOT_FOUND
     return Response(header(engine, lease.revision))
@@ -53,25 +54,26 @@ async def revoke(engine: Engine, request: LeaseRequest) -> Response:
 
 async def keep_alive(engine: Engine, request: LeaseRequest) -> LeaseKeepAliveResponse:
     """Renew a lease; the time to live in the response is 0 if it does not exist."""
-    (lease,) = await write(engine, KeepAlive(request.ID))
+    (lease,) = await write(engine, KeepAlive(unsigned(request.ID)))
     return LeaseKeepAliveResponse(header(engine), request.ID, lease.ttl_ms // 1000)
 
 
 async def time_to_live(engine: Engine, request: LeaseTimeToLiveRequest) -> LeaseTimeToLiveResponse:
-    ((lease, names),) = await read(engine, GetLease(request.ID))
+    left = await engine.lease_seconds_left(unsigned(request.ID))
+    ((lease, names),) = await read(engine, GetLease(unsigned(request.ID)))
     if not lease.alive:
         return LeaseTimeToLiveResponse(header(engine), request.ID, -1)
     granted = lease.ttl_ms // 1000
-    left = max(0, int(granted - engine.seconds_since_renewal(lease.id)))
+    seconds = granted if left is None else min(granted, int(left))
     keys = tuple(name[1:] for name in names if name[:1] == CLIENT) if request.keys else ()
-    return LeaseTimeToLiveResponse(header(engine), lease.id, left, granted, keys)
+    return LeaseTimeToLiveResponse(header(engine), request.ID, seconds, granted, keys)
 
 
 async def leases(engine: Engine, request: Empty) -> LeaseLeasesResponse:
     found, last = list[int](), 0
     while True:
         (page,) = await read(engine, GetLeases(last, LEASES_SHOWN))
-        found += [holder.lease.id for holder in page.items]
+        found += [signed(holder.lease.id) for holder in page.items]
         if not page.last:
             listed: Any = LongList(found, LeaseStatus) if found else ()
             return LeaseLeasesResponse(header(engine), listed)

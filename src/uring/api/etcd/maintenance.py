@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from zlib import crc32
 
+from uring.api.etcd.cluster import is_inherited
 from uring.api.etcd.errors import BAD_TRANSFEREE
 from uring.api.etcd.headers import header
 from uring.api.etcd.kv import ALL_KEYS_END
@@ -74,11 +75,15 @@ async def _alarms(engine: Engine) -> tuple[AlarmMember, ...]:
         for member in engine.cluster()
         if "space" in member.get("fault_codes", ())
     ]
+    joins = engine.joins()
     for item in stored.items:
         member, _, kind = item.name.removeprefix(_ALARMS).partition(b"/")
         # Release 0.1.0 let clients store any key here.
         if member.isdigit() and len(member) <= 20 and kind in (b"NONE", b"NOSPACE", b"CORRUPT"):
-            found.append(AlarmMember(int(member), kind.decode()))  # type: ignore[arg-type]
+            alarm = AlarmMember(int(member), kind.decode())  # type: ignore[arg-type]
+            is_removed = alarm.memberID in joins and alarm.memberID not in engine.members()
+            if not (is_removed or is_inherited(item, alarm.memberID, joins)):
+                found.append(alarm)
     return tuple(dict.fromkeys(found))
 
 

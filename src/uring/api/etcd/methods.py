@@ -33,6 +33,8 @@ class Method:
     """Whether the call waits for other clients, and ends when its own client disconnects."""
     changes_members: bool = False
     """Whether the call changes the members first, and then reads them."""
+    is_local: bool = False
+    """Whether the call is about this node, and is served without a quorum."""
     open: Callable[[Engine, Stream], Receiver] | None = None
     """Starts a call whose responses do not answer single requests."""
 
@@ -51,7 +53,13 @@ METHODS = (
         "Lease/LeaseTimeToLive", "lease/timetolive", m.LeaseTimeToLiveRequest, lease.time_to_live
     ),
     Method("Lease/LeaseLeases", "lease/leases", m.Empty, lease.leases),
-    Method("Cluster/MemberList", "cluster/member/list", m.MemberListRequest, cluster.member_list),
+    Method(
+        "Cluster/MemberList",
+        "cluster/member/list",
+        m.MemberListRequest,
+        cluster.member_list,
+        is_local=True,
+    ),
     Method(
         "Cluster/MemberAdd",
         "cluster/member/add",
@@ -73,11 +81,17 @@ METHODS = (
         cluster.update_member,
     ),
     Method("Cluster/MemberPromote", "cluster/member/promote", m.MemberRequest, cluster.promote),
-    Method("Maintenance/Status", "maintenance/status", m.Empty, maintenance.status),
+    Method("Maintenance/Status", "maintenance/status", m.Empty, maintenance.status, is_local=True),
     Method("Maintenance/Alarm", "maintenance/alarm", m.AlarmRequest, maintenance.alarm),
     Method("Maintenance/Hash", "maintenance/hash", m.HashKVRequest, maintenance.hash_kv),
     Method("Maintenance/HashKV", "maintenance/hash", m.HashKVRequest, maintenance.hash_kv),
-    Method("Maintenance/Defragment", "maintenance/defragment", m.Empty, maintenance.defragment),
+    Method(
+        "Maintenance/Defragment",
+        "maintenance/defragment",
+        m.Empty,
+        maintenance.defragment,
+        is_local=True,
+    ),
     Method(
         "Maintenance/MoveLeader",
         "maintenance/transfer-leadership",
@@ -90,7 +104,9 @@ METHODS = (
         m.RaiseRevisionRequest,
         counters.raise_revision,
     ),
-    Method("Maintenance/Snapshot", "maintenance/snapshot", m.Empty, open=SnapshotStream),
+    Method(
+        "Maintenance/Snapshot", "maintenance/snapshot", m.Empty, is_local=True, open=SnapshotStream
+    ),
     Method("Lock/Lock", "lock/lock", m.LockRequest, locks.lock, waits=True),
     Method("Lock/Unlock", "lock/unlock", m.UnlockRequest, locks.unlock),
     Method("Election/Campaign", "election/campaign", m.CampaignRequest, locks.campaign, waits=True),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -83,7 +84,10 @@ class EtcdFactory(Factory):
 
 @define(eq=False)
 class Publication:
-    """Stores the URL of this node in the keyspace as soon as there is a leader."""
+    """Stores the URL of this node in the keyspace as soon as there is a leader.
+
+    It does so again if the node is removed from the cluster, and then added again.
+    """
 
     engine: Engine
     node_id: int
@@ -95,11 +99,14 @@ class Publication:
         self._publishing.addErrback(lambda failure: failure.trap(CancelledError))
 
     async def _publish(self) -> None:
+        published = None
         while True:
-            try:
-                return await publish(self.engine, self.node_id, self.url)
-            except UringError:
-                await self.engine.access.next_update()
+            with suppress(UringError):
+                joined = self.engine.joins().get(self.node_id, 0)
+                if joined != published:
+                    await publish(self.engine, self.node_id, self.url)
+                    published = joined
+            await self.engine.access.next_update()
 
     def stop(self) -> None:
         if self._publishing is not None:

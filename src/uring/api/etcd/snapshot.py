@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from attrs import define, field
 from twisted.internet.defer import Deferred
 
@@ -28,9 +30,11 @@ class SnapshotStream:
 
     async def _begin(self) -> None:
         try:
-            await self.engine.catch_up()  # the backup contains everything that was acknowledged
+            # With a quorum, the backup contains everything that was acknowledged.
+            with suppress(Unavailable):
+                await self.engine.catch_up()
             if not self._is_closed:
-                self._source = self.engine.begin_backup()
+                self._source = self.engine.begin_backup(stale=True)
                 self._source.on_abort = self._abort
                 self.resumed()
         except Exception as error:

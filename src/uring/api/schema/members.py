@@ -7,7 +7,19 @@ from twisted.internet.defer import Deferred
 from uring.api.schema.arguments import Id, Outcome, Task
 from uring.api.schema.decode import check_address
 from uring.engine.interface import Engine
-from uring.errors import Conflict, NotFound, StillLearning
+from uring.errors import Conflict, NotFound, StillLearning, Unavailable
+
+
+async def _learn_members(engine: Engine) -> None:
+    """Wait until this node knows the members; without a quorum, its own knowledge must suffice.
+
+    Raises Unavailable if it has none, such as while it joins.
+    """
+    try:
+        await engine.catch_up()
+    except Unavailable:
+        if engine.position().node_id not in engine.members():
+            raise
 
 
 class Status(Task, frozen=True):
@@ -17,6 +29,8 @@ class Status(Task, frozen=True):
 
 class GetNodes(Task, frozen=True):
     async def run(self, engine: Engine) -> Outcome:
+        if engine.is_member and not engine.is_current():
+            await _learn_members(engine)
         members = sorted(engine.members().items())
         return 200, [{"id": node_id, "address": address} for node_id, address in members], None
 
@@ -26,6 +40,9 @@ class GetNode(Task, frozen=True):
 
     async def run(self, engine: Engine) -> Outcome:
         address = engine.members().get(self.id)
+        if address is None:
+            await _learn_members(engine)
+            address = engine.members().get(self.id)
         if address is None:
             return 404, None, NotFound(f"node {self.id} is not a member of this cluster")
         return 200, {"id": self.id, "address": address}, None

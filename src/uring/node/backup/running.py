@@ -13,7 +13,7 @@ from twisted.python.failure import Failure
 
 from uring.engine.callbacks import call_back
 from uring.errors import Unavailable, UringError
-from uring.keyspace.history import compacted_keys
+from uring.keyspace.history import ALL_RECORDS
 from uring.node.backup.backup_file import MAGIC, Manifest, Summary, block, padded
 from uring.node.context import Context
 from uring.store.snapshots import SnapshotReader
@@ -40,6 +40,7 @@ class Backup:
     """All running backups of the node."""
     read_at: float
     """When the receiver last requested a piece."""
+    needs_quorum: bool = field(default=True, init=False)
     on_abort: Callable[[], None] = field(default=lambda: None, init=False)
     _pieces: Iterator[bytes] = field(
         default=Factory(lambda self: self._read(), takes_self=True), init=False
@@ -120,7 +121,7 @@ class Backups:
         self.tick(now)
         if len(self.running) >= BACKUPS_MAX:
             raise Unavailable(f"{BACKUPS_MAX} backups are already running; try again later")
-        reader = state.snapshot_reader(compacted_keys(state))
+        reader = state.snapshot_reader(ALL_RECORDS)  # a restore would compact the history
         manifest = Manifest(
             cluster=context.directory.identity.cluster_id.hex(),
             node=context.id,
@@ -141,6 +142,12 @@ class Backups:
             if now - backup.read_at > PATIENCE_SECONDS:
                 backup.close()
                 call_back(backup.on_abort)
+
+    def quorum_lost(self, problem: UringError) -> None:
+        """End the backups whose token may have been removed meanwhile."""
+        for backup in list(self.running):
+            if backup.needs_quorum or self.context.access.required:
+                backup.end(problem)
 
     def end_all(self, problem: UringError) -> None:
         """Pass ``problem`` to all receivers."""

@@ -15,6 +15,11 @@ from contextlib import suppress
 
 from attrs import define
 
+from uring.errors import BadRequest
+from uring.keyspace.commands import Command, Grant, Once, Put, Txn
+from uring.keyspace.keys import value_bytes_max
+from uring.keyspace.leases import EARLIER_ID_END, LARGER_IDS_VERSION
+from uring.keyspace.validation import largest_value
 from uring.node.context import Context
 from uring.node.members.member import encode_member
 from uring.node.runner import ProgramTooOld
@@ -23,9 +28,10 @@ from uring.raft.errors import ProposalDropped
 from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle
 from uring.store.transaction import StateTransaction
 
-VERSION = 2
+VERSION = 3
 """The cluster version that this program supports.  Increase it with the first command or record
 that the previous release cannot read."""
+UNTIL_UPGRADED = "until all members are upgraded"
 
 
 def too_old(version: int, supported: int) -> str:
@@ -80,6 +86,17 @@ class ClusterVersion:
         return HelloRefused(
             "level", f"node {hello.node_id}: {too_old(self.current, hello.cluster_version)}"
         )
+
+    def too_new(self, command: Command) -> BadRequest | None:
+        """Return why ``command`` needs a higher cluster version, or None."""
+        change = command.command if isinstance(command, Once) else command
+        size_max = value_bytes_max(self.current)
+        if isinstance(change, Put | Txn) and largest_value(change) > size_max:
+            return BadRequest(f"a value must have at most {size_max} bytes {UNTIL_UPGRADED}")
+        is_negative = isinstance(change, Grant) and change.id >= EARLIER_ID_END
+        if is_negative and self.current < LARGER_IDS_VERSION:
+            return BadRequest(f"the ID of a lease must be positive {UNTIL_UPGRADED}")
+        return None
 
     def propose_increase(self) -> None:
         """As the leader, raise the cluster version if all members support a higher one."""

@@ -16,6 +16,7 @@ from twisted.internet.defer import Deferred, fail, succeed
 from uring.errors import (
     Conflict,
     NotFound,
+    NotMember,
     OutcomeUnknown,
     StillLearning,
     Unavailable,
@@ -101,7 +102,9 @@ class MembershipChanges:
     def on_reply(self, reply: AdminReply) -> None:
         """Fail a change that the leader has refused, or note that the leader has confirmed it."""
         change = self._pending.get((reply.action, reply.node_id))
-        if change is not None and not reply.code:
+        if change is not None and self._removes_self(change) and reply.code in ("", NotMember.code):
+            self._finish(change, None)
+        elif change is not None and not reply.code:
             change.confirm = False
         elif change is not None:
             error = error_class(reply.code, Unavailable.status) or Unavailable
@@ -174,8 +177,14 @@ class MembershipChanges:
             )
             self.context.mesh.send(reply.to, [reply])
 
+    def _removes_self(self, change: PendingChange) -> bool:
+        return change.action.startswith("remove") and change.node_id == self.context.id
+
     def _is_done(self, change: PendingChange) -> bool:
         raft = self.context.raft
+        if self._removes_self(change) and not change.asked_by:
+            # Only the others can tell whether they know of the removal: by a reply, or a report.
+            return not self.serving.is_member and self.context.id in self.context.members
         if change.confirm and not raft.is_leader:
             return False
         if change.action.startswith("remove") and raft.leader_id not in raft.conf_state.voters:
@@ -238,7 +247,7 @@ class MembershipChanges:
                 node_id=change.node_id,
                 address=change.address,
                 age=round((now + context.settings.request_timeout - change.deadline) * 1e6),
-                confirm=change.confirm,
+                confirm=change.confirm or self._removes_self(change),
             )
             context.mesh.send(leader, [request])
 

@@ -173,6 +173,12 @@ class HealthReports:
             **node.facts(),  # type: ignore[arg-type]
         )
 
+    def least_spare_bytes(self) -> float:
+        """Return the free space above the reserve on the fullest disk of any member."""
+        disks = [each.health for each in self._reports(self.context.clock.seconds()).values()]
+        spare = (each.disk_free - each.disk_reserve for each in disks if each.disk_free >= 0)
+        return min(spare, default=float("inf"))
+
     def cluster(self) -> list[dict[str, Any]]:
         """Return every member with its last report, JSON-ready; ``age`` is in seconds."""
         context, raft, members = self.context, self.context.raft, self.context.members

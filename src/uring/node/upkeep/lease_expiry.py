@@ -58,6 +58,11 @@ class LeaseExpiry:
         """The number of leases that are measured here; 0 on a follower."""
         return len(self._known)
 
+    def seconds_left(self, lease: int) -> float | None:
+        """Return the remaining time of a lease, None if it is not measured (yet)."""
+        known = self._known.get(lease)
+        return None if known is None else max(0.0, known[0] - self.step - self._now)
+
     def on_applied(self, leases: Sequence[Lease]) -> None:
         if self._is_leading:
             for lease in leases:

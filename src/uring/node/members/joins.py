@@ -1,0 +1,31 @@
+"""The record of all IDs that members have had, with the revision at which each joined last.
+
+It tells which IDs were never used, and which keys belong to an earlier member with the same ID.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Set
+
+import msgspec
+
+from uring.keyspace import history
+from uring.keyspace.state import Readable, Transaction
+
+SINCE_VERSION = 3
+"""The first cluster version with this record.  Earlier members have joined at revision 0."""
+
+_KEY = b"m"
+_DECODER = msgspec.msgpack.Decoder(dict[int, int])
+
+
+def load(state: Readable) -> dict[int, int]:
+    record = state.get(_KEY)
+    return {} if record is None else _DECODER.decode(record)
+
+
+def record(transaction: Transaction, before: Set[int], after: Set[int]) -> None:
+    """Record a configuration change, given the IDs of the members before and after it."""
+    joins = dict.fromkeys(before, 0) | load(transaction)
+    joins |= dict.fromkeys(after - before, history.present(transaction)[0])
+    transaction.put(_KEY, msgspec.msgpack.encode(dict(sorted(joins.items()))))
