@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.keyspace.base import KeyspaceTestCase
 from tests.support.memory_state import MemoryState
-from uring.keyspace import answers, idempotency, keys, leases, state_machine, txn
+from uring.keyspace import answers, idempotency, keys, leases, sorting, state_machine, txn
 from uring.keyspace.commands import (
     Compare,
     DeleteRange,
@@ -234,5 +234,5 @@ class QueryTests(KeyspaceTestCase):
         self.apply(*(Put(b"k%d" % number, b"%d" % (number % 3)) for number in range(9)))
         queries = [Range(*ALL, sort="value", descending=each) for each in (False, True)]
         whole = list(map(self.names, queries))
-        self.patch(keys, "SORTED_AT_ONCE", 2)
+        self.patch(sorting, "SORTED_AT_ONCE", 2)
         self.assertEqual(list(map(self.names, queries)), whole)

@@ -11,6 +11,7 @@ from tests.support.commands import get, put, values
 from tests.support.node import ELECTION, TICK, Bench, make_bench
 from tests.support.watching import Recorder
 from uring.errors import OutcomeUnknown, Overloaded, Unavailable
+from uring.keyspace.budget import Budget
 from uring.keyspace.commands import Put, Range
 from uring.keyspace.encoding import Proposal, encode
 from uring.keyspace.keys import after
@@ -20,6 +21,7 @@ from uring.node.members.member import Member
 from uring.node.members.membership import MembershipChanges
 from uring.node.node import ANSWER_SECONDS
 from uring.node.raft_loop import RaftLoop
+from uring.node.requests import queries
 from uring.peers.messages import Forward, ForwardRefused, Report
 from uring.raft.messages import Append, Heartbeat
 from uring.store.failures import StoreFailed
@@ -219,6 +221,7 @@ class DiskTests(NodeTestCase):
             raise bench.directory.state.health.fail(OSError("no space left on device"))
 
         self.patch(DatabaseWriter, "_write", full)
+        self.patch(queries, "SMALL_BUDGET", Budget(0, 0))  # as if the list were long
         answers = bench.query(Range(CLIENT, after(CLIENT)), stale=True)
         bench.reader.run_all()
         (answer,) = answers

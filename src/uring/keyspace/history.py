@@ -23,6 +23,7 @@ from msgspec import Struct
 
 from uring.keyspace.changes import Change, Event, LargeEncoding, decode, encode
 from uring.keyspace.commands import Compact, CompactResult, Range, Refused
+from uring.keyspace.sorting import sorted_in_parts
 from uring.keyspace.state import Readable, Transaction
 
 PRESENT, _FLOOR, _RECEIVED, _RECORD = b"r", b"f", b"h", b"c"
@@ -229,8 +230,9 @@ class OldState:
 
     _present: Readable
     _undone: dict[bytes, bytes | None]
-    """Keys that were changed later, in ascending order, with their old records."""
+    """Keys that were changed later, with their old records."""
     _names: list[bytes]
+    """The same keys in ascending order."""
 
     def get(self, key: bytes) -> bytes | None:
         return self._undone[key] if key in self._undone else self._present.get(key)
@@ -266,5 +268,4 @@ def at(state: Readable, query: Range) -> OldState:
         for change in decode(record[_U64_BYTES:]):
             if change.revision > query.revision and query.key <= change.name < end:
                 undone.setdefault(change.name, change.old or None)
-    names = sorted(undone)
-    return OldState(state, {name: undone[name] for name in names}, names)
+    return OldState(state, undone, sorted_in_parts(list(undone)))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import heapq
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 
@@ -36,14 +35,13 @@ from uring.keyspace.records import (
     new_record,
     value_start,
 )
+from uring.keyspace.sorting import sorted_in_parts
 from uring.keyspace.state import Readable, Transaction
 
 AUTH = SYSTEM + b"auth"
 """The key whose value contains all tokens."""
 AUTH_REVISION = b"v"
 """Its mod revision, which each batch needs, is stored here: the value can have 100 kB."""
-SORTED_AT_ONCE = 20_000
-"""A sort keeps the interpreter lock, so longer lists are sorted in parts, and merged."""
 _SORT_KEYS = {
     "key": attrgetter("name"),
     "value": attrgetter("value"),
@@ -229,12 +227,7 @@ def _selected(found: list[KeyValue], query: Range) -> list[KeyValue]:
             ]
     if not query.sort:
         return found
-    key, reverse = _SORT_KEYS[query.sort], query.descending
-    parts = [
-        sorted(found[start : start + SORTED_AT_ONCE], key=key, reverse=reverse)
-        for start in range(0, len(found), SORTED_AT_ONCE)
-    ]
-    return parts[0] if len(parts) == 1 else list(heapq.merge(*parts, key=key, reverse=reverse))
+    return sorted_in_parts(found, _SORT_KEYS[query.sort], query.descending)
 
 
 def _read_level(state: Readable, query: Range, revision: int, left: int) -> RangeResult:

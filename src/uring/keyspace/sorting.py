@@ -1,0 +1,21 @@
+"""Sorting long lists in a thread, without keeping the interpreter lock from the reactor."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+SORTED_AT_ONCE = 20_000
+
+
+def sorted_in_parts(
+    items: list[T], key: Callable[[T], Any] = lambda item: item, reverse: bool = False
+) -> list[T]:
+    """Do the same as ``sorted``, which would keep the lock until it has finished."""
+    parts = [
+        sorted(items[start : start + SORTED_AT_ONCE], key=key, reverse=reverse)
+        for start in range(0, len(items), SORTED_AT_ONCE)
+    ]
+    return parts[0] if len(parts) == 1 else list(heapq.merge(*parts, key=key, reverse=reverse))
