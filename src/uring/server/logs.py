@@ -14,8 +14,6 @@ from datetime import UTC, datetime
 from typing import Any
 
 from twisted.logger import (
-    FileLogObserver,
-    FilteringLogObserver,
     LogBeginner,
     LogEvent,
     formatEvent,
@@ -23,6 +21,8 @@ from twisted.logger import (
 )
 from twisted.python import log as legacy_log
 from twisted.python.failure import Failure
+
+from uring.net.log_files import file_observer, is_terminal
 
 _OWN = ("time", "level", "system", "message", "traceback")
 _LEGACY = frozenset(
@@ -126,12 +126,9 @@ def install(json: bool | None, beginner: LogBeginner = globalLogBeginner) -> Non
 
 def _set_format(observer: Any, json: bool | None) -> None:
     """Change the format of an observer that writes to a file."""
-    while isinstance(observer, FilteringLogObserver):
-        observer = observer._observer
-    if isinstance(observer, FileLogObserver):
-        isatty = getattr(observer._outFile, "isatty", lambda: False)  # twistd's LogFile has none
-        is_json = not isatty() if json is None else json
-        observer.formatEvent = json_line if is_json else text_line
+    if (writer := file_observer(observer)) is not None:
+        is_json = not is_terminal(writer) if json is None else json
+        writer.formatEvent = json_line if is_json else text_line
 
 
 def disable_contexts() -> None:

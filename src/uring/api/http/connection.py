@@ -6,7 +6,6 @@ from typing import Any
 
 from twisted.internet.protocol import connectionDone
 from twisted.python.failure import Failure
-from twisted.web.http import HTTPChannel
 
 from uring.api.client_limits import Limits
 from uring.api.http.fast_parser import PlainParser
@@ -14,6 +13,7 @@ from uring.api.http.request import UringRequest, is_ours
 from uring.api.schema import replies
 from uring.api.schema.replies import Response
 from uring.errors import BadRequest
+from uring.net.http_channel import ExtensibleChannel
 from uring.net.sockets import unsent_bytes, write_now
 
 EAGER_BYTES = 16 * 1024
@@ -24,7 +24,7 @@ ABORT_SECONDS = 15.0
 """The time after which an idle connection is aborted if it could not be closed."""
 
 
-class UringChannel(HTTPChannel):
+class UringChannel(ExtensibleChannel):
     """A connection with time limits for headers and bodies."""
 
     totalHeadersSize = MAX_LENGTH = 32 * 1024
@@ -86,7 +86,7 @@ class UringChannel(HTTPChannel):
             return
         if self._unread:
             self._unread += data
-            if self._asking or self._waitingForTransport or self._queued:
+            if self._asking or self.is_transport_full or self._queued:
                 self._read_little()
                 return
             if len(self._unread) < self._needed:
@@ -96,7 +96,7 @@ class UringChannel(HTTPChannel):
             self._unread = bytearray(data)
             self._read_little()
             return
-        if self._handlingRequest:  # twisted.web keeps the data until then
+        if self.is_handling_request:  # twisted.web keeps the data until then
             super().dataReceived(data)
             return
         turns = self.site.turns
@@ -121,7 +121,7 @@ class UringChannel(HTTPChannel):
             self._continue()
 
     def _parse(self, data: bytes) -> None:
-        if not (self.requests or self._buffer):
+        if not (self.requests or self.unparsed):
             data = self._serve_plain(data)
             if not data:
                 return
@@ -137,7 +137,7 @@ class UringChannel(HTTPChannel):
         position = self._needed = 0
         self._serving = True
         while position < len(data):
-            if self._asking or self._waitingForTransport:
+            if self._asking or self.is_transport_full:
                 break
             if position and self.site.turns.is_over:
                 self._serving = False
@@ -172,7 +172,7 @@ class UringChannel(HTTPChannel):
     def _read_little(self) -> None:
         """Stop reading if there is enough data after the present request."""
         if (self._asking or self._queued) and len(self._unread) > EAGER_BYTES:
-            self._networkProducer.pauseProducing()
+            self.pause_reading()
 
     def _answered(self, response: Response) -> None:
         self._asking = False
@@ -185,8 +185,8 @@ class UringChannel(HTTPChannel):
             self._continue()
 
     def _continue(self) -> None:
-        if not self._waitingForTransport:
-            self._networkProducer.resumeProducing()
+        if not self.is_transport_full:
+            self.resume_reading()
             data, self._unread = bytes(self._unread), b""
             self.dataReceived(data)
 
@@ -201,34 +201,34 @@ class UringChannel(HTTPChannel):
     def lineReceived(self, line: bytes) -> None:
         if line[:1] in (b" ", b"\t"):
             # A folded header, which other servers might read differently (RFC 9112, 5.2).
-            self._respondToBadRequestAndDisconnect()
+            self.refuse_request()
         elif not self.requests and self.site.turns.is_over:
-            rest, self._buffer = line + self.delimiter + self._buffer, b""
+            rest, self.unparsed = line + self.delimiter + self.unparsed, b""
             self._queue(rest, False)
         else:
             super().lineReceived(line)
 
     def lineLengthExceeded(self, line: bytes) -> None:
-        self._respondToBadRequestAndDisconnect()
+        self.refuse_request()
 
     def headerReceived(self, line: bytes) -> bool:
         try:
             return bool(super().headerReceived(line))
         except ValueError:  # a length with too many digits
-            self._respondToBadRequestAndDisconnect()
+            self.refuse_request()
             return False
 
     def rawDataReceived(self, data: bytes) -> None:
         # A chunk takes as much time as a small request, and may have only one byte.
-        is_chunked = self.length is None and not self._handlingRequest
+        is_chunked = self.length is None and not self.is_handling_request
         size = CHUNKED_BYTES if is_chunked else len(data)
         super().rawDataReceived(data[:size])
         # Twisted would accept a chunk of any announced length.
-        announced = getattr(self._transferDecoder, "length", None) or 0
+        announced = self.announced_chunk_bytes
         if announced > self.site.limits.body_bytes and not self.requests[-1].refused:
             self.requests[-1].refuse_body()
-        if self._buffer:  # data after the body, which comes first
-            self._buffer += data[size:]
+        if self.unparsed:  # data after the body, which comes first
+            self.unparsed += data[size:]
         elif len(data) > size:
             self.dataReceived(data[size:])
 
@@ -245,7 +245,7 @@ class UringChannel(HTTPChannel):
         self.idle_since = self.site.now
         super().requestDone(request)
 
-    def _respondToBadRequestAndDisconnect(self) -> None:
+    def refuse_request(self) -> None:
         self.lingering = True  # respond only once
         transport: Any = self.transport
         transport.write(replies.last_response(BadRequest("this is not a valid HTTP/1.1 request")))
@@ -264,8 +264,7 @@ class UringChannel(HTTPChannel):
             allowed = limits.body_seconds if self.in_body else limits.header_seconds
             if now - self.began >= allowed:
                 self.forceAbortClient()
-        elif not (self._asking or (self._handlingRequest and self.requests)):
-            # After the last response of a connection, _handlingRequest remains true.
+        elif not (self._asking or (self.is_handling_request and self.requests)):
             before, self._unsent = self._unsent, unsent_bytes(self.transport)
             if self._unsent < before:  # the client reads a large response slowly
                 self.idle_since = now
