@@ -108,37 +108,42 @@ def overview() -> Drawing:
 
 def packages() -> Drawing:
     """The packages of a node, and what they pass to each other."""
-    it = Drawing("The packages of uring", 760, 500)
-    it.box(60, 14, 640, 48, "client", "clients", "Python client, command line, browsers, curl")
-    it.arrow((250, 62), (250, 112), words="requests")
-    it.arrow((510, 112), (510, 62), words="responses, changes")
-    it.box(60, 114, 640, 48, "client", "api", "REST, WebSocket, dashboard; a guard for each token")
-    it.arrow((130, 162), (130, 194))
-    it.box(60, 196, 140, 62, "client", "ring", "plans and", "hand-offs")
-    it.arrow((130, 258), (130, 300), words="transactions")
-    it.arrow((290, 162), (290, 300), words="commands, queries, watches")
-    it.arrow((630, 162), (630, 194))
-    it.box(560, 196, 140, 62, "client", "auth", "tokens and", "permissions")
-    it.arrow((630, 300), (630, 260))
-    it.box(
-        60,
-        302,
-        640,
-        62,
-        "node",
-        "engine, node",
-        "engine: the interface that api and ring use",
-        "node: one Raft member",
-    )
-    for x, kind, words in (
-        (60, "core", ("raft", "elections,", "log replication")),
-        (192, "core", ("keyspace", "keys, leases,", "transactions")),
-        (324, "plain", ("watch", "changes", "for clients")),
-        (456, "disk", ("store", "log, state and", "history on disk")),
-        (588, "plain", ("peers", "connections", "between nodes")),
+    it = Drawing("The packages of uring", 800, 610)
+    it.box(20, 14, 760, 48, "client", "client, cli", "also etcd's clients, browsers and curl")
+    it.arrow((250, 62), (250, 104), words="requests")
+    it.arrow((550, 104), (550, 62), words="responses, changes")
+    it.box(20, 106, 760, 48, "client", "api", "REST, WebSocket, etcd's API, dashboard")
+    for x, words in (
+        (20, ("partitions", "the owners of", "partitions")),
+        (148, ("ring", "plans and", "hand-offs")),
+        (276, ("recipes", "keys of locks", "and schedules")),
+        (540, ("diagnosis", "what is wrong,", "and what to do")),
+        (668, ("auth", "tokens and", "permissions")),
     ):
-        it.box(x, 406, 112, 76, kind, *words)
-        it.arrow((x + 56, 364), (x + 56, 404), both=True)
+        it.box(x, 186, 112, 66, "plain", *words)
+        it.arrow((x + 56, 154), (x + 56, 184))
+    it.arrow((76, 252), (76, 294), words="transactions")
+    it.arrow((204, 252), (204, 294))
+    it.arrow((404, 154), (404, 294))
+    it.text(412, 216, "commands,", "start")
+    it.text(412, 232, "queries, watches", "start")
+    it.box(20, 296, 760, 48, "node", "engine", "the interface, which has two implementations")
+    it.arrow((320, 344), (320, 384))
+    it.box(20, 386, 610, 48, "node", "node", "one Raft member")
+    it.arrow((716, 344), (716, 384))
+    it.box(652, 386, 128, 48, "node", "etcd_engine", "a client of etcd")
+    it.arrow((716, 434), (716, 474), both=True)
+    it.box(652, 476, 128, 76, "disk", "an etcd cluster")
+    for x, kind, words in (
+        (20, "core", ("raft", "elections,", "log replication")),
+        (144, "core", ("keyspace", "keys, leases,", "transactions")),
+        (268, "plain", ("watch", "changes", "for clients")),
+        (392, "disk", ("store", "log, state and", "history on disk")),
+        (516, "plain", ("peers", "connections", "between nodes")),
+    ):
+        it.box(x, 476, 114, 76, kind, *words)
+        it.arrow((x + 57, 434), (x + 57, 474), both=True)
+    it.text(400, 586, "server creates these parts, and starts them in one reactor")
     return it
 
 
@@ -158,7 +163,7 @@ def put() -> Drawing:
         it.lane(x, 48, 546)
     client, follower, leader, disk, other = lanes.values()
     it.arrow((client, 84), (follower, 84), words="PUT /kv/beep")
-    it.box(follower - 66, 96, 132, 40, "core", "node/proposals", "adds it to a batch")
+    it.box(follower - 66, 96, 132, 40, "core", "node/requests", "adds it to a batch")
     it.arrow((follower, 166), (leader, 166), words="batch")
     it.box(leader - 60, 178, 120, 40, "core", "raft", "appends an entry")
     it.arrow((leader, 246), (disk, 246), words="write, sync")
@@ -200,7 +205,7 @@ def membership() -> Drawing:
         "is checked, then replaces",
         "the state and the log",
     )
-    it.arrow((new, 354), (leader, 354), words="has all committed entries")
+    it.arrow((new, 354), (leader, 354), words="has caught up within one round")
     it.box(leader - 92, 366, 184, 40, "core", "voter", "by a second log entry")
     it.arrow((leader, 436), (operator, 436), words="200: committed")
     it.text(leader, 470, "Only one change is made at a time. It takes effect when it is applied.")
