@@ -153,7 +153,7 @@ class Session:
             if isinstance(arguments, messages.As):
                 self._run(arguments.cmd, messages.check_as(arguments), slot)
             elif isinstance(arguments, Task):
-                self._run_task(arguments, reply)
+                self._run_task(arguments, self._send_one if slot is None else reply)
             elif isinstance(arguments, messages.Version):
                 reply(replies.reply(rid, 200, self.version))
             elif slot is not None:
@@ -249,6 +249,9 @@ class Session:
 
     def _send_soon(self, answers: Sequence[bytes]) -> None:
         (self.send_now if self.send_now and not self.in_flight else self._send_all)(answers)
+
+    def _send_one(self, answer: bytes) -> None:
+        self._send_soon((answer,))
 
     def _send_all(self, answers: Sequence[bytes]) -> None:
         if self.send_all is not None:
