@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Protocol
 
-from autobahn.twisted.websocket import WebSocketServerFactory, WebSocketServerProtocol
+from autobahn.twisted.websocket import WebSocketServerFactory
 from twisted.internet.interfaces import IPushProducer
 from twisted.logger import Logger, LogPublisher
 from zope.interface import implementer
@@ -21,6 +21,7 @@ from uring.api.websocket.session import Session
 from uring.errors import BadRequest, UringError, error_class
 from uring.net.fair_share import FairShare
 from uring.net.sockets import write_now
+from uring.net.websocket_protocol import ExtensibleProtocol
 
 _log = Logger(namespace="uring.websocket")
 
@@ -42,7 +43,7 @@ CLOSE_SECONDS = 2
 
 
 @implementer(IPushProducer)
-class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
+class SessionProtocol(ExtensibleProtocol):
     # Clients could fill the log with autobahn's messages, and headers contain tokens.
     log = Logger(namespace="uring.websocket", observer=LogPublisher())
     factory: SessionFactory
@@ -141,10 +142,10 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
             self._is_closing_frame = False
         return result
 
-    def _closeConnection(self, abort: bool = False) -> None:
+    def close_transport(self, abort: bool) -> None:
         self._close_session()
         self._aborting = self.factory.clock.callLater(ABORT_SECONDS, self.transport.abortConnection)
-        super()._closeConnection(abort and not self._is_closing_frame)
+        super().close_transport(abort and not self._is_closing_frame)
 
     def onMessageBegin(self, isBinary: bool) -> None:
         super().onMessageBegin(isBinary)
@@ -153,10 +154,10 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
     def onMessageFrameBegin(self, length: int) -> None:
         self._fragments += 1
         if self._fragments > self.factory.limits.fragments and not self.failedByMe:
-            self._fail_connection(POLICY, "a message in too many fragments")
+            self.fail_connection(POLICY, "a message in too many fragments")
         super().onMessageFrameBegin(length)
 
-    def _dataReceived(self, data: bytes) -> None:
+    def dataReceived(self, data: bytes) -> None:
         """Handle received data until the turn of this client is over."""
         if self._full:
             self._allowance -= len(data)
@@ -175,8 +176,6 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
         if rest and self.state != self.STATE_CLOSED:
             self._queue(rest, False)
 
-    dataReceived = _dataReceived  # autobahn's method formats a debug message each time
-
     def _queue(self, data: bytes, is_new: bool) -> None:
         """Continue with ``data`` when it is this client's turn again."""
         self._unread = data
@@ -189,7 +188,7 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
         data, self._unread = self._unread, b""
         if self.state != self.STATE_CLOSED:
             self._regulate()
-            self._dataReceived(data)
+            self.dataReceived(data)
 
     def _parse(self, data: bytes) -> bytes:
         """Handle complete text frames, and pass other frames to autobahn.  Return the rest."""
@@ -215,7 +214,7 @@ class SessionProtocol(WebSocketServerProtocol):  # type: ignore[misc]
                     return data[position:]
         while position < len(data):
             end = position + max(PIECE_BYTES, self._missing())
-            super()._dataReceived(data[position:end])
+            self.parse_frames(data[position:end])
             position = end
             if turns.is_over:
                 break
