@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+import math
 import os
 import subprocess
 import time
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
+from urllib.request import urlopen
 
 from attrs import define
 
@@ -51,6 +53,12 @@ class Target:
         if response.status != status:
             raise AssertionError(f"{path}: {response.status} instead of {status}: {data[:300]}")
         return data
+
+    def get(self, path, size=math.inf):
+        """Read a response of uring's own API, or its first ``size`` bytes, and discard it."""
+        with urlopen(f"http://{self.server.address}{path}", timeout=PATIENCE_SECONDS) as response:
+            while size > 0 and (data := response.read1(MIB)):
+                size -= len(data)
 
     def etcd(self, path, body, status=200):
         return self.post(self.server.endpoint, f"/v3/{path}", body, status)
@@ -126,6 +134,28 @@ def many_keys(node):
     yield "revoke 10,000 keys", lambda: node.etcd("lease/revoke", {"ID": lease})
 
 
+def services(node):
+    yield "a backup", lambda: node.get("/backup")
+    yield "a watch with all keys", lambda: node.get("/watch?channel=kv&snapshot=true", 20 * MIB)
+    yield "the hash of all keys", lambda: node.etcd("maintenance/hash", {})
+    leases = [each for _ in range(node.leases // 5000) for each in node.grant(1000)]
+    for start in range(0, len(leases), 4000):
+        locks = [
+            {"key": b64(f"lock/{each % 100}/{each:016x}"), "lease": each}
+            for each in leases[start : start + 4000]
+        ]
+        node.etcd("kv/txn", {"success": nested([{"request_put": each} for each in locks])})
+    yield "list all leases", lambda: node.etcd("lease/leases", {})
+    for path in ("/locks", "/cluster/findings", "/metrics"):
+        yield f"GET {path}", lambda path=path: node.get(path)
+
+    def revoke():
+        for start in range(0, len(leases), 1000):
+            node.commands([{"Revoke": {"lease": each}} for each in leases[start : start + 1000]])
+
+    yield "lists of 1000 revocations", revoke
+
+
 def large_values(node):
     node.fill("large/", 64, MIB)
     ops = [{"request_put": {"key": b64("a")}}, {"request_range": prefix("large/")}]
@@ -172,7 +202,7 @@ def full_leases(node):
 
 SCENARIOS = {
     each.__name__.replace("_", "-"): each
-    for each in (reads, many_keys, large_values, many_leases, full_leases)
+    for each in (reads, many_keys, services, large_values, many_leases, full_leases)
 }
 KILLING = (many_leases, full_leases)
 """A follower is killed during these, and must serve again soon."""
