@@ -71,6 +71,8 @@ class Settings:
     output: str | None = None
     """The form of the output, "text" or "json".  None: text on a terminal, otherwise JSON."""
     ca: str | None = None
+    cert_file: str | None = None
+    key_file: str | None = None
     token_file: str | None = None
 
     @property
@@ -116,10 +118,23 @@ class Settings:
             raise click.BadParameter(str(problem), param_hint=source) from None
         return token
 
+    @property
+    def certificate(self) -> tuple[str, str] | None:
+        """The files of the client's certificate and its key.  Raises click.BadParameter."""
+        if self.cert_file is None and self.key_file is None:
+            return None
+        from uring.client.authorities import own_certificate
+
+        try:
+            return own_certificate(self.cert_file, self.key_file)
+        except ValueError as problem:
+            raise click.BadParameter(str(problem), param_hint="--cert and --key") from None
+
     def client(self, *nodes: str, timeout: float = float("inf"), retry: bool = True) -> Client:
         """Return a client for Twisted, for all nodes or for these, with at most this timeout."""
         from uring.client import Client
 
+        cert, key = self.certificate or (None, None)
         if self.patience is not None and retry and timeout == float("inf"):
             with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
                 return Client(
@@ -128,6 +143,8 @@ class Settings:
                     patience=self.patience,
                     repeat=True,
                     ca=self.ca,
+                    cert=cert,
+                    key=key,
                     token=self.token,
                 )
         return Client(
@@ -136,6 +153,8 @@ class Settings:
             retry=retry,
             wait_for_ready=False,
             ca=self.ca,
+            cert=cert,
+            key=key,
             token=self.token,
         )
 
@@ -150,7 +169,7 @@ class Settings:
         limits = Limits(self.timeout, None, retry, wait_for_ready=False)
         if self.patience is not None and retry:
             limits = patient_limits(self.timeout, self.patience, True, len(nodes))
-        transport = BlockingTransport(nodes, limits, self.ca, self.token)
+        transport = BlockingTransport(nodes, limits, self.ca, self.token, self.certificate)
         if sys.stderr.isatty():
             transport.on_wait = lambda: click.echo(
                 f"No node can answer.  Trying again for {self.patience or self.timeout:g} s ...",
@@ -205,6 +224,20 @@ OPTIONS = (
         show_envvar=True,
         metavar="FILE",
         help="Certificate authorities to trust, instead of the system's.",
+    ),
+    _option(
+        *("cert_file", "--cert"),
+        envvar="URING_CERT",
+        show_envvar=True,
+        metavar="FILE",
+        help="Your certificate, for nodes that require one.",
+    ),
+    _option(
+        *("key_file", "--key"),
+        envvar="URING_KEY",
+        show_envvar=True,
+        metavar="FILE",
+        help="Its private key, unless it is in the same file.",
     ),
     _option(
         "--token-file",

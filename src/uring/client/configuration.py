@@ -25,6 +25,8 @@ class Configuration(NamedTuple):
     limits: Limits
     ca: str | None
     token: str | None
+    certificate: tuple[str, str] | None = None
+    """The files of the client's own certificate and its key."""
 
 
 def configure(
@@ -37,6 +39,8 @@ def configure(
     token: str | None,
     patience: float | None = None,
     repeat: bool | None = None,
+    cert: Any = None,
+    key: Any = None,
 ) -> Configuration:
     """Check the arguments of a client.  Raises ValueError or TypeError."""
     nodes, etcd = _addresses(endpoints or _variable("URING_ENDPOINTS"))
@@ -58,7 +62,18 @@ def configure(
         ca = os.path.abspath(ca)  # it is read again for connections, perhaps after a chdir
     token = _token() if token is None else token
     authorization(token)
-    return Configuration(nodes, etcd, timeout, limits, ca, token)
+    return Configuration(nodes, etcd, timeout, limits, ca, token, _certificate(cert, key))
+
+
+def _certificate(cert: Any, key: Any) -> tuple[str, str] | None:
+    if cert is None:  # the key of the environment belongs only to its certificate
+        cert = os.environ.get("URING_CERT") or None
+        key = key or (cert and os.environ.get("URING_KEY"))
+    if not cert and not key:
+        return None
+    from uring.client.authorities import own_certificate
+
+    return own_certificate(cert and os.fspath(cert), key and os.fspath(key))
 
 
 def patient_limits(timeout: float, patience: float, repeat: bool, endpoints: int) -> Limits:

@@ -72,6 +72,7 @@ class Settings:
     insecure: bool = _option(
         False, "Listen for other machines even without TLS or proof of who peers are"
     )
+    client_ca: str | None = _option(None, "Authority whose certificates clients must show")
     peer_ca: str | None = _option(None, "Authority whose certificates other nodes must show")
     peer_cert: str | None = _option(
         None, "This node's certificate for other nodes: node-<id>.uring"
@@ -362,7 +363,7 @@ class Options(usage.Options):
             )
 
     def _check_files(self) -> None:
-        for name in (*_PEER_FILES, "peer-secret-file", "data-dir", "backup-dir"):
+        for name in (*_PEER_FILES, "client-ca", "peer-secret-file", "data-dir", "backup-dir"):
             if self[name] == "":
                 raise usage.UsageError(f"--{name} is empty: write a path")
         missing = [f"--{name}" for name in _PEER_FILES if self[name] is None]
