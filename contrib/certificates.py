@@ -7,18 +7,14 @@ from __future__ import annotations
 
 import os
 import sys
-from datetime import UTC, datetime, timedelta
-from ipaddress import ip_address
+from datetime import timedelta
 from pathlib import Path
 
 from attrs import frozen
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from twisted.python import usage
 
-AUTHORITY_DAYS = 3650
+from uring.cli.init.certificates import KeyPair, issue, new_authority
+
 LOCAL = ("localhost", "127.0.0.1", "::1")
 
 
@@ -27,90 +23,49 @@ class Authority:
     """Signs certificates and writes them, with their keys, into its directory."""
 
     directory: Path
-    key: ec.EllipticCurvePrivateKey
-    certificate: x509.Certificate
+    pair: KeyPair
+    chain: bytes = b""
+    """The intermediate certificates, which follow each certificate in its file."""
 
     @classmethod
     def create(cls, directory: Path, name: str = "uring development CA") -> Authority:
         """Make a new authority: DIRECTORY/ca.pem and ca.key."""
         directory.mkdir(parents=True, exist_ok=True)
-        key = ec.generate_private_key(ec.SECP256R1())
-        builder = _builder(_name(name), _name(name), key, AUTHORITY_DAYS)
-        certificate = builder.add_extension(
-            x509.BasicConstraints(ca=True, path_length=0), critical=True
-        ).sign(key, hashes.SHA256())
-        _write(directory / "ca", key, certificate)
-        return cls(directory, key, certificate)
+        pair = new_authority(name)
+        _write(directory / "ca", pair)
+        return cls(directory, pair)
 
     @classmethod
     def load(cls, directory: Path) -> Authority:
         """Open what :meth:`create` made."""
-        key = serialization.load_pem_private_key((directory / "ca.key").read_bytes(), None)
-        if not isinstance(key, ec.EllipticCurvePrivateKey):
-            raise ValueError(f"{directory / 'ca.key'} was not made here")
-        certificate = x509.load_pem_x509_certificate((directory / "ca.pem").read_bytes())
-        return cls(directory, key, certificate)
+        texts = [(directory / name).read_bytes() for name in ("ca.pem", "ca.key")]
+        return cls(directory, KeyPair.from_pem(*texts))
 
     @property
     def path(self) -> Path:
         """Where its certificate is, for ``--peer-ca`` and for clients."""
         return self.directory / "ca.pem"
 
+    def intermediate(self, name: str) -> Authority:
+        """Return an authority below this one, which uses the same directory."""
+        pair = new_authority(name, self.pair)
+        return Authority(self.directory, pair, pair.certificate_pem + self.chain)
+
     def issue(self, stem: str, *names: str, days: int = 365) -> Path:
         """Write STEM.pem and STEM.key for ``names``; return the first.
 
         ``days`` from now until it ends; a negative number makes one that has expired.
         """
-        key = ec.generate_private_key(ec.SECP256R1())
-        builder = _builder(_name(stem), self.certificate.subject, key, days)
-        usages = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
-        builder = builder.add_extension(x509.ExtendedKeyUsage(usages), critical=False)
-        if names:
-            builder = builder.add_extension(
-                x509.SubjectAlternativeName([_general(name) for name in names]), critical=False
-            )
-        certificate = builder.sign(self.key, hashes.SHA256())
-        return _write(self.directory / stem, key, certificate)
+        pair = issue(self.pair, stem, names, timedelta(days=days))
+        return _write(self.directory / stem, pair, self.chain)
 
 
-def _builder(
-    subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePrivateKey, days: int
-) -> x509.CertificateBuilder:
-    now = datetime.now(UTC)
-    end = now + timedelta(days=days)
-    return (
-        x509.CertificateBuilder()
-        .subject_name(subject)
-        .issuer_name(issuer)
-        .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(min(now, end) - timedelta(days=1))  # clocks differ
-        .not_valid_after(end)
-    )
-
-
-def _name(text: str) -> x509.Name:
-    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text)])
-
-
-def _general(name: str) -> x509.GeneralName:
-    try:
-        return x509.IPAddress(ip_address(name))
-    except ValueError:
-        return x509.DNSName(name)
-
-
-def _write(stem: Path, key: ec.EllipticCurvePrivateKey, certificate: x509.Certificate) -> Path:
-    text = key.private_bytes(
-        serialization.Encoding.PEM,
-        serialization.PrivateFormat.PKCS8,
-        serialization.NoEncryption(),
-    )
+def _write(stem: Path, pair: KeyPair, chain: bytes = b"") -> Path:
     path = stem.with_name(f"{stem.name}.key")
     with open(path, "wb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
-        file.write(text)
+        file.write(pair.key_pem)
     path = stem.with_name(f"{stem.name}.pem")
-    path.write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
+    path.write_bytes(pair.certificate_pem + chain)
     return path
 
 
@@ -121,7 +76,7 @@ class Options(usage.Options):
     optParameters = [["days", None, 365, "How long the nodes' certificates are good", int]]
     longdesc = (
         "Makes DIRECTORY/ca.pem if there is none, and for each node DIRECTORY/node-ID.pem and "
-        "node-ID.key.  Run again, it renews the nodes' certificates: SIGHUP makes nodes read them."
+        "node-ID.key.  Run again, it renews the nodes' certificates: nodes read them by themselves."
     )
 
     def __init__(self) -> None:

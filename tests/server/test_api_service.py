@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.certificates import Authority
 from tests.support.fake_engine import FakeEngine
-from uring.server.api_service import RELOAD_SECONDS, ApiService
+from uring.server.api_service import RELOAD_SECONDS, RENEWAL_SECONDS, ApiService
 from uring.server.options import Options
 
 
@@ -40,6 +40,23 @@ class CertificateTests(SynchronousTestCase):
         self.assertNotIn("new.example", self.service.site.allowed_hosts)
         self.authority.issue("server", "new.example")
         self.service.reload_certificates()
+        self.assertIn("new.example", self.service.site.allowed_hosts)
+
+    def test_without_a_signal(self) -> None:
+        """Renewed files are noticed; half of a renewal leaves the old certificate in use."""
+        key = self.authority.directory / "server.key"
+        old_key = key.read_bytes()
+        self.authority.issue("server", "new.example")
+        new_key = key.read_bytes()
+        key.write_bytes(old_key)
+        with capturedLogs() as events:
+            self.reactor.pump([RENEWAL_SECONDS] * 3)
+        (error,) = map(formatEvent, events)
+        self.assertIn("is not the key of", error)
+        self.assertNotIn("new.example", self.service.site.allowed_hosts)
+        key.unlink()
+        key.write_bytes(new_key.decode().replace("\n", "\r\n").encode("utf-16"))
+        self.reactor.advance(RENEWAL_SECONDS)
         self.assertIn("new.example", self.service.site.allowed_hosts)
 
     def test_certificate_that_expires_soon(self) -> None:

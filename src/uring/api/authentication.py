@@ -9,6 +9,7 @@ from typing import Any, TypeAlias
 from attrs import define, field, frozen
 from twisted.logger import Logger
 
+from uring.api.client_certificates import certificate_name
 from uring.api.client_limits import Limits
 from uring.api.dashboard import ASSETS
 from uring.api.guard import WHO, Guard
@@ -35,6 +36,9 @@ PUBLIC = frozenset(
 
 STATUS = b"/status"
 """Public on a node that is not a member: it cannot check tokens, but must be able to say why."""
+
+PROBES = frozenset((b"/livez", b"/readyz"))
+"""Paths that need no certificate of the client at --http."""
 
 _ABOUT_THE_NODE = PUBLIC | {
     STATUS,
@@ -103,7 +107,7 @@ class Failures:
 
 @define(eq=False)
 class Authenticator:
-    """Finds the routes for each request by its token."""
+    """Finds the routes for each request by its token or, without one, by its certificate."""
 
     engine: Engine
     limits: Limits
@@ -131,17 +135,29 @@ class Authenticator:
             return self.anonymous
         given = request.requestHeaders.getRawHeaders(b"authorization", [])
         is_websocket = request.path == b"/uring" and request.requestHeaders.hasHeader(b"upgrade")
-        if not given and not is_websocket:  # a WebSocket can authenticate with a message
-            raise Unauthorized(f"a token is required: {WHO}")
+        if not given:
+            name = certificate_name(request.transport)
+            routes = self.authenticate_certificate(name)
+            if routes is self.anonymous and not is_websocket:  # which can send a token later
+                has = "" if name is None else f"the certificate {name[:255]!r} has no role, so "
+                raise Unauthorized(f"{has}a token is required: {WHO}")
+            return routes
         if len(given) > 1:
             raise Unauthorized("send only one Authorization header")
         address = getattr(request.getClientAddress(), "host", "")
-        return self.authenticate_header(given[0].decode("latin-1") if given else None, address)
+        return self.authenticate_header(given[0].decode("latin-1"), address)
 
-    def authenticate_header(self, authorization: str | None, address: str) -> TokenRoutes:
+    def authenticate_certificate(self, name: str | None) -> TokenRoutes:
+        """Return the routes for a client without a token; see :func:`certificate_name`."""
+        token = self.engine.access.find_certificate(name)
+        return self.anonymous if token is None else self._routes_of(token)
+
+    def authenticate_header(
+        self, authorization: str | None, address: str, transport: Any = None
+    ) -> TokenRoutes:
         """Return the routes for an Authorization header; raises like :meth:`authenticate`."""
         if authorization is None or not self.engine.access.required:
-            return self.anonymous
+            return self.authenticate_certificate(certificate_name(transport))
         scheme, _, text = authorization.strip().partition(" ")
         if scheme.lower() != "bearer":
             raise Unauthorized(f"the Authorization header has no bearer token: {WHO}")
@@ -173,17 +189,22 @@ class Authenticator:
         if request.path in PUBLIC or not self.engine.access.required:
             return False
         given = request.requestHeaders.getRawHeaders(b"authorization", [b""])
-        return self.keys_of(given[0]) is None
+        return self.keys_of(given[0], request.transport) is None
 
-    def keys_of(self, authorization: bytes) -> Keys | None:
-        """Return the keys for an Authorization header.
+    def keys_of(self, authorization: bytes, transport: Any = None) -> Keys | None:
+        """Return the keys for an Authorization header or, if it is empty, for the certificate.
 
         If anything is wrong with it, return None: :meth:`authenticate_request` refuses it later.
         """
         access = self.engine.access
-        if not access.is_current or authorization[:7].lower() != b"bearer ":
+        if not access.is_current:
             return None
-        token = access.find(authorization[7:].decode("latin-1").strip())
+        if not authorization:
+            token = access.find_certificate(certificate_name(transport))
+        elif authorization[:7].lower() == b"bearer ":
+            token = access.find(authorization[7:].decode("latin-1").strip())
+        else:
+            return None
         return None if token is None else self._routes_of(token).keys
 
     def _routes_of(self, token: Token) -> TokenRoutes:

@@ -7,12 +7,14 @@ from typing import Any
 
 from autobahn.twisted.resource import WebSocketResource
 from twisted.internet.interfaces import IAddress
+from twisted.internet.protocol import Factory
 from twisted.logger import Logger
 from twisted.web.http import datetimeToString
 from twisted.web.resource import Resource
 from twisted.web.server import NOT_DONE_YET, Site
 
-from uring.api.authentication import Authenticator, is_about_the_node
+from uring.api.authentication import PROBES, Authenticator, is_about_the_node
+from uring.api.client_certificates import certificate_name
 from uring.api.client_limits import Limits
 from uring.api.http.connection import UringChannel
 from uring.api.http.request import UringRequest
@@ -23,13 +25,17 @@ from uring.api.schema import replies
 from uring.api.schema.replies import Response
 from uring.api.websocket.protocol import SessionFactory
 from uring.engine.interface import Engine
-from uring.errors import UpgradeRequired, UringError
+from uring.errors import Forbidden, UpgradeRequired, UringError
 from uring.net.fair_share import FairShare
 
 SWEEP_SECONDS = 1.0
 
 _log = Logger(namespace="uring.http")
 _NO_SOCKET = UpgradeRequired("this path is a WebSocket; connect to ws://HOST:PORT/uring")
+_NO_CERTIFICATE = Forbidden(
+    "without a client certificate, this port serves only /livez and /readyz; connect by TLS with "
+    "a certificate of the authority in --client-ca"
+)
 
 
 class Root(Resource):
@@ -48,6 +54,9 @@ class Root(Resource):
 
     def render(self, request: Any) -> Any:
         engine = self._authenticator.engine
+        if getattr(request.channel, "lacks_certificate", False) and request.path not in PROBES:
+            request.answer(replies.refused(_NO_CERTIFICATE))
+            return NOT_DONE_YET
         if not request.has_waited and (
             self._authenticator.is_unknown(request)
             if engine.is_current()
@@ -183,6 +192,40 @@ class UringSite(Site):
         for channel in list(self.channels):
             if channel.transport is not None:
                 channel.loseConnection()
+
+
+class _ProbesChannel(UringChannel):
+    """A connection that may only ask for health, unless the client has shown a certificate."""
+
+    @property
+    def lacks_certificate(self) -> bool:
+        return certificate_name(self.transport) is None
+
+    def _serve_plain(self, data: bytes) -> bytes:
+        # The fast parser would pass by Root, which refuses the request.
+        return data if self.lacks_certificate else super()._serve_plain(data)
+
+
+class ProbesFactory(Factory):
+    """Serves ``site`` to clients with certificates, and only health probes to the others."""
+
+    noisy = False
+
+    def __init__(self, site: UringSite) -> None:
+        self.site = site
+
+    def startFactory(self) -> None:
+        self.site.doStart()
+
+    def stopFactory(self) -> None:
+        self.site.doStop()
+
+    def buildProtocol(self, addr: IAddress | None) -> UringChannel | None:
+        if self.site.is_full:
+            return None
+        channel = _ProbesChannel()
+        channel.factory = channel.site = self.site
+        return channel
 
 
 def make_site(

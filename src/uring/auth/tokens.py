@@ -4,6 +4,10 @@ All tokens are in the value of one key.  A token is "ID.SECRET"; the value conta
 the secret.  A slow hash would make guessing a password expensive, but a secret of 256 random bits
 cannot be guessed.
 
+The role of a client's certificate is a token without a secret: its name is that of the certificate,
+and its digest is empty.  Releases that know no certificates keep such a token, list it and can
+remove it, but accept no text for it, because no SHA-256 is empty.  They would drop a new field.
+
 Each batch in the log names the revision of this key.  A batch that was checked against older tokens
 has no effect.
 
@@ -41,6 +45,8 @@ TOKENS_MAX = 1024
 PREFIXES_MAX = 16
 NAME_BYTES_MAX = 255
 DIGEST_BYTES = 32
+NO_SECRET = b""
+"""The digest of a token for a certificate."""
 TEXT_BYTES_MAX = 256
 """Longer tokens are rejected without hashing them; valid ones have 60 bytes."""
 RECOVERED = "recovered"
@@ -60,6 +66,11 @@ class Token(Struct, frozen=True, array_like=True):
     name: str = ""
     created: int = 0
     """The revision of the keyspace when the token was added."""
+
+    @property
+    def is_certificate(self) -> bool:
+        """Whether the clients whose certificates have this name hold the token."""
+        return self.digest == NO_SECRET
 
 
 _DECODER = msgspec.msgpack.Decoder(tuple[Token, ...])
@@ -98,17 +109,31 @@ def _store(found: RangeResult, tokens: tuple[Token, ...]) -> Txn:
     return Txn((Compare(AUTH, "mod", "=", revision),), (put,))
 
 
-def add(found: RangeResult, token: Token) -> Txn:
-    """Return the transaction that adds a token; the first one must be an admin's."""
+def add(found: RangeResult, token: Token, certificate: str | None = None) -> Txn:
+    """Return the transaction that adds a token; the first one must be an admin's.
+
+    ``certificate`` is the name in the certificate of the client that asks.
+    """
     _check(token)
     tokens = load(found)
     if len(tokens) >= TOKENS_MAX:
         raise Conflict(f"there are already {TOKENS_MAX} tokens, the maximum; remove some")
     if any(each.id == token.id for each in tokens):
         raise Conflict("a token with this id already exists; try again")
+    for each in tokens:
+        if token.is_certificate and each.is_certificate and each.name == token.name:
+            raise Conflict(
+                f"the certificate {token.name!r} already has the role {each.role}; remove the "
+                f"token {each.id} first"
+            )
     if not tokens and token.role != "admin":
         raise Conflict(
             "the first token must have the role admin, because only such a token can add others"
+        )
+    if not tokens and token.is_certificate and token.name != certificate:
+        raise Conflict(
+            f"only a client with the certificate {token.name!r} can make it the first token, "
+            "because all others lose their access; add an admin token with a secret first"
         )
     return _store(found, (*tokens, replace(token, created=found.revision)))
 
@@ -166,6 +191,8 @@ def _check(token: Token) -> None:
         raise BadRequest(
             f"a prefix must have 1 to {KEY_BYTES_MAX} bytes; leave it out for access to all keys"
         )
+    if token.is_certificate and not name_size:
+        raise BadRequest("a token for a certificate needs its name, which is its common name (CN)")
     if name_size > NAME_BYTES_MAX:
         raise BadRequest(f"the name of a token must have at most {NAME_BYTES_MAX} bytes")
 
@@ -178,6 +205,7 @@ class Access:
     """Called after each change.  They must not raise."""
     _is_current: bool = True
     _tokens: dict[str, Token] = field(factory=dict, init=False)
+    _certificates: dict[str | None, Token] = field(factory=dict, init=False)
     is_damaged: bool = field(default=False, init=False)
     """Whether the value of the key cannot be decoded."""
     is_locked: bool = field(default=False, init=False)
@@ -232,6 +260,7 @@ class Access:
         except Conflict:
             tokens, self.is_damaged = _last_valid(record, before), True
         self._tokens, self.is_locked = {each.id: each for each in tokens or ()}, tokens is None
+        self._certificates = {each.name: each for each in tokens or () if each.is_certificate}
         for call in self.on_change:
             call()
 
@@ -253,6 +282,10 @@ class Access:
         if token is None or not hmac.compare_digest(digest(secret), token.digest):
             return None
         return token
+
+    def find_certificate(self, name: str | None) -> Token | None:
+        """Return the token of the clients whose verified certificate has this name, or None."""
+        return self._certificates.get(name)
 
 
 def digest(secret: str) -> bytes:

@@ -8,14 +8,10 @@ from __future__ import annotations
 import os
 import socket
 import ssl
-from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
-from typing import Generic, TypeVar
 
 from uring.inputs.files import InputError, expand, pem_file, read_pem
-
-T = TypeVar("T")
+from uring.inputs.renewal import Renewable
 
 
 def authorities(file: str | None, certificate: tuple[str, str] | None = None) -> ssl.SSLContext:
@@ -72,39 +68,6 @@ def own_certificate(certificate: str | None, key: str | None) -> tuple[str, str]
     _present(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), certificate, key)
     # They are read again for connections, perhaps after a chdir.
     return os.path.abspath(expand(certificate)), os.path.abspath(expand(key))
-
-
-def file_versions(*files: str | None) -> list[object]:
-    """Return a value that changes whenever one of the files is written or replaced."""
-    versions: list[object] = []
-    for file in filter(None, files):
-        try:
-            found = os.stat(expand(file))
-        except OSError:
-            versions.append(None)
-        else:
-            versions.append((found.st_ino, found.st_size, found.st_ctime_ns))
-    return versions
-
-
-class Renewable(Generic[T]):
-    """The result of ``load``, which is called again when one of the files has changed.
-
-    Raises the ValueError of the first call.  Later errors leave the previous result in use, because
-    a certificate and its key are not replaced at the same instant.
-    """
-
-    def __init__(self, load: Callable[[], T], *files: str | None) -> None:
-        self._load, self._files = load, files
-        self._versions = file_versions(*files)
-        self._loaded = load()
-
-    def current(self) -> T:
-        versions = file_versions(*self._files)
-        if versions != self._versions:
-            with suppress(ValueError):
-                self._loaded, self._versions = self._load(), versions
-        return self._loaded
 
 
 def renewable_context(

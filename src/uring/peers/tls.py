@@ -9,11 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
+from functools import cached_property
 from typing import Any
 
 from attrs import define, field, frozen
 from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from OpenSSL import SSL, crypto
 from twisted.internet.interfaces import (
     IOpenSSLClientConnectionCreator,
@@ -22,6 +24,9 @@ from twisted.internet.interfaces import (
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
+
+from uring.inputs.files import read_pem
+from uring.peers.certificate_names import client_name, host_names
 
 EXPIRES_SOON = timedelta(days=14)
 """Warn about certificates that expire within this time."""
@@ -64,16 +69,30 @@ class Files:
         # Each connection authenticates again: a session could outlive its certificate.
         context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
         context.set_options(SSL.OP_NO_TICKET | SSL.OP_NO_RENEGOTIATION | SSL.OP_NO_COMPRESSION)
-        context.set_passwd_cb(lambda length, confirm, data: b"")  # otherwise OpenSSL would prompt
-        _read(self.certificate, context.use_certificate_chain_file)
+        context.set_session_id(b"uring")  # without it, an attempt to resume fails the handshake
+        own, *chain = _read(self.certificate, _certificates)
         if self.chain is not None:
-            for extra in _read(self.chain, _certificates):
-                context.add_extra_chain_cert(extra)
-        _read(self.key, context.use_privatekey_file)
-        _read(self.key, lambda name: context.check_privatekey())
-        if self.authorities is not None:
-            _read(self.authorities, context.load_verify_locations)
+            chain += _read(self.chain, _certificates)
+        _read(self.certificate, lambda pem: context.use_certificate(own))
+        for extra in chain:
+            context.add_extra_chain_cert(extra)
+        key = _read(self.key, _private_key)
+        if key.public_key() != own.public_key():
+            raise ValueError(f"{self.key}: is not the key of {self.certificate}")
+        _read(self.key, lambda pem: context.use_privatekey(key))
+        store = context.get_cert_store()
+        assert store is not None
+        for authority in self.trusted():
+            store.add_cert(crypto.X509.from_cryptography(authority))
         return context
+
+    @property
+    def paths(self) -> list[str]:
+        return list(filter(None, (self.certificate, self.key, self.chain, self.authorities)))
+
+    def trusted(self) -> list[x509.Certificate]:
+        """Return the certificates of the authorities.  Raises ValueError."""
+        return [] if self.authorities is None else _read(self.authorities, _certificates)
 
     def own(self) -> x509.Certificate:
         """Return the certificate.  Raises ValueError if it is not valid now."""
@@ -86,29 +105,37 @@ class Files:
             )
         if own.not_valid_after_utc - now < EXPIRES_SOON:
             _log.warn(
-                "{file} expires at {end}: renew it and send SIGHUP",
+                "{file} expires at {end}: renew it",
                 file=self.certificate,
                 end=str(own.not_valid_after_utc),
             )
         return own
 
 
-def _read(path: str, read: Callable[[str], Any]) -> Any:
-    """Return ``read(path)``; errors become a ValueError with the name of the file."""
+def _read(path: str, parse: Callable[[bytes], Any]) -> Any:
+    """Return what ``parse`` makes of a file; errors become a ValueError with its name."""
+    pem = read_pem(path)
     try:
-        Path(path).read_bytes()  # errors of OpenSSL do not have the reason
-        return read(path)
-    except OSError as error:
-        raise ValueError(f"{path}: {error.strerror or error}") from None
-    except (SSL.Error, ValueError) as error:
+        return parse(pem)
+    except (SSL.Error, ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion) as error:
         raise ValueError(f"{path}: cannot be used ({_reason(error)})") from None
 
 
-def _certificates(path: str) -> list[x509.Certificate]:
-    found = x509.load_pem_x509_certificates(Path(path).read_bytes())
-    if not found:
-        raise ValueError("it holds no certificate")
-    return found
+def _certificates(pem: bytes) -> list[x509.Certificate]:
+    try:
+        return x509.load_pem_x509_certificates(pem)
+    except ValueError:
+        raise ValueError("it holds no valid certificate in the format PEM") from None
+
+
+def _private_key(pem: bytes) -> Any:
+    try:
+        # The check of an RSA key would stop the node for a tenth of a second at each renewal.
+        return load_pem_private_key(pem, None, unsafe_skip_rsa_key_validation=True)
+    except TypeError:
+        raise ValueError("the key is encrypted; decrypt it with `openssl pkey`") from None
+    except ValueError:
+        raise ValueError("it holds no valid private key in the format PEM") from None
 
 
 def _reason(error: BaseException | None) -> str:
@@ -117,15 +144,6 @@ def _reason(error: BaseException | None) -> str:
         reasons = [str(each[2]) for each in error.args[0] if each[2]]
         return ", ".join(reasons) or "no reason given"
     return " ".join(str(error).split())
-
-
-def names_in(certificate: x509.Certificate) -> frozenset[str]:
-    """Return the DNS names in a certificate, in lower case."""
-    try:
-        extension = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
-    except (x509.ExtensionNotFound, ValueError):
-        return frozenset()
-    return frozenset(name.lower() for name in extension.value.get_values_for_type(x509.DNSName))
 
 
 @implementer(IOpenSSLClientConnectionCreator, IOpenSSLServerConnectionCreator)
@@ -151,10 +169,11 @@ class PeerTls:
 
     def _check(self, context: SSL.Context) -> None:
         """Raise ValueError for a certificate that other nodes would reject."""
-        if node_name(self.node_id) not in names_in(self.files.own()):
+        names = host_names(self.files.own())
+        if node_name(self.node_id) not in names:
             raise ValueError(
-                f"{self.files.certificate}: is not for {node_name(self.node_id)}, "
-                "which must be among its DNS names (subjectAltName)"
+                f"{self.files.certificate}: is not for {node_name(self.node_id)}, which must be "
+                f"among its DNS names (subjectAltName); it has {', '.join(names) or 'none'}"
             )
         found = _read(self.files.certificate, _certificates)
         own, *chain = map(crypto.X509.from_cryptography, found)
@@ -191,7 +210,7 @@ class PeerTls:
     def objection(self, transport: Any, node_id: int) -> str | None:
         """Return the reason if the other side has no certificate for ``node_id``, or None."""
         shown = transport.getPeerCertificate()
-        names = frozenset() if shown is None else names_in(shown.to_cryptography())
+        names = [] if shown is None else host_names(shown.to_cryptography())
         if node_name(node_id) in names:
             return None
         return (
@@ -216,14 +235,31 @@ class PeerTls:
         return f"TLS failed ({text})"
 
 
+class _ClientConnection(SSL.Connection):
+    @cached_property
+    def client_name(self) -> str | None:
+        """The name in the client's certificate, None without a certificate.
+
+        Read it only after the handshake, which fails unless the certificate is valid.
+        """
+        shown = self.get_peer_certificate(as_cryptography=True)
+        return None if shown is None else client_name(shown) or ""
+
+
 @implementer(IOpenSSLServerConnectionCreator)
 @define(eq=False)
 class ClientTls:
-    """TLS for clients, which need no certificate.  Raises ValueError."""
+    """TLS for clients.  Raises ValueError.
+
+    If the files have authorities, clients need a certificate of one of them.  The handle of the
+    transport then has its name in the attribute ``client_name``.
+    """
 
     files: Files
     protocols: tuple[bytes, ...] = (b"http/1.1",)
     """The protocols that a client can choose (ALPN), the preferred one first."""
+    is_certificate_optional: bool = False
+    """Whether a client without any certificate passes the handshake."""
     names: frozenset[str] = field(init=False)
     """The host names in the certificate."""
     _context: SSL.Context = field(init=False)
@@ -234,12 +270,17 @@ class ClientTls:
     def reload(self) -> None:
         """Read the files again, for new connections.  After a ValueError nothing has changed."""
         context = self.files.load()
-        self.names = names_in(self.files.own())
+        self.names = frozenset(host_names(self.files.own()))
+        if self.files.authorities is not None:
+            required = 0 if self.is_certificate_optional else SSL.VERIFY_FAIL_IF_NO_PEER_CERT
+            context.set_verify(SSL.VERIFY_PEER | required)
+            for authority in self.files.trusted():  # browsers choose their certificate by these
+                context.add_client_ca(authority)
         context.set_alpn_select_callback(self._select_protocol)
         self._context = context
 
     def serverConnectionForTLS(self, protocol: Any) -> SSL.Connection:
-        return SSL.Connection(self._context, None)
+        return _ClientConnection(self._context, None)
 
     def _select_protocol(self, connection: Any, offered: list[bytes]) -> Any:
         found = (each for each in self.protocols if each in offered)

@@ -16,7 +16,7 @@ from twisted.python.failure import Failure
 
 import uring
 from uring.api.etcd.server import EtcdFactory
-from uring.api.site import UringSite, make_site
+from uring.api.site import ProbesFactory, UringSite, make_site
 from uring.engine.interface import Engine
 from uring.errors import UringError
 from uring.net.fair_share import FairShare
@@ -31,6 +31,8 @@ from uring.server.startup_checks import listen
 
 RELOAD_SECONDS = 24 * 3600.0
 """How often the certificates are read again, which also warns of those that expire soon."""
+RENEWAL_SECONDS = 1.0
+"""How often the node looks whether the files of the certificates have changed."""
 
 
 class Component(Service):
@@ -85,6 +87,7 @@ class ApiService(MultiService):
                 partial(reloading.start, RELOAD_SECONDS, now=False),
                 lambda: reloading.stop() if reloading.running else None,
             )
+            self._add_timer(RENEWAL_SECONDS, partial(self.reload_certificates, only_changed=True))
         super().startService()
 
     def _open(self) -> None:
@@ -92,9 +95,9 @@ class ApiService(MultiService):
         self.security = secure(self.settings, self.reactor)
         self._address = advertised(self.settings.advertise or self.settings.endpoint)
 
-    def reload_certificates(self) -> None:
+    def reload_certificates(self, only_changed: bool = False) -> None:
         """Read the certificates again, and let clients use the new names in them."""
-        self.security.reload()
+        self.security.reload(only_changed)
         self._site.allowed_hosts |= self.security.names()
 
     def _create(self) -> None:
@@ -137,7 +140,7 @@ class ApiService(MultiService):
         settings, reactor = self.settings, self.reactor
         served: list[tuple[str | None, Any, Any]] = [
             (settings.endpoint, peers, site),
-            (settings.http, None, site),
+            (settings.http, None, ProbesFactory(site) if settings.client_ca else site),
             (settings.etcd, None, EtcdFactory(site)),
         ]
         for endpoint, others, clients in served:

@@ -6,10 +6,11 @@ import os
 from pathlib import Path
 from typing import Any
 
-from attrs import frozen
+from attrs import evolve, field, frozen
 from twisted.logger import Logger
 
 from uring.auth.tokens import Access
+from uring.inputs.renewal import file_versions
 from uring.peers.address import is_local, listener
 from uring.peers.shared_secret import Secret
 from uring.peers.tls import ClientTls, Files, PeerTls
@@ -27,12 +28,23 @@ class Security:
     secret: Secret | None
     https: dict[str, ClientTls]
     """TLS for clients, by endpoint."""
+    _versions: dict[ClientTls | PeerTls, object] = field(factory=dict, init=False)
+    """The state of the files when they were last read."""
 
-    def reload(self) -> None:
-        """Read all certificates again; keep the old ones where this fails."""
-        for tls in (self.peer_tls, *self.https.values()):
-            if tls is None:
+    def __attrs_post_init__(self) -> None:
+        self._versions.update({tls: file_versions(*tls.files.paths) for tls in self.all_tls})
+
+    @property
+    def all_tls(self) -> list[ClientTls | PeerTls]:
+        return [tls for tls in (self.peer_tls, *self.https.values()) if tls is not None]
+
+    def reload(self, only_changed: bool = False) -> None:
+        """Read the certificates again; keep the old ones where this fails."""
+        for tls in self.all_tls:
+            versions = file_versions(*tls.files.paths)
+            if only_changed and versions == self._versions[tls]:
                 continue
+            self._versions[tls] = versions
             try:
                 tls.reload()
             except ValueError as problem:
@@ -77,7 +89,12 @@ def secure(settings: Settings, reactor: Any) -> Security:
         if files is not None:
             # Clients of gRPC offer only HTTP/2, and those that offer both want JSON.
             http2 = (b"h2",) if endpoint == settings.etcd else ()
-            https[endpoint] = ClientTls(files, (b"http/1.1", *http2))
+            files = evolve(files, authorities=settings.client_ca)
+            https[endpoint] = ClientTls(files, (b"http/1.1", *http2), endpoint == settings.http)
+    if settings.client_ca is not None and not https:
+        raise ValueError(
+            "--client-ca needs TLS: write --endpoint ssl:PORT:privateKey=FILE:certKey=FILE"
+        )
     security = Security(_peer_tls(settings), _secret(settings), https)
     _check_exposure(settings, security)
     return security
@@ -123,6 +140,12 @@ def _check_exposure(settings: Settings, security: Security) -> None:
         f"{endpoint} can be reached from other machines, without TLS for clients: write "
         "ssl:PORT:interface=ADDRESS:privateKey=FILE:certKey=FILE, or listen on 127.0.0.1"
         for endpoint in _without_tls(settings, security.https)
+    ]
+    problems += [
+        f"{endpoint} has no TLS, so its clients would need no certificate of --client-ca: write "
+        "ssl:PORT:interface=ADDRESS:privateKey=FILE:certKey=FILE"
+        for endpoint in (settings.endpoint, settings.etcd)
+        if settings.client_ca and endpoint is not None and endpoint not in security.https
     ]
     has_peers = settings.engine is None and not is_local(settings.endpoint)
     if has_peers and security.peer_tls is None and security.secret is None:

@@ -1,14 +1,18 @@
 """Login, and the permissions of each call.
 
 uring has tokens instead of users.  A client logs in with any user name, and a token as the
-password.  It gets the same token back, and sends it with all further calls.
+password.  It gets the same token back, and sends it with all further calls.  A client that
+sends no token has the role of its certificate.
 """
 
 from __future__ import annotations
 
+from typing import Any
+
 from attrs import define
 
 from uring.api.authentication import Authenticator
+from uring.api.client_certificates import certificate_name
 from uring.api.etcd import errors
 from uring.api.etcd.headers import header
 from uring.api.guard import Guard
@@ -28,6 +32,8 @@ class Login:
 
     authenticator: Authenticator
     address: str
+    transport: Any = None
+    """The connection, which may have a certificate of the client."""
 
     async def catch_up(self) -> None:
         """Wait if this node may not know the newest tokens.  Raises Unavailable."""
@@ -39,9 +45,12 @@ class Login:
         """Return the engine with the permissions of ``token``.  Raises EtcdError and UringError."""
         if not self.authenticator.engine.access.required:
             return self.authenticator.anonymous.guard
-        if not token:
+        if token:
+            return self.authenticator.authenticate(token, self.address).guard
+        routes = self.authenticator.authenticate_certificate(certificate_name(self.transport))
+        if routes is self.authenticator.anonymous:
             raise errors.NO_USER
-        return self.authenticator.authenticate(token, self.address).guard
+        return routes.guard
 
     def authenticate(self, request: AuthenticateRequest) -> AuthenticateResponse:
         """Check the password, which is a token, and return it.  Raises EtcdError and UringError."""

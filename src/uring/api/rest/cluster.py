@@ -14,6 +14,7 @@ from twisted.logger import Logger
 from twisted.web.http import Request
 from zope.interface import implementer
 
+from uring.api.client_certificates import certificate_name
 from uring.api.rest.parameters import parse_id, parse_query
 from uring.api.rest.routes import Routes, as_json, body, shielded
 from uring.api.schema import members, replies
@@ -43,6 +44,7 @@ class TokenBody(Arguments, frozen=True):
     role: tokens.Role
     name: str = ""
     prefixes: list[Prefix] = []
+    certificate: bool = False
 
 
 @implementer(IPushProducer)
@@ -133,18 +135,21 @@ class ClusterRoutes(Routes):
 
     @app.route("/tokens", methods=["POST"])
     async def add_token(self, request: Request) -> bytes:
-        """Create a token.  Only this response contains its secret."""
+        """Create a token.  Only this response contains its secret; a certificate needs none."""
         given = body(request, TokenBody)
         secret = secrets.token_urlsafe(TOKEN_SECRET_BYTES)
         token = tokens.Token(
             secrets.token_hex(TOKEN_ID_BYTES),
-            tokens.digest(secret),
+            tokens.NO_SECRET if given.certificate else tokens.digest(secret),
             given.role,
             tuple(dict.fromkeys(given.prefixes)),
             given.name,
         )
-        txn, _ = await self.change_tokens(lambda found: tokens.add(found, token))
-        data = {**replies.token_to_json(tokens.added(txn)), "token": f"{token.id}.{secret}"}
+        shown = certificate_name(request.transport)
+        txn, _ = await self.change_tokens(lambda found: tokens.add(found, token, shown))
+        data = replies.token_to_json(tokens.added(txn))
+        if not given.certificate:
+            data["token"] = f"{token.id}.{secret}"
         return as_json(request, 201, data)
 
     @app.route("/tokens", methods=["GET"])

@@ -88,7 +88,8 @@ def problem(error: UringError, **more: Any) -> dict[str, Any]:
 
 def token_to_json(token: Token) -> dict[str, Any]:
     fields = ("id", "name", "role", "prefixes", "created")
-    return {name: getattr(token, name) for name in fields}
+    data = {name: getattr(token, name) for name in fields}
+    return {**data, "certificate": True} if token.is_certificate else data
 
 
 # -- results of commands --------------------------------------------------------------------------

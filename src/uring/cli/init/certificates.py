@@ -1,0 +1,136 @@
+"""Creates certificate authorities, and the certificates that they sign.
+
+The certificates have all extensions that RFC 5280 requires, because Python 3.13 and Go check them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import UTC, datetime, timedelta
+from ipaddress import ip_address
+from typing import Self
+
+from attrs import frozen
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+AUTHORITY_LIFETIME = timedelta(days=7300)
+CLIENT = (ExtendedKeyUsageOID.CLIENT_AUTH,)
+NODE = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
+"""A node is also a client of the other nodes."""
+_CLOCK_DIFFERENCE = timedelta(days=1)
+"""A new certificate is also valid on a machine whose clock is behind by this much."""
+
+
+@frozen
+class KeyPair:
+    """A certificate and its private key."""
+
+    certificate: x509.Certificate
+    key: ec.EllipticCurvePrivateKey
+
+    @classmethod
+    def from_pem(cls, certificate: bytes, key: bytes) -> Self:
+        """Raises ValueError unless these belong together, and are of the kind created here."""
+        try:
+            private = serialization.load_pem_private_key(key, None)
+            public = x509.load_pem_x509_certificate(certificate)
+        except (TypeError, ValueError):
+            raise ValueError("the certificate or its key is damaged or encrypted") from None
+        if not isinstance(private, ec.EllipticCurvePrivateKey):
+            raise ValueError("the key was not created by uring")
+        if private.public_key() != public.public_key():
+            raise ValueError("the key does not belong to the certificate")
+        return cls(public, private)
+
+    @property
+    def certificate_pem(self) -> bytes:
+        return self.certificate.public_bytes(serialization.Encoding.PEM)
+
+    @property
+    def key_pem(self) -> bytes:
+        return self.key.private_bytes(
+            serialization.Encoding.PEM,
+            serialization.PrivateFormat.PKCS8,
+            serialization.NoEncryption(),
+        )
+
+
+def new_key() -> ec.EllipticCurvePrivateKey:
+    return ec.generate_private_key(ec.SECP256R1())
+
+
+def new_authority(name: str, issuer: KeyPair | None = None) -> KeyPair:
+    """Return an authority that signs itself, or an intermediate one below ``issuer``."""
+    key = new_key()
+    builder = _builder(name, key, issuer, AUTHORITY_LIFETIME, is_authority=True)
+    return KeyPair(builder.sign(issuer.key if issuer else key, hashes.SHA256()), key)
+
+
+def issue(
+    authority: KeyPair,
+    name: str,
+    hosts: Sequence[str],
+    lifetime: timedelta,
+    usages: Sequence[x509.ObjectIdentifier] = NODE,
+    key: ec.EllipticCurvePrivateKey | None = None,
+) -> KeyPair:
+    """Return a certificate with the common name ``name``, for these host names and IP addresses.
+
+    It gets a new key unless one is given.
+    """
+    key = key or new_key()
+    builder = _builder(name, key, authority, lifetime, is_authority=False)
+    builder = builder.add_extension(x509.ExtendedKeyUsage(usages), critical=False)
+    if hosts:
+        names = x509.SubjectAlternativeName(map(_general_name, dict.fromkeys(hosts)))
+        builder = builder.add_extension(names, critical=False)
+    return KeyPair(builder.sign(authority.key, hashes.SHA256()), key)
+
+
+def _builder(
+    name: str,
+    key: ec.EllipticCurvePrivateKey,
+    issuer: KeyPair | None,
+    lifetime: timedelta,
+    is_authority: bool,
+) -> x509.CertificateBuilder:
+    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
+    now = datetime.now(UTC)
+    end = now + lifetime
+    if issuer is not None:
+        end = min(end, issuer.certificate.not_valid_after_utc)
+    usage = x509.KeyUsage(
+        digital_signature=True,
+        content_commitment=False,
+        key_encipherment=False,
+        data_encipherment=False,
+        key_agreement=False,
+        key_cert_sign=is_authority,
+        crl_sign=is_authority,
+        encipher_only=False,
+        decipher_only=False,
+    )
+    signer = (issuer.key if issuer else key).public_key()
+    return (
+        x509.CertificateBuilder()
+        .subject_name(subject)
+        .issuer_name(issuer.certificate.subject if issuer else subject)
+        .public_key(key.public_key())
+        .serial_number(x509.random_serial_number())
+        .not_valid_before(min(now, end) - _CLOCK_DIFFERENCE)
+        .not_valid_after(end)
+        .add_extension(x509.BasicConstraints(is_authority, None), critical=True)
+        .add_extension(usage, critical=True)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer), critical=False)
+    )
+
+
+def _general_name(host: str) -> x509.GeneralName:
+    try:
+        return x509.IPAddress(ip_address(host))
+    except ValueError:
+        return x509.DNSName(host)

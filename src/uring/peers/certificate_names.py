@@ -1,0 +1,41 @@
+"""The names in certificates."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from cryptography import x509
+from cryptography.x509.oid import NameOID
+
+
+def host_names(certificate: x509.Certificate) -> list[str]:
+    """Return the DNS names, in lower case, and the IP addresses that a certificate is valid for."""
+    return [name.lower() for name in _alternative_names(certificate, x509.DNSName, x509.IPAddress)]
+
+
+def client_name(certificate: x509.Certificate) -> str | None:
+    """Return the name by which an admin gives a role to a client's certificate.
+
+    It is the common name, as in etcd.  Without one, it is the first DNS name, URI or mail address.
+    """
+    try:
+        common = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    except ValueError:
+        return None
+    if common:
+        return str(common[-1].value)
+    kinds = (x509.DNSName, x509.UniformResourceIdentifier, x509.RFC822Name)
+    return next(iter(_alternative_names(certificate, *kinds)), None)
+
+
+def _alternative_names(certificate: x509.Certificate, *kinds: Any) -> list[str]:
+    try:
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except (
+        x509.ExtensionNotFound,
+        x509.DuplicateExtension,
+        x509.UnsupportedGeneralNameType,
+        ValueError,
+    ):
+        return []
+    return [str(name.value) for name in names if isinstance(name, kinds)]
