@@ -65,7 +65,7 @@ class SizeTests(SynchronousTestCase):
 
     def test_refused(self):
         """What is malformed gets an error with examples."""
-        for given in (*MALFORMED, "inf", "1MiB 1KiB", "5s"):
+        for given in (*MALFORMED, "inf", "1.5", "1MiB 1KiB", "5s"):
             self.assertIn("64MiB", str(self.assertRaises(ValueError, parse_size, given)))
 
     def test_format(self):

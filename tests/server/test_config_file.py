@@ -76,12 +76,11 @@ class ConfigurationTests(SynchronousTestCase):
 
     def test_mistakes(self) -> None:
         """Each mistake names where it is, and what to write instead."""
-        self.assertIn("unknown key 'idd'; known are", self.refused(file="idd = 3\n"))
-        self.assertIn("no valid TOML", self.refused(file="id = \n"))
+        self.assertIn("unknown key 'idd'; did you mean 'id'?", self.refused(file="idd = 3\n"))
+        self.assertIn("line 1, column 6: not valid TOML", self.refused(file="id = \n"))
         self.assertIn("id", self.refused(file="id = 1.5\n"))
         self.assertIn("write --id=N", self.refused(file="id = 0\n"))
         self.assertIn("true or false", self.refused(file='bootstrap = "perhaps"\n'))
-        self.assertIn("list of texts", self.refused(file='peers = "a:1"\n'))
         self.assertIn("list of texts", self.refused(file="peers = [1]\n"))
         self.assertIn("is no address", self.refused(file='peers = ["nowhere"]\n'))
         self.assertIn("No such file", self.refused("-c", "/nonexistent/uring.toml"))

@@ -9,6 +9,7 @@ from __future__ import annotations
 import codecs
 import io
 import os
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import IO, TypeAlias
@@ -54,6 +55,8 @@ def expand(path: PathName) -> str:
     result begins with ``./~``.
     """
     name = os.fspath(path)
+    if sys.getfilesystemencoding() == "ascii":  # a path from a file can have other letters
+        name = os.fsdecode(name.encode("utf-8", "surrogateescape"))
     if not name.startswith("~"):
         return name
     try:

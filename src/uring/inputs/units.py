@@ -48,7 +48,8 @@ def parse_size(given: object, unit: str = "B") -> int:
     not become 0, which often means no limit.  Raises ValueError.
     """
     amount = _amount(given, unit, _BYTES, terms_max=1)
-    if amount is None or math.isinf(amount):
+    has_unit = isinstance(given, str) and given.rstrip()[-1:].isalpha()
+    if amount is None or math.isinf(amount) or not (has_unit or amount.is_integer()):
         raise _refusal(given, "size", "4096B, 512KiB, 64MiB or 1.5GB")
     return math.ceil(round(amount, 9 if amount < 1e6 else 3))  # 1.1kB is not 1101 bytes
 

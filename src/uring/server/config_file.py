@@ -6,20 +6,21 @@ as that of peers, are not merged.
 
 from __future__ import annotations
 
-import tomllib
 from collections.abc import Collection, Iterator, Mapping
 from enum import Enum, auto
-from pathlib import Path
 from typing import Any, TypeAlias
+
+from attrs import frozen
+
+from uring.inputs.addresses import split_list
+from uring.inputs.files import InputError
+from uring.inputs.names import PREFIX, quoted, suggestion
+from uring.inputs.toml_file import TomlFile
 
 _BOOLEANS = {
     **dict.fromkeys(("1", "true", "yes", "on"), True),
     **dict.fromkeys(("0", "false", "no", "off", ""), False),
 }
-
-
-class ConfigurationError(ValueError):
-    """The file or the environment has an invalid value."""
 
 
 class Kind(Enum):
@@ -32,65 +33,95 @@ Known: TypeAlias = Mapping[str, Kind]
 """All options, without dashes."""
 
 
-def words(
-    known: Known, given: Collection[str], environ: Mapping[str, str], file: Path | None
-) -> list[str]:
+@frozen
+class Argument:
+    """An option with its value, and the variable or the line of the file that has set it."""
+
+    name: str
+    value: str | None
+    source: str
+    line: int = 0
+
+    @property
+    def word(self) -> str:
+        return f"--{self.name}" if self.value is None else f"--{self.name}={self.value}"
+
+    def error(self, cause: str) -> InputError:
+        return InputError(self.source, cause, self.line)
+
+
+def arguments(
+    known: Known, given: Collection[str], environ: Mapping[str, str], file: str | None
+) -> list[Argument]:
     """Return the arguments for options that are not ``given`` on the command line.
 
-    Raises ConfigurationError.
+    Raises InputError.
     """
-    found = {} if file is None else _from_file(known, file)
+    found = {} if file is None else _from_file(known, TomlFile(file))
     found |= _from_environment(known, environ)
-    return [word for name, values in found.items() if name not in given for word in values]
+    return [each for name, values in found.items() if name not in given for each in values]
 
 
-def _from_environment(known: Known, environ: Mapping[str, str]) -> dict[str, list[str]]:
+def variables(known: Known) -> dict[str, str]:
+    """Return the option of each variable."""
+    return {
+        PREFIX + spelling.upper().replace("-", "_"): name
+        for spelling, name in _spellings(known).items()
+    }
+
+
+def _spellings(known: Known) -> dict[str, str]:
+    """Return the option of each name.  Lists also have a plural; the singular comes after it."""
+    plurals = {f"{name}s": name for name, kind in known.items() if kind is Kind.LIST}
+    return plurals | {name: name for name in known}
+
+
+def _from_environment(known: Known, environ: Mapping[str, str]) -> dict[str, list[Argument]]:
+    return {
+        name: list(_arguments(known[name], name, environ[variable], variable))
+        for variable, name in variables(known).items()
+        if variable in environ
+    }
+
+
+def _from_file(known: Known, file: TomlFile) -> dict[str, list[Argument]]:
     found = {}
-    for name, kind in known.items():
-        variable = f"URING_{name.upper().replace('-', '_')}"
-        if variable in environ:
-            value: Any = environ[variable]
-            if kind is Kind.LIST:
-                value = [each.strip() for each in value.split(",") if each.strip()]
-            found[name] = list(_arguments(known, name, value, variable))
+    spellings = _spellings(known)
+    for key, value in file.content.items():
+        name = spellings.get(key.replace("_", "-"))
+        if name is None and isinstance(value, Mapping):
+            raise file.error(key, f"unknown table {quoted(key)}; the only table is [limits]")
+        if name is None:
+            advice = suggestion(key, spellings) or '; "twist uring --help" lists the options'
+            raise file.error(key, f"unknown key {quoted(key)}{advice}")
+        if name == "limit" and isinstance(value, Mapping):
+            found[name] = list(_limits(spellings, file, key))
+        else:
+            found[name] = list(_arguments(known[name], name, value, file.name, file.line_of(key)))
     return found
 
 
-def _from_file(known: Known, path: Path) -> dict[str, list[str]]:
-    try:
-        with path.open("rb") as file:
-            content = tomllib.load(file)
-    except OSError as problem:
-        raise ConfigurationError(f"{path}: {problem.strerror}") from None
-    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as problem:
-        raise ConfigurationError(f"{path}: no valid TOML: {problem}") from None
-    found = {}
-    for key, value in content.items():
-        name = key.replace("_", "-")
-        if name not in known and known.get(name.removesuffix("s")) is Kind.LIST:
-            name = name.removesuffix("s")  # peers = [...]
-        if name not in known:
-            names = ", ".join(sorted(known))
-            raise ConfigurationError(f"{path}: unknown key {key!r}; known are {names}")
-        found[name] = list(_arguments(known, name, value, f"{path}: {key}"))
-    return found
+def _limits(options: Collection[str], file: TomlFile, table: str) -> Iterator[Argument]:
+    for key, value in file.content[table].items():
+        if key.replace("_", "-") in options:
+            raise file.error(key, f"move {key} above [{table}]: all lines below it are limits")
+        yield Argument("limit", f"{key}={value}", file.name, file.line_of(key))
 
 
-def _arguments(known: Known, name: str, value: Any, where: str) -> Iterator[str]:
-    if known[name] is Kind.FLAG:
-        is_on = _BOOLEANS.get(str(value).lower())
+def _arguments(kind: Kind, name: str, value: Any, source: str, line: int = 0) -> Iterator[Argument]:
+    if kind is Kind.FLAG:
+        is_on = _BOOLEANS.get(str(value).strip().lower())
         if is_on is None:
-            raise ConfigurationError(f"{where}: write true or false")
+            raise InputError(source, f"{name}: write true or false", line)
         if is_on:
-            yield f"--{name}"
-    elif known[name] is Kind.LIST:
-        if isinstance(value, Mapping):  # [limits]
-            value = [f"{key}={each}" for key, each in value.items()]
-        if not isinstance(value, list) or not all(isinstance(each, str) for each in value):
-            raise ConfigurationError(f'{where}: write a list of texts, such as ["a", "b"]')
-        for each in value:
-            yield f"--{name}={each}"
+            yield Argument(name, None, source, line)
+    elif kind is Kind.LIST:
+        texts = split_list(value) if isinstance(value, str) else value
+        if not isinstance(texts, list) or not all(isinstance(each, str) for each in texts):
+            raise InputError(source, f'{name}: write a list of texts, such as ["a", "b"]', line)
+        for each in texts:
+            yield Argument(name, each, source, line)
     elif isinstance(value, bool) or not isinstance(value, str | int):
-        raise ConfigurationError(f"{where}: write a text or a whole number")
+        raise InputError(source, f"{name}: write a text or a number", line)
     else:
-        yield f"--{name}={value}"
+        yield Argument(name, str(value), source, line)

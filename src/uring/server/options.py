@@ -6,7 +6,7 @@ import getopt
 import os
 import re
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -14,17 +14,17 @@ import attrs
 from attrs import field, frozen
 from twisted.python import usage
 
-from uring.peers.address import ENDPOINT_KINDS, WILDCARDS, parse
+from uring.inputs.addresses import split_list
+from uring.inputs.files import InputError
+from uring.inputs.names import quoted, unknown_variables
 from uring.ring.model import SIZE_MAX
-from uring.server.config_file import ConfigurationError, Kind, words
+from uring.server import option_values as values
+from uring.server.config_file import Argument, Kind, arguments
 from uring.server.limit_options import AllLimits
 from uring.server.start_command import start_command
 
 NODE_ID_MAX = 2**63 - 1
 """Many tools that show IDs know only signed 64-bit integers."""
-
-CLUSTER_NAME_MAX = 64
-"""Characters of a name that fits into a title."""
 
 MILLISECONDS_MAX = 3_600_000
 """One hour.  Longer times are probably in the wrong unit."""
@@ -36,6 +36,7 @@ _TCP_CLIENT = re.compile(r"tcp:(?:host=)?([^:=]+):(?:port=)?([0-9]+)")
 _FOR_NODES = ("bootstrap", "backup-dir", "peer-ca", "peer-secret-file")
 """Options that a process with --engine does not have."""
 _PEER_FILES = ("peer-ca", "peer-cert", "peer-key")
+_PATHS = (*_PEER_FILES, "client-ca", "peer-secret-file", "data-dir", "backup-dir")
 
 
 def _option(
@@ -139,41 +140,16 @@ _OPTIONS = {
 """The field of Settings -> name, short name, default, help, bounds."""
 
 
-def _integer(name: str, low: int, high: int) -> Callable[[str], int]:
-    """Return a converter of usage.Options for integers from ``low`` to ``high``."""
-
-    def convert(text: str) -> int:
-        if re.fullmatch(r"[0-9]{1,20}", text) and low <= int(text) <= high:
-            return int(text)
-        raise ValueError(f"write --{name}=N with N from {low} to {high}")
-
-    # usage.Options appends this to the message of the exception.
-    convert.coerceDoc = "It takes a whole number."  # type: ignore[attr-defined]
-    return convert
-
-
-def _check_address(option: str, text: str, example: str) -> None:
-    """Raise UsageError unless ``text`` is host:port or looks like an endpoint string."""
-    kind, _, rest = text.partition(":")
-    if kind in ENDPOINT_KINDS - {"host"} and rest:  # "host:..." is for clients only
-        return
-    try:
-        parse(text)
-    except ValueError:
-        raise usage.UsageError(
-            f"--{option}={text!r} is no address: write {example}, [::1]:8080, "
-            "or an endpoint string such as tcp:8080:interface=127.0.0.1"
-        ) from None
-
-
-def _check_reachable(option: str, text: str, example: str) -> None:
-    """Raise UsageError unless ``text`` is a host:port that other nodes can connect to."""
-    try:
-        host, port = parse(text)
-    except ValueError:
-        host, port = "", 0
-    if not port or host in ENDPOINT_KINDS | WILDCARDS:
-        raise usage.UsageError(f"--{option}={text!r} is no address of a node: write {example}")
+def _with_source(problem: str, configured: Sequence[Argument]) -> str:
+    """Return a message about an option, after the line or the variable that has set the option."""
+    for name in re.findall(r"--([a-z-]+)", problem.partition(": write")[0]):
+        found = [each for each in configured if each.name == name]
+        if len(found) > 1:  # a list, whose message repeats the wrong element
+            head = problem.partition(": ")[0]
+            found = [each for each in found if (each.value or "").partition("=")[0] in head]
+        if found:
+            return str(found[-1].error(problem))
+    return problem
 
 
 class Options(usage.Options):
@@ -196,7 +172,7 @@ class Options(usage.Options):
     ]
     optParameters = [
         *(
-            [name, short, default, text, *([_integer(name, **bounds)] if bounds else [])]
+            [name, short, default, text, *([values.integer(name, **bounds)] if bounds else [])]
             for name, short, default, text, bounds in _OPTIONS.values()
             if default is not False
         ),
@@ -206,7 +182,7 @@ class Options(usage.Options):
             None,
             20_000,
             "Connections of clients at the most",
-            _integer("max-connections", 1, 2**20),
+            values.integer("max-connections", 1, 2**20),
         ],
     ]
     longdesc = (
@@ -220,21 +196,26 @@ class Options(usage.Options):
         self["allow-hosts"] = []
         self["allow-origins"] = []
         self["limits"] = {}
+        self.warnings: list[str] = []
+        """What is probably a mistake, but does not prevent a start."""
 
     def parseOptions(self, options: Any = None) -> None:
         """Parse the options from the file, the environment and the command line, in this order."""
         given = list(sys.argv[1:] if options is None else options)
+        names = self.names_in(given)
+        file = names.get("config") or os.environ.get("URING_CONFIG") or None
         try:
-            names = self._names(given)
-            path = names.get("config") or os.environ.get("URING_CONFIG")
-            file = Path(path) if path else None
-            before = words(self._known(), names, os.environ, file)
-        except ConfigurationError as problem:
+            configured = arguments(self.configurable(), names, os.environ, file)
+        except InputError as problem:
             raise usage.UsageError(str(problem)) from None
-        self.words = [*before, *given]
-        super().parseOptions(self.words)
+        self.warnings += unknown_variables(os.environ).values()
+        self.words = [*(each.word for each in configured), *given]
+        try:
+            super().parseOptions(self.words)
+        except usage.UsageError as problem:
+            raise usage.UsageError(_with_source(str(problem), configured)) from None
 
-    def _names(self, given: list[str]) -> dict[str, str]:
+    def names_in(self, given: list[str]) -> dict[str, str]:
         """Return the options on the command line by their full names, with their last values."""
         try:
             pairs, _ = getopt.getopt(given, self.shortOpt, self.longOpt)
@@ -242,7 +223,7 @@ class Options(usage.Options):
             return {}  # super().parseOptions() will report it
         return {self.synonyms[word.lstrip("-")]: value for word, value in pairs}
 
-    def _known(self) -> dict[str, Kind]:
+    def configurable(self) -> dict[str, Kind]:
         """Return the options that can be set in the file and in the environment."""
         known = dict.fromkeys(("allow-host", "allow-origin", "limit", "peer"), Kind.LIST)
         known |= {str(each[0]): Kind.VALUE for each in self.optParameters}
@@ -264,7 +245,7 @@ class Options(usage.Options):
         name, separator, value = text.partition("=")
         if not separator:
             raise usage.UsageError(f"--limit={text!r}: write --limit NAME=VALUE")
-        self["limits"][name] = value
+        self["limits"][name.strip().replace("-", "_")] = value
 
     def opt_allow_host(self, name: str) -> None:
         """Another name under which clients may address this node; more than once for several."""
@@ -274,55 +255,54 @@ class Options(usage.Options):
             )
         self["allow-hosts"].append(name.lower().strip("[]"))
 
-    def opt_peer(self, address: str) -> None:
-        """Address of another node; may be given more than once."""
+    def opt_peer(self, addresses: str) -> None:
+        """Address of another node; may be given more than once, or with commas."""
+        for address in split_list(addresses) or [""]:
+            self._add_peer(address)
+
+    def _add_peer(self, address: str) -> None:
         if address.partition(":")[0] in ("ssl", "tls"):
             raise usage.UsageError(
                 f"--peer={address!r}: write HOST:PORT; TLS between nodes comes with --peer-ca"
             )
         if found := _TCP_CLIENT.fullmatch(address):
             address = f"{found[1]}:{found[2]}"
-        _check_reachable("peer", address, "127.0.0.1:8081 or another HOST:PORT")
+        address = values.reachable_address("peer", address, "127.0.0.1:8081 or another HOST:PORT")
         if address not in self["peers"]:
             self["peers"].append(address)
 
     opt_p = opt_peer
 
-    def parseArgs(self, *arguments: str) -> None:
+    def parseArgs(self, *words: str) -> None:
         """Refuse arguments that are not options."""
-        if arguments:
+        if words:
             raise usage.UsageError(
-                f"{arguments[0]!r} belongs to no option: write -p HOST:PORT for each peer"
+                f"{quoted(words[0])} belongs to no option: write -p HOST:PORT for each peer"
             )
 
     def postOptions(self) -> None:
         """Check the options together, and set :attr:`settings`."""
-        _check_address("endpoint", self["endpoint"], "127.0.0.1:8080")
-        if self["http"] is not None:
-            _check_address("http", self["http"], "127.0.0.1:9080")
-        if self["etcd"] is not None:
-            _check_address("etcd", self["etcd"], "127.0.0.1:2379")
+        for name, port in (("endpoint", 8080), ("http", 9080), ("etcd", 2379)):
+            if self[name] is not None:
+                self[name] = values.listening_address(name, self[name], f"127.0.0.1:{port}")
         if self["advertise"] is not None:
-            _check_reachable("advertise", self["advertise"], "HOST:PORT, such as 192.0.2.7:8080")
+            example = "HOST:PORT, such as 192.0.2.7:8080"
+            self["advertise"] = values.reachable_address("advertise", self["advertise"], example)
         if self["engine"] is not None:
             self._check_engine(self["engine"])
         self._check_numbers()
         self._check_files()
-        if len(self["cluster-name"]) > CLUSTER_NAME_MAX or not self["cluster-name"].isprintable():
-            raise usage.UsageError(
-                f"--cluster-name is too long or not printable: write at most {CLUSTER_NAME_MAX} "
-                "letters, for example --cluster-name='Orders, production'"
-            )
+        self["cluster-name"] = values.cluster_name(self["cluster-name"])
         try:
             limits = AllLimits.of({"connections": str(self["max-connections"]), **self["limits"]})
         except ValueError as problem:
             raise usage.UsageError(str(problem)) from None
-        values: dict[str, Any] = {
+        fields: dict[str, Any] = {
             each: bool(self[name]) if default is False else self[name]
             for each, (name, _, default, *_) in _OPTIONS.items()
         }
         self.settings = Settings(
-            **values,
+            **fields,
             json_logs=False if self["no-json"] else True if self["json"] else None,
             peers=tuple(self["peers"]),
             allow_hosts=tuple(self["allow-hosts"]),
@@ -363,9 +343,15 @@ class Options(usage.Options):
             )
 
     def _check_files(self) -> None:
-        for name in (*_PEER_FILES, "client-ca", "peer-secret-file", "data-dir", "backup-dir"):
-            if self[name] == "":
-                raise usage.UsageError(f"--{name} is empty: write a path")
+        for name in _PATHS:
+            if (given := self[name]) is not None:
+                self[name] = values.path(name, given)
+                if given.startswith("~") and self[name].startswith("./~"):
+                    self.warnings.append(
+                        f"--{name}={given} stays in a folder that is literally named ~, where an "
+                        f"earlier release kept it: stop the node and move {Path(given).absolute()} "
+                        f"to {os.path.expanduser(given)}"
+                    )
         missing = [f"--{name}" for name in _PEER_FILES if self[name] is None]
         if 0 < len(missing) < len(_PEER_FILES):
             raise usage.UsageError(
@@ -373,8 +359,8 @@ class Options(usage.Options):
             )
         self["data-dir"] = self["data-dir"] or f"./raft-leveldb-{self['id']}"
         if self["backup-dir"] is not None:
-            data = Path(self["data-dir"]).resolve()
-            if Path(self["backup-dir"]).resolve().is_relative_to(data):
+            data = os.path.realpath(self["data-dir"])
+            if Path(os.path.realpath(self["backup-dir"])).is_relative_to(data):
                 raise usage.UsageError(
                     f"--backup-dir={self['backup-dir']!r} lies in --data-dir, and would be lost "
                     "with it: write a directory outside, on another disk if there is one"

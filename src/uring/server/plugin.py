@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import io
+import os
 import sys
+from typing import Any
 
 from attrs import asdict
 from twisted.application.service import IService
+from twisted.python.usage import UsageError
 
+from uring.inputs.escaping import one_line
 from uring.server import options as of_a_node
 
 __all__ = ["Options", "makeService"]
@@ -15,14 +20,30 @@ __all__ = ["Options", "makeService"]
 class Options(of_a_node.Options):
     """The command line of ``twist uring`` and ``twistd -n uring``."""
 
+    def parseOptions(self, options: Any = None) -> None:
+        """Report an error in one line.  twist and twistd would bury it in their whole help."""
+        try:
+            super().parseOptions(options)
+        except UsageError as problem:
+            if self.parent is None:  # not run by twist or twistd
+                raise
+            print(f"uring: {one_line(str(problem))}", file=sys.stderr)
+            is_twist = type(self.parent).__name__ == "TwistOptions"
+            is_check = "check-config" in self.names_in(list(options or ()))
+            raise SystemExit(os.EX_USAGE if is_twist and not is_check else 1) from None
+
     def postOptions(self) -> None:
         """With --check-config, check whether a node would start, and exit."""
         super().postOptions()
+        for text in self.warnings:
+            print(f"uring: warning: {one_line(text)}", file=sys.stderr)
         if self["check-config"]:
             from twisted.internet import reactor
 
             from uring.server.startup_checks import backup_problem, problems
 
+            if isinstance(sys.stdout, io.TextIOWrapper):  # the locale may be ASCII
+                sys.stdout.reconfigure(errors="backslashreplace")
             for name, value in asdict(self.settings, recurse=False).items():
                 print(f"{name} = {value!r}")
             warning = backup_problem(self.settings)
@@ -30,7 +51,7 @@ class Options(of_a_node.Options):
                 print(f"uring: warning: no backups can be made: {warning}", file=sys.stderr)
             found = problems(self.settings, reactor)
             for problem in found:
-                print(f"uring: {problem}", file=sys.stderr)
+                print(f"uring: {one_line(problem)}", file=sys.stderr)
             raise SystemExit(1 if found else 0)
 
 

@@ -1,0 +1,55 @@
+"""Finds misspelt names: of variables in the environment, and of keys and fields in files."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable
+
+PREFIX = "URING_"
+_OF_CLIENTS = "CA CERT ENDPOINTS KEY OUTPUT PATIENCE TIMEOUT TOKEN TOKEN_FILE"
+_OF_NODES = """
+    ADVERTISE ALLOW_HOST ALLOW_HOSTS ALLOW_ORIGIN ALLOW_ORIGINS BACKUP_DIR BACKUP_INTERVAL_S
+    BACKUP_KEEP BOOTSTRAP CACHE_MB CLIENT_CA CLUSTER_NAME CONFIG DATA_DIR DISK_RESERVE_MB
+    ELECTION_MS ENDPOINT ENGINE ETCD HEALTH HEARTBEAT_MS HISTORY_BYTES HISTORY_ENTRIES HTTP ID
+    INSECURE JOURNAL_MB JSON LIMIT LIMITS MAX_CONNECTIONS NO_JSON PEER PEERS PEER_CA PEER_CERT
+    PEER_KEY PEER_SECRET PEER_SECRET_FILE QUOTA_MB REQUEST_TIMEOUT_MS RING_SIZE SNAPSHOT_BYTES
+    SNAPSHOT_ENTRIES TRAILING_ENTRIES
+"""
+"""A copy of the options of a node: the command line would start slowly if it loaded them."""
+_FOR_CHILDREN = "ATTEMPT DUE LOCK_KEY LOCK_TOKEN PARTITIONS WITNESS"
+"""Commands such as ``uring lock`` set these for the programs that they run."""
+VARIABLES = frozenset(
+    PREFIX + name for name in f"{_OF_CLIENTS} {_OF_NODES} {_FOR_CHILDREN}".split()
+)
+"""All variables.  A node and a client often share an environment, so each accepts the other's."""
+_OF_KUBERNETES = re.compile(r"URING_(\w+_)?(SERVICE_(HOST|PORT\w*)|PORT(_\d+_\w+)?)")
+"""Kubernetes sets these in every pod if the name of a service begins with "uring"."""
+_SHOWN_MAX = 60
+
+
+def unknown_variables(names: Iterable[str]) -> dict[str, str]:
+    """Return a warning for each ``URING_`` variable that has no effect, without its value."""
+    return {
+        name: f"the variable {quoted(name)} is unknown, and ignored{suggestion(name, VARIABLES)}"
+        for name in sorted(names)
+        if name.upper().startswith(PREFIX)
+        and name not in VARIABLES
+        and not _OF_KUBERNETES.fullmatch(name)
+    }
+
+
+def suggestion(name: str, known: Collection[str]) -> str:
+    """Return the end of a message that names the known name closest to ``name``, if one is."""
+    from difflib import get_close_matches
+
+    def plain(text: str) -> str:
+        return text.upper().removeprefix(PREFIX).replace("-", "_")[:_SHOWN_MAX]
+
+    by_plain = {plain(each): each for each in known}
+    close = get_close_matches(plain(name), by_plain, n=1)
+    return f"; did you mean {by_plain[close[0]]!r}?" if close else ""
+
+
+def quoted(text: str) -> str:
+    """Return a user's text for a message: in quotes, escaped, and short."""
+    return repr(text) if len(text) <= _SHOWN_MAX else f"{text[:_SHOWN_MAX]!r}..."

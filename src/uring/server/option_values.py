@@ -1,0 +1,114 @@
+"""Converts and checks the value of one option of a node.
+
+Each error is a UsageError that begins with the option, and says what to write.
+"""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Callable
+from contextlib import suppress
+
+from twisted.python.usage import UsageError
+
+from uring.inputs.addresses import without_scheme
+from uring.inputs.files import expand
+from uring.inputs.names import quoted
+from uring.inputs.units import parse_duration, parse_size
+from uring.peers.address import ENDPOINT_KINDS, WILDCARDS, parse
+
+CLUSTER_NAME_MAX = 64
+"""Characters of a name that fits into a title."""
+
+_NOT_PRINTABLE = frozenset({"Cc", "Cs", "Zl", "Zp"})
+"""Control characters, bytes that are not UTF-8, and line breaks."""
+_DURATION = ("a duration such as 500ms, 30s or 1h", parse_duration)
+_SIZE = ("a size such as 64MiB or 2GB", parse_size)
+_UNITS: dict[str, tuple[str, str, Callable[[str, str], float]]] = {
+    "ms": ("ms", *_DURATION),
+    "s": ("s", *_DURATION),
+    "mb": ("MiB", *_SIZE),
+    "bytes": ("bytes", *_SIZE),
+}
+"""By the last word of an option's name: its unit, what else it takes, and the parser of that."""
+
+
+def integer(name: str, low: int, high: int) -> Callable[[str], int]:
+    """Return a converter of usage.Options for integers from ``low`` to ``high``.
+
+    If the name of the option ends with a unit, its value can have any other unit of this kind.
+    """
+    unit, other, parse_amount = _UNITS.get(name.rpartition("-")[2], ("", "", None))
+
+    def convert(text: str) -> int:
+        amount: float | None = None
+        if re.fullmatch(r"[0-9]{1,20}", text.strip()):
+            amount = int(text)
+        elif parse_amount is not None:
+            with suppress(ValueError):
+                amount = round(parse_amount(text, unit), 6)  # 1.1s is 1100.0000000000002 ms
+        if amount is not None and low <= amount <= high and amount == int(amount):
+            return int(amount)
+        more = f" {unit}, or {other}" if unit else ""
+        raise UsageError(
+            f"--{name}={quoted(text)}: write --{name}=N with N from {low} to {high}{more}"
+        )
+
+    # The help of the option ends with this.
+    convert.coerceDoc = f"Or {other}." if unit else ""  # type: ignore[attr-defined]
+    return convert
+
+
+def listening_address(option: str, text: str, example: str) -> str:
+    """Return host:port, or what looks like an endpoint string."""
+    kind, _, rest = text.partition(":")
+    if kind in ENDPOINT_KINDS - {"host"} and rest:  # "host:..." is for clients only
+        return text
+    if kind.lower() == "https" and rest.startswith("//"):
+        raise UsageError(
+            f"--{option}={quoted(text)} names no certificate: write "
+            "ssl:PORT:interface=ADDRESS:privateKey=FILE:certKey=FILE"
+        )
+    try:
+        parse(without_scheme(text))
+    except ValueError:
+        raise UsageError(
+            f"--{option}={quoted(text)} is no address: write {example}, [::1]:8080, "
+            "or an endpoint string such as tcp:8080:interface=127.0.0.1"
+        ) from None
+    return without_scheme(text)
+
+
+def reachable_address(option: str, text: str, example: str) -> str:
+    """Return a host:port that other nodes can connect to."""
+    try:
+        host, port = parse(without_scheme(text))
+    except ValueError:
+        host, port = "", 0
+    if not port or host in ENDPOINT_KINDS | WILDCARDS:
+        raise UsageError(f"--{option}={quoted(text)} is no address of a node: write {example}")
+    return without_scheme(text)
+
+
+def path(option: str, text: str) -> str:
+    """Return a path in which ``~`` is expanded."""
+    if not text:
+        raise UsageError(f"--{option} is empty: write a path")
+    if "\0" in text:
+        raise UsageError(f"--{option} has a null character: write a path")
+    return expand(text)
+
+
+def cluster_name(text: str) -> str:
+    """Return a name that fits into one line of a title."""
+    with suppress(UnicodeError):  # in an ASCII locale, Python does not decode its arguments
+        text = text.encode("utf-8", "surrogateescape").decode()
+    categories = set(map(unicodedata.category, text))
+    reverses = any(unicodedata.bidirectional(each) in ("LRO", "RLO") for each in text)
+    if len(text) > CLUSTER_NAME_MAX or categories & _NOT_PRINTABLE or reverses:
+        raise UsageError(
+            f"--cluster-name is too long or not printable: write at most {CLUSTER_NAME_MAX} "
+            "letters, for example --cluster-name='Orders, production'"
+        )
+    return text
