@@ -14,9 +14,12 @@ from __future__ import annotations
 import hashlib
 import hmac
 import os
+from contextlib import suppress
 from typing import Literal
 
 from attrs import field, frozen
+
+from uring.inputs.files import InputError, decode
 
 NONCE_BYTES = 32
 SECRET_BYTES_MIN = 16
@@ -29,6 +32,18 @@ class Secret:
     """The secret that all nodes of a cluster share.  Raises ValueError if it is too short."""
 
     _key: bytes = field(repr=False)
+    _earlier: Secret | None = None
+    """The secret that releases up to 0.2 took from the same file, if it is another one."""
+    _refused_at: set[str] = field(factory=set, init=False, eq=False)
+    """The addresses at which the next attempt uses the earlier secret."""
+
+    @classmethod
+    def in_file(cls, content: bytes) -> Secret:
+        """Return the secret in a file, which is a text in any usual form, or random bytes."""
+        key = raw = content.strip()
+        with suppress(InputError):
+            key = decode(content, "").encode().strip()
+        return cls(raw) if key == raw or len(key) < SECRET_BYTES_MIN else cls(key, cls(raw))
 
     def __attrs_post_init__(self) -> None:
         if len(self._key) < SECRET_BYTES_MIN:
@@ -36,6 +51,14 @@ class Secret:
                 f"the secret of the peers has {len(self._key)} bytes; at least {SECRET_BYTES_MIN} "
                 "are needed, for example those of: openssl rand -base64 32"
             )
+
+    def for_dialling(self, address: str) -> Secret:
+        """Return the secret to try at ``address``, where an earlier release may run."""
+        return self._earlier if self._earlier and address in self._refused_at else self
+
+    def refused_at(self, address: str) -> None:
+        """Let the next attempt at ``address`` use the other secret."""
+        self._refused_at.symmetric_difference_update({address})
 
     def nonce(self) -> bytes:
         return os.urandom(NONCE_BYTES)
@@ -45,6 +68,12 @@ class Secret:
         hellos = hashlib.sha256(dialled).digest() + hashlib.sha256(accepted).digest()
         return hmac.digest(self._key, b"uring/1 " + side.encode() + b"\0" + hellos, "sha256")
 
+    def proven_by(self, proof: bytes, side: Side, dialled: bytes, accepted: bytes) -> Secret | None:
+        """Return the secret that was used for a proof, this one or the earlier one; else None."""
+        if hmac.compare_digest(proof, self.prove(side, dialled, accepted)):
+            return self
+        return self._earlier and self._earlier.proven_by(proof, side, dialled, accepted)
+
     def is_proof(self, proof: bytes, side: Side, dialled: bytes, accepted: bytes) -> bool:
         """Check a proof in constant time."""
-        return hmac.compare_digest(proof, self.prove(side, dialled, accepted))
+        return self.proven_by(proof, side, dialled, accepted) is not None
