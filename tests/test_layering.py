@@ -42,7 +42,7 @@ PACKAGES: dict[str, str] = {
         ring watch""",
     "server": """api auth diagnosis engine errors etcd_engine format1 inputs keyspace net node
         partitions peers raft recipes ring store""",
-    "cli": """client diagnosis errors etcd_engine.address inputs node.backup
+    "cli": """client diagnosis errors etcd_engine.address inputs keyspace.limits node.backup
         node.monitoring.disk_probe peers.address recipes server store""",
     "testing": "engine errors server",
     "pytest_plugin": "client errors testing",

@@ -49,18 +49,19 @@ class UseTests(SynchronousTestCase):
         self.assertIn("host:port", self.refused("get", "a", env={"URING_ENDPOINTS": "nowhere"}))
 
     def test_bad_use(self) -> None:
-        """Unknown commands, missing arguments, and wrong numbers print the usage."""
+        """Unknown commands and missing arguments print the usage, and wrong values one line."""
+        for words in (("fetch",), ("get",), ("put", "a")):
+            self.assertIn("Usage", self.refused(*words), words)
         for words in (
-            ("fetch",),
-            ("get",),
-            ("put", "a"),
             ("-o", "xml", "get", "a"),
             ("--timeout", "0", "get", "a"),
             ("members", "add", "0"),
             ("members", "add", "x"),
             ("ring", "size", "16777217"),
+            ("incident", "--last", "2d"),
+            ("put", "a", "b", "--ttl", "1M"),
         ):
-            self.assertIn("Usage", self.refused(*words), words)
+            self.assertRegex(self.refused(*words), r"\Auring: Invalid value for .*\n\Z")
 
     def test_not_utf8(self) -> None:
         """Keys that are not UTF-8 are refused, and so are such values where JSON contains them."""
@@ -96,7 +97,7 @@ class UseTests(SynchronousTestCase):
             output = CliRunner().invoke(main, ["completion", shell]).output
             self.assertIn("_URING_COMPLETE", output)
         found = main.shell_complete(click.Context(main), "l")
-        self.assertEqual([each.value for each in found], ["list", "lock", "lease"])
+        self.assertEqual([each.value for each in found], ["list", "lock", "locks", "lease"])
 
     def test_files(self) -> None:
         """The folder that is printed has the files that the help names."""

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import io
 import json
 
 from tests.client.test_partition_registration import RegistrationTestCase
 from tests.client.test_partitions import TTL
-from uring.cli.import_export import Export, Import, parse_records
-from uring.cli.run import Stop
+from uring.cli.import_export import Export
+from uring.cli.importing import Import
+from uring.cli.records import read_records
 
 
 class TransferTests(RegistrationTestCase):
@@ -24,7 +26,7 @@ class TransferTests(RegistrationTestCase):
 
     def import_(self, records, includes_running=False):
         importing = Import(self.client, includes_running)
-        self.done(importing.run(parse_records(json.dumps(each).encode() for each in records)))
+        self.done(importing.run(read_records(io.BytesIO(json.dumps(records).encode()))))
         return importing.stored, importing.left_out
 
     def lease(self, ttl=60.0):
@@ -79,7 +81,3 @@ class TransferTests(RegistrationTestCase):
         self.keeper.stop()  # which would assign the partitions anew
         self.assertEqual(self.import_(records, includes_running=True), (7, 0))
         self.assertEqual(self.keys(), [each["key"] for each in records])
-
-    def test_invalid(self):
-        line = b'{"key": "a", "value": "", "running": "no"}'
-        self.assertIn("line 1", self.assertRaises(Stop, list, parse_records([line])).message)

@@ -6,7 +6,6 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.cli.incident.command import parse_duration
 from uring.cli.incident.formats import page, text
 from uring.cli.incident.report import Event, Report, Source, Span, merge, spans
 from uring.diagnosis.findings import Finding, Kind
@@ -124,13 +123,3 @@ class ReportTests(SynchronousTestCase):
         shown = self.report(told(2, 120.0, "silent", 3)).json()
         self.assertEqual([each["time"] for each in shown["events"]], [120.0])
         self.assertEqual([each["answered"] for each in shown["nodes"]], [True] * 3)
-
-
-class DurationTests(SynchronousTestCase):
-    def test_durations(self) -> None:
-        """Times are written as people say them; nodes remember a day."""
-        for written, seconds in (("90s", 90), ("30m", 1800), ("30 min", 1800), ("1h", 3600)):
-            self.assertEqual(parse_duration(written), seconds)
-        for wrong in ("", "1", "0s", "-1h", "2d", "1 week"):
-            error = self.assertRaises(ValueError, parse_duration, wrong)
-            self.assertIn("write 90s, 30m or 1h", str(error))

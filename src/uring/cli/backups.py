@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -13,10 +12,13 @@ import click
 
 from uring.cli import exit_codes
 from uring.cli.doctor.probe import probe_all
-from uring.cli.run import Settings, Stop, progress_bar, show, with_client
+from uring.cli.parameters import UserPath
+from uring.cli.progress import progress_bar
+from uring.cli.run import Settings, Stop, show, with_client
 from uring.client import Client
 from uring.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.errors import Conflict, NotSupported, Unauthorized, Unavailable, UringError
+from uring.inputs.addresses import without_scheme
 from uring.node.backup.backup_file import MAGIC, BackupDamaged, Manifest
 from uring.node.backup.directory import Draft
 from uring.server import restore as restoring
@@ -44,7 +46,7 @@ def _file_errors(path: Path) -> Iterator[None]:
 
 
 @click.command()
-@click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
+@click.argument("file", type=UserPath(dir_okay=False, path_type=Path))
 @click.option("--force", is_flag=True, help="Replace FILE whatever it holds.")
 @with_client
 async def backup(client: Client, settings: Settings, file: Path, force: bool) -> None:
@@ -62,7 +64,8 @@ async def backup(client: Client, settings: Settings, file: Path, force: bool) ->
             draft = Draft.beside(target)
             try:
                 async with settings.client(endpoint, retry=False) as node:
-                    await node.backup(draft.file, size_counter(target.parent))
+                    with progress_bar("receiving", None, "bytes") as advance:
+                        await node.backup(draft.file, size_counter(target.parent, advance))
                 manifest = draft.verified()
                 _check(manifest, before)
                 draft.keep_as(target)
@@ -131,31 +134,26 @@ def _check(manifest: Manifest, before: Manifest | None) -> None:
         )
 
 
-def size_counter(directory: Path) -> Callable[[int], None]:
-    """Return a function that adds up sizes, and shows the sum on a terminal.
-
-    It raises OSError if the disk of ``directory`` is nearly full.
-    """
-    total = 0
+def size_counter(
+    directory: Path, advance: Callable[[int], None] = lambda size: None
+) -> Callable[[int], None]:
+    """Return a function that passes on sizes, and raises OSError if the disk is nearly full."""
 
     def add(size: int) -> None:
-        nonlocal total
         if shutil.disk_usage(directory).free < RESERVE:
             raise OSError(f"less than {RESERVE // MIB} MiB are free; use another disk")
-        before, total = total, total + size
-        if total // MIB > before // MIB and sys.stderr.isatty():
-            click.echo(f"\r{total // MIB} MiB ", nl=False, err=True)
+        advance(size)
 
     return add
 
 
 @click.command()
-@click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@click.argument("file", type=UserPath(exists=True, dir_okay=False, path_type=Path))
 @click.option("--id", "node_id", type=click.IntRange(1, 2**63 - 1), help="ID of the new node.")
 @click.option("--advertise", metavar="HOST:PORT", help="Address of the new node.")
 @click.option(
     "--data-dir",
-    type=click.Path(path_type=Path),
+    type=UserPath(path_type=Path),
     help="A new directory.  [default: raft-leveldb-<id>]",
 )
 @click.option("--check", is_flag=True, help="Only check that the backup is complete and undamaged.")
@@ -176,8 +174,9 @@ def restore(
             raise click.UsageError("name the new node: --id 1 --advertise HOST:PORT")
         else:
             directory = data_dir or Path(f"raft-leveldb-{node_id}")
-            with progress_bar("restoring", file.stat().st_size) as progress:
-                manifest = restoring.restore_file(file, directory, node_id, advertise, progress)
+            address = without_scheme(advertise)
+            with progress_bar("restoring", file.stat().st_size, "bytes") as progress:
+                manifest = restoring.restore_file(file, directory, node_id, address, progress)
             if time.time() < manifest.taken - CLOCK_SECONDS:
                 click.echo(WRONG_CLOCK, err=True)
             done = f"{directory}: restored from a backup of cluster"

@@ -10,7 +10,9 @@ import click
 from uring.cli import exit_codes
 from uring.cli.bench_load import PERCENTILES, PROGRESS_STEPS, Load
 from uring.cli.keys import remove_all
-from uring.cli.run import Settings, Stop, fields, in_reactor, progress_bar, show_json, show_table
+from uring.cli.parameters import Duration, Size
+from uring.cli.progress import progress_bar
+from uring.cli.run import Settings, Stop, fields, in_reactor, show_json, show_table
 from uring.client import Client
 from uring.errors import UringError
 
@@ -24,7 +26,7 @@ PREFIX = "uring-bench/"
     help="Requests under way for each client.",
 )  # fmt: skip
 @click.option(
-    "--size", type=click.IntRange(0, 2**20), default=100, show_default=True,
+    "--size", type=Size(2**20), default=100, show_default=True,
     help="Bytes of a value.",
 )  # fmt: skip
 @click.option(
@@ -33,9 +35,7 @@ PREFIX = "uring-bench/"
 )  # fmt: skip
 @click.option("--keys", type=click.IntRange(1, 10**6), default=1000, show_default=True)
 @click.option("--count", type=click.IntRange(1, 10**9), help="End after so many requests,")
-@click.option(
-    "--seconds", type=click.FloatRange(0.1, 3600), help="or after so long.  [default: 10]"
-)
+@click.option("--seconds", type=Duration(0.1, 3600), help="or after so long.  [default: 10s]")
 @click.option(
     "--prefix", default=PREFIX, show_default=True,
     help="Keys begin with this and a name that nobody has used.",

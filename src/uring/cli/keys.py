@@ -3,24 +3,32 @@
 from __future__ import annotations
 
 import os
-import sys
-from typing import Any
+from typing import IO, Any
 
 import click
-import msgspec
 
 from uring.cli import exit_codes
-from uring.cli.run import Settings, Stop, show, show_json, show_table, with_blocking_client
-from uring.client.keyspace import Item, Value, to_json
+from uring.cli.json_input import read_document
+from uring.cli.parameters import Duration, UserFile, name_of
+from uring.cli.run import (
+    Settings,
+    Stop,
+    show,
+    show_json,
+    show_table,
+    show_text,
+    with_blocking_client,
+)
+from uring.client.arguments import TTL_SECONDS_MAX, TTL_SECONDS_MIN
+from uring.client.keyspace import Item, to_json
 from uring.client.rest import RestClient
-from uring.errors import UringError
+from uring.errors import BadRequest, UringError
+from uring.inputs.files import InputError, read_limited
+from uring.inputs.names import quoted, suggestion
+from uring.keyspace.limits import VALUE_BYTES_MAX
 
 _PAGE = 1000
-
-
-def _show_value(value: Value) -> None:
-    """Print a value; bytes that are not text are printed unchanged."""
-    click.echo(value, nl=isinstance(value, str))
+_PARTS = ("compare", "then", "else")
 
 
 def _to_json(item: Item) -> dict[str, Any]:
@@ -60,7 +68,7 @@ async def get(client: RestClient, settings: Settings, key: str, stale: bool, rev
     item = await client.look(key, stale=stale, revision=revision)
     if item is None:
         raise Stop(exit_codes.NOT_FOUND, f"there is no key {key!r}")
-    show_json(_to_json(item)) if settings.json else _show_value(item.value)
+    show_json(_to_json(item)) if settings.json else show_text(item.value)
 
 
 @click.command()
@@ -68,9 +76,8 @@ async def get(client: RestClient, settings: Settings, key: str, stale: bool, rev
 @click.argument("value")
 @click.option(
     "--ttl",
-    type=click.FloatRange(1, 30 * 24 * 3600),
-    metavar="SECONDS",
-    help="Delete the key after this time.",
+    type=Duration(TTL_SECONDS_MIN, TTL_SECONDS_MAX),
+    help="Delete the key after this time, such as 90 (seconds), 5m or 7d.",
 )
 @click.option(
     "--lease", type=click.IntRange(1), metavar="ID", help="Delete the key when this lease ends."
@@ -93,7 +100,11 @@ async def put(
         raise click.UsageError("--if-revision and --if-absent exclude each other")
     if ttl is not None and lease is not None:
         raise click.UsageError("--ttl and --lease exclude each other")
-    data = sys.stdin.buffer.read() if value == "-" else os.fsencode(value)
+    if value == "-":
+        pipe = UserFile("rb").convert("-", None, None)
+        data = read_limited(pipe, "the value in the standard input", VALUE_BYTES_MAX)
+    else:
+        data = os.fsencode(value)
     attached = lease or 0 if ttl is None else await client.grant(ttl)
     try:
         revision = await client.store(
@@ -126,7 +137,7 @@ async def delete(
     old = await client.remove(key, revision=if_revision)
     if old is None:
         raise Stop(exit_codes.NOT_FOUND, f"there is no key {key!r}")
-    show_json({"key": key, "value": to_json(old)}) if settings.json else _show_value(old)
+    show_json({"key": key, "value": to_json(old)}) if settings.json else show_text(old)
 
 
 async def remove_all(client: RestClient, prefix: str) -> int:
@@ -172,7 +183,7 @@ async def list_(
         if settings.json:
             show_json({"key": item.key} if keys else _to_json(item))
         elif keys:
-            click.echo(item.key)
+            show_text(item.key)
         else:
             value = item.value if isinstance(item.value, str) else repr(item.value)
             rows.append((item.key, item.revision, item.lease or None, value))
@@ -180,23 +191,36 @@ async def list_(
         show_table(rows, "key", "revision", "lease", "value")
 
 
+def _parts(body: Any, name: str) -> list[Any]:
+    """Return the three lists of a transaction."""
+    if not isinstance(body, dict):
+        raise InputError(name, 'this is not a transaction, which has the form {"then": [...]}')
+    for field, part in body.items():
+        # A warning is not enough: without a misspelt "compare", the operations would always run.
+        if field not in _PARTS:
+            raise InputError(
+                name, f"a transaction has no {quoted(field)}{suggestion(field, _PARTS)}"
+            )
+        if not isinstance(part, list):
+            raise InputError(name, f"{field!r} must be a list in [ ], also for one element")
+    return [body.get(field, []) for field in _PARTS]
+
+
 @click.command()
-@click.argument("transaction", type=click.File("rb"), default="-")
+@click.argument("transaction", type=UserFile("rb"), default="-")
 @with_blocking_client
-async def txn(client: RestClient, settings: Settings, transaction: Any) -> None:
+async def txn(client: RestClient, settings: Settings, transaction: IO[bytes]) -> None:
     """Run the TRANSACTION in a file, or from the standard input, and print the result as JSON.
 
     The format is that of POST /txn: {"compare": [...], "then": [...], "else": [...]}.  If the
     comparisons did not hold, the exit code is 3.
     """
+    name = name_of(transaction)
+    parts = _parts(read_document(transaction, name), name)
     try:
-        body = msgspec.json.decode(transaction.read())
-        parts = [body.pop(name, []) for name in ("compare", "then", "else")]
-    except (msgspec.DecodeError, AttributeError, TypeError) as problem:
-        raise Stop(exit_codes.BAD_USE, f"this is not a transaction: {problem}") from None
-    if body:
-        raise Stop(exit_codes.BAD_USE, f"a transaction has no {', '.join(body)}")
-    done = await client.txn(*parts)
+        done = await client.txn(*parts)
+    except BadRequest as error:
+        raise InputError(name, str(error)) from None
     results = [None if item is None else _to_json(item) for item in done.results]
     show_json({"succeeded": done.succeeded, "revision": done.revision, "results": results})
     if not done.succeeded:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
 from functools import cache
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
@@ -10,8 +11,17 @@ from typing import TYPE_CHECKING, Any
 import click
 
 import uring
-from uring.cli import exit_codes
-from uring.cli.settings import OPTIONS, Settings, accept_everywhere
+from uring.cli import exit_codes, settings_file
+from uring.cli.progress import warn
+from uring.cli.settings import (
+    OPTIONS,
+    Settings,
+    accept_everywhere,
+    keys_of_settings_file,
+    short_errors,
+)
+from uring.inputs.files import InputError
+from uring.inputs.names import PREFIX, unknown_variables
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -73,10 +83,26 @@ def _load(name: str) -> click.Command:
 class Commands(click.Group):
     """Imports a command only when it is needed: some of them need Twisted, and some the store."""
 
-    def make_context(self, *args: Any, **extra: Any) -> click.Context:
-        """Take defaults from the configuration file."""
-        more = {"default_map": _configured(), "obj": Settings(), **extra}
-        return super().make_context(*args, **more)
+    def make_context(
+        self, info_name: str | None, args: list[str], parent: Any = None, **extra: Any
+    ) -> click.Context:
+        """Take defaults from the settings file."""
+        with short_errors():
+            try:
+                defaults = settings_file.read(keys_of_settings_file())
+            except InputError as problem:
+                if args not in (["--help"], ["-h"], ["--version"]):
+                    raise
+                warn(str(problem))
+                defaults = {}
+            values = {name: default.value for name, default in defaults.items()}
+            more = {"default_map": values, "obj": Settings(defaults=defaults), **extra}
+            return super().make_context(info_name, args, parent, **more)
+
+    def invoke(self, context: click.Context) -> Any:
+        _warn_of_unknown_variables()
+        with short_errors():
+            return super().invoke(context)
 
     def list_commands(self, context: click.Context) -> list[str]:
         return list(_ALL)
@@ -106,26 +132,18 @@ class Commands(click.Group):
         return [*found, *click.Command.shell_complete(self, context, incomplete)]
 
 
-def _configured() -> dict[str, Any]:
-    """Return the options in the configuration file, if there is one."""
-    home = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")
-    path = os.path.join(home, "uring", "config.toml")
-    if not os.path.exists(path):
-        return {}
-    import tomllib
+def _warn_of_unknown_variables() -> None:
+    for variable, warning in unknown_variables(os.environ).items():
+        # click gives each option of a command a variable, such as URING_PUT_TTL.
+        name = variable.removeprefix(PREFIX).partition("_")[0].lower()
+        if name not in _ALL or variable not in _variables(_load(name), PREFIX + name):
+            warn(warning)
 
-    known = [option.name for option in OPTIONS if option.name and not option.is_flag]
-    try:
-        with open(path, "rb") as file:
-            found = {name.replace("-", "_"): value for name, value in tomllib.load(file).items()}
-    except (OSError, ValueError) as problem:
-        raise click.UsageError(f"{path} cannot be read: {problem}") from None
-    for name, value in found.items():
-        if name not in known:
-            raise click.UsageError(f"{path}: there is no option {name!r}; use {', '.join(known)}")
-        if isinstance(value, list):
-            found[name] = ",".join(map(str, value))
-    return found
+
+def _variables(command: click.Command, prefix: str) -> Iterator[str]:
+    yield from (f"{prefix}_{each.name}".upper().replace("-", "_") for each in command.params)
+    for name, subcommand in getattr(command, "commands", {}).items():
+        yield from _variables(subcommand, f"{prefix}_{name}")
 
 
 @click.command(

@@ -18,6 +18,7 @@ from uring.cli.run import (
 from uring.client import Client
 from uring.client.rest import RestClient
 from uring.diagnosis.cluster_view import Cluster, ClusterView, Outcome
+from uring.inputs.addresses import without_scheme
 
 _node_id = click.argument("node_id", metavar="ID", type=click.IntRange(1, 2**63 - 1))
 
@@ -86,7 +87,7 @@ async def _cluster(settings: Settings) -> Cluster:
 @with_blocking_client
 async def add(client: RestClient, settings: Settings, node_id: int, address: str | None) -> None:
     """Add the node ID as a member.  ADDRESS is needed only if the node is not running yet."""
-    await client.add_member(node_id, address)
+    await client.add_member(node_id, address and without_scheme(address))
     show(settings, {"id": node_id})
 
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 import os
-from typing import Any
+import sys
+from typing import IO, Any
 
 import click
 
@@ -67,3 +68,21 @@ class UserPath(click.Path):
     ) -> Any:
         """See click.ParamType."""
         return super().convert(expand(value), param, context)
+
+
+class UserFile(click.File):
+    """A click.File that expands ``~``."""
+
+    def convert(
+        self, value: Any, param: click.Parameter | None, context: click.Context | None
+    ) -> IO[Any]:
+        """See click.ParamType."""
+        if value == "-" and "r" in self.mode and sys.stdin is None:
+            self.fail("the standard input is closed", param, context)
+        return super().convert(expand(value) if isinstance(value, str) else value, param, context)
+
+
+def name_of(file: IO[Any]) -> str:
+    """Return what messages call a file that a :class:`UserFile` has opened."""
+    name = getattr(file, "name", None)
+    return name if isinstance(name, str) and name != "<stdin>" else "standard input"

@@ -9,6 +9,8 @@ from contextlib import contextmanager
 
 import click
 
+from uring.inputs.escaping import printable
+
 REDRAW_SECONDS = 0.1
 _BAR_WIDTH = 24
 _ERASE_LINE = "\r\x1b[K"
@@ -17,8 +19,11 @@ _ERASE_LINE = "\r\x1b[K"
 class Progress:
     """One line on the standard error output, with a count and, if the end is known, a bar."""
 
-    def __init__(self, label: str, length: int | None, unit: str) -> None:
+    def __init__(
+        self, label: str, length: int | None, unit: str, position: Callable[[], int] | None
+    ) -> None:
         self._label, self._length, self._unit = label, length, unit
+        self._position = position
         self._done = 0
         self._drawn = float("-inf")
 
@@ -31,7 +36,7 @@ class Progress:
         self._drawn = time.monotonic()
         parts = [self._label]
         if self._length:
-            share = min(1.0, self._done / self._length)
+            share = min(1.0, (self._position() if self._position else self._done) / self._length)
             parts += [f"[{'#' * int(share * _BAR_WIDTH):-<{_BAR_WIDTH}}]", f"{share:4.0%}"]
         if self._unit == "bytes":
             parts.append(f"{self._done / 2**20:,.1f} MiB")
@@ -40,15 +45,29 @@ class Progress:
         click.echo(_ERASE_LINE + "  ".join(parts), nl=False, err=True)
 
 
+def warn(text: str) -> None:
+    """Print a warning, in place of the progress if that is being shown."""
+    start = _ERASE_LINE if sys.stderr.isatty() else ""
+    click.echo(f"{start}uring: warning: {printable(text)}", err=True)
+
+
 @contextmanager
 def progress_bar(
-    label: str, length: int | None, unit: str = "", *, hidden: bool = False
+    label: str,
+    length: int | None,
+    unit: str = "",
+    *,
+    position: Callable[[], int] | None = None,
+    hidden: bool = False,
 ) -> Iterator[Callable[[int], None]]:
-    """Yield a function that advances the progress by some steps, of ``length`` if that is known."""
+    """Yield a function that advances the progress by some steps, of ``length`` if that is known.
+
+    If the steps do not measure the length, ``position`` tells how much of it is done.
+    """
     if hidden or not sys.stderr.isatty():
         yield lambda steps: None
         return
-    progress = Progress(label, length, unit)
+    progress = Progress(label, length, unit, position)
     progress.draw()
     try:
         yield progress.advance

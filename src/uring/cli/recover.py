@@ -7,6 +7,7 @@ from pathlib import Path
 import click
 
 from uring.cli import exit_codes
+from uring.cli.parameters import UserPath
 from uring.cli.settings import Stop
 from uring.server import admin_token
 from uring.server.options import NODE_ID_MAX
@@ -23,7 +24,7 @@ from uring.store.failures import DirectoryError, StoreFailed
 )
 @click.option(
     *("--data-dir", "-d"),
-    type=click.Path(path_type=Path),
+    type=UserPath(path_type=Path),
     help="Its data directory.  [default: raft-leveldb-<id>]",
 )
 @click.option("--advertise", metavar="HOST:PORT", help="Its new address, if that changes.")

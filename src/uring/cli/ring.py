@@ -11,11 +11,22 @@ import click
 import msgspec
 
 from uring.cli import exit_codes
-from uring.cli.run import Settings, Stop, show, show_json, show_table, with_blocking_client
+from uring.cli.json_input import read_document
+from uring.cli.parameters import UserFile, name_of
+from uring.cli.run import (
+    Settings,
+    Stop,
+    show,
+    show_json,
+    show_table,
+    show_text,
+    with_blocking_client,
+)
 from uring.cli.settings import Parsed
 from uring.client import RingNode
 from uring.client.rest import RestClient
 from uring.errors import NotFound
+from uring.inputs.files import InputError
 
 WEIGHT_MAX = 65535
 
@@ -37,7 +48,7 @@ async def show_(client: RestClient, settings: Settings) -> None:
     workers = (await client.ring_handoffs())["nodes"] if nodes and not settings.json else ()
     for each in workers:
         if each["vnodes"] and not each["alive"]:
-            click.echo(
+            show_text(
                 f"{each['node']} has ended, and its {each['vnodes']} vnodes are not served: start "
                 f"it again, or give up its data by: uring ring abandon {shlex.quote(each['node'])}"
             )
@@ -150,7 +161,7 @@ def _repeated(*names: str, parse: Any = str, metavar: str) -> Any:
 @_repeated("--remove", metavar="NAME")
 @_repeated("--weight", "weights", parse=_weight_of_node, metavar="NAME=WEIGHT")
 @_repeated("--zone", "zones", parse=_pair, metavar="NAME=ZONE")
-@click.option("--out", type=click.File("wb"), help='File for the plan, to be used by "commit".')
+@click.option("--out", type=UserFile("wb"), help='File for the plan, to be used by "commit".')
 @with_blocking_client
 async def plan(
     client: RestClient,
@@ -199,19 +210,16 @@ def _given_away(relocations: Mapping[str, Any]) -> dict[str, int]:
 
 
 @ring.command()
-@click.argument("file", type=click.File("rb"), metavar="PLAN")
+@click.argument("file", type=UserFile("rb"), metavar="PLAN")
 @with_blocking_client
 async def commit(client: RestClient, settings: Settings, file: Any) -> None:
     """Carry out the PLAN that "uring ring plan --out FILE" wrote, and show the ring.
 
     If the ring has changed since then, nothing happens, and the exit code is 3: plan again.
     """
-    try:
-        planned = msgspec.json.decode(file.read())
-    except msgspec.DecodeError as problem:
-        raise Stop(exit_codes.BAD_USE, f"no plan: {problem}") from None
+    planned = read_document(file, name_of(file))
     if isinstance(planned, dict) and isinstance(planned.get("plan"), dict):
         planned = planned["plan"]
     if not isinstance(planned, dict) or "digest" not in planned:
-        raise Stop(exit_codes.BAD_USE, 'no plan: write what "uring ring plan --out FILE" wrote')
+        raise InputError(name_of(file), 'no plan: write what "uring ring plan --out FILE" wrote')
     _show_ring(settings, await client.commit_ring(planned))

@@ -6,6 +6,7 @@ import functools
 import os
 import re
 import signal
+import sys
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
@@ -17,8 +18,10 @@ from uring.cli import exit_codes
 from uring.cli.progress import progress_bar as progress_bar
 from uring.cli.settings import Settings as Settings
 from uring.cli.settings import Stop as Stop
+from uring.cli.settings import short_errors
 from uring.client import blocking
 from uring.errors import UringError
+from uring.inputs import escaping
 
 _NUMBER = re.compile(r"-?[0-9]*")  # or an empty cell
 
@@ -27,11 +30,17 @@ _NUMBER = re.compile(r"-?[0-9]*")  # or an empty cell
 def errors_as_exits() -> Iterator[None]:
     """Turn errors into messages and exit codes."""
     try:
-        yield
+        with short_errors():
+            yield
     except UringError as error:
         raise Stop(exit_codes.code_of(error), str(error)) from error
     except UnicodeEncodeError as error:
         raise Stop(exit_codes.BAD_USE, f"{error.object!r} is not UTF-8") from None
+    except BrokenPipeError:
+        raise
+    except OSError as error:  # for example, the disk of the output is full
+        place = "" if error.filename is None else f"{error.filename}: "
+        raise Stop(exit_codes.FAILED, f"{place}{error.strerror or error}") from None
     except KeyboardInterrupt:
         raise Stop(exit_codes.INTERRUPTED) from None
 
@@ -118,7 +127,22 @@ def in_reactor(work: Callable[[Any], Awaitable[None]]) -> None:
 
 def show_json(value: Any) -> None:
     """Print ``value`` as one line of JSON."""
-    click.echo(msgspec.json.encode(value).decode())
+    text = msgspec.json.encode(value).decode()
+    click.echo((escaping.printable_json(text) if sys.stdout.isatty() else text).encode())
+
+
+def show_text(text: str | bytes) -> None:
+    """Print users' text: escaped on a terminal, and unchanged in a pipe or a file.
+
+    A text gets a line end.  Bytes get one only on a terminal.
+    """
+    if sys.stdout.isatty():
+        shown = text if isinstance(text, str) else text.decode("utf-8", "backslashreplace")
+        click.echo(escaping.printable(shown).encode(sys.stdout.encoding, "backslashreplace"))
+    elif isinstance(text, str):  # click would remove escape sequences from a text
+        click.echo(text.encode("utf-8", "surrogateescape"))
+    else:
+        click.echo(text, nl=False)
 
 
 def fields(source: object, *names: str) -> dict[str, Any]:
@@ -131,7 +155,7 @@ def show(settings: Settings, value: Any, text: object = None) -> None:
     if settings.json:
         show_json(value)
     elif text is not None:
-        click.echo(text)
+        show_text(str(text))
 
 
 def show_table(rows: Iterable[Sequence[Any]], *heads: str) -> None:
@@ -154,4 +178,4 @@ def one_line(value: Any) -> str:
         return "-"
     if isinstance(value, bool):
         return "yes" if value else "no"
-    return "".join(each if each.isprintable() else repr(each)[1:-1] for each in str(value))
+    return escaping.one_line(str(value))

@@ -6,24 +6,28 @@ This module imports little, because it is needed even for ``uring --version``.
 from __future__ import annotations
 
 import copy
-import os
 import sys
 import warnings
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 import click
 from click.core import ParameterSource
 
 from uring.cli import exit_codes
+from uring.cli.parameters import Duration
+from uring.cli.settings_file import Default
 from uring.client.endpoints import endpoint
+from uring.inputs.addresses import split_list
+from uring.inputs.escaping import printable
+from uring.inputs.files import InputError, read_secret
 
 if TYPE_CHECKING:
     from uring.client import Client
     from uring.client.rest import RestClient
 
-_TOKEN_BYTES_MAX = 4096
 NO_CLUSTER = """\
 no cluster was found on this machine.
 To start one, run "uring up".  To use another one, name a node of it: --endpoint HOST:PORT, or set
@@ -40,7 +44,20 @@ class Stop(click.ClickException):
     def show(self, file: Any = None) -> None:
         """Print the text, if there is one."""
         if self.message:
-            click.echo(f"uring: {self.message}", file=file, err=True)
+            click.echo(f"uring: {printable(self.message)}", file=file, err=True)
+
+
+@contextmanager
+def short_errors() -> Iterator[None]:
+    """Report wrong input in one line, without the usage of the command."""
+    try:
+        yield
+    except InputError as problem:
+        raise Stop(exit_codes.BAD_USE, str(problem)) from None
+    except click.MissingParameter:
+        raise
+    except click.BadParameter as problem:
+        raise Stop(exit_codes.BAD_USE, problem.format_message()) from None
 
 
 class Parsed(click.ParamType):  # type: ignore[type-arg]
@@ -74,6 +91,10 @@ class Settings:
     cert_file: str | None = None
     key_file: str | None = None
     token_file: str | None = None
+    defaults: Mapping[str, Default] = field(default_factory=dict, compare=False)
+    """The content of the settings file."""
+    sources: dict[str, str] = field(default_factory=dict, compare=False)
+    """The option, the variable or the line of the file that has set each field, for messages."""
 
     @property
     def nodes(self) -> tuple[str, ...]:
@@ -99,21 +120,17 @@ class Settings:
 
         The message does not contain the value, which may be the token itself.
         """
+        from uring.client.configuration import token_in_environment
         from uring.client.transport import authorization
 
-        token, source = os.environ.get("URING_TOKEN", "").strip() or None, "URING_TOKEN"
+        token, source = token_in_environment(), "URING_TOKEN"
         try:
             if self.token_file is not None:
-                source = "--token-file"
-                with open(self.token_file, "rb") as file:
-                    token = file.read(_TOKEN_BYTES_MAX).decode("utf-8", "replace").strip()
+                source = self.sources.get("token_file", "--token-file")
+                token = read_secret(self.token_file, source).strip()
             authorization(token)
-        except OSError as error:
-            text = (
-                f"names no file that can be read ({error.strerror}); "
-                "it takes a path, never the token itself"
-            )
-            raise click.BadParameter(text, param_hint=source) from None
+        except InputError as problem:
+            raise click.BadParameter(problem.cause, param_hint=source) from None
         except ValueError as problem:
             raise click.BadParameter(str(problem), param_hint=source) from None
         return token
@@ -134,7 +151,7 @@ class Settings:
         """Return a client for Twisted, for all nodes or for these, with at most this timeout."""
         from uring.client import Client
 
-        cert, key = self.certificate or (None, None)
+        files: dict[str, Any] = dict(zip(("cert", "key"), self.certificate or (), strict=False))
         if self.patience is not None and retry and timeout == float("inf"):
             with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
                 return Client(
@@ -143,9 +160,8 @@ class Settings:
                     patience=self.patience,
                     repeat=True,
                     ca=self.ca,
-                    cert=cert,
-                    key=key,
                     token=self.token,
+                    **files,
                 )
         return Client(
             *(nodes or self.nodes),
@@ -153,9 +169,8 @@ class Settings:
             retry=retry,
             wait_for_ready=False,
             ca=self.ca,
-            cert=cert,
-            key=key,
             token=self.token,
+            **files,
         )
 
     def blocking_client(self, *nodes: str) -> RestClient:
@@ -179,7 +194,7 @@ class Settings:
 
 
 def _endpoints(given: str) -> tuple[str, ...]:
-    found = tuple(endpoint(each.strip()) for each in given.split(",") if each.strip())
+    found = tuple(map(endpoint, split_list(given)))
     if not found:
         raise ValueError("name at least one node, as host:port")
     return found
@@ -192,7 +207,24 @@ def _authorities(file: str) -> str:
     return file
 
 
-def _keep(context: click.Context, option: click.Parameter, value: Any) -> None:
+class _CommonOption(click.Option):
+    """An option whose errors name the variable or the line of the file that has set it."""
+
+    def source(self, context: click.Context) -> str:
+        assert self.name is not None
+        match context.get_parameter_source(self.name):
+            case ParameterSource.ENVIRONMENT:
+                return str(self.envvar or f"{context.auto_envvar_prefix}_{self.name.upper()}")
+            case ParameterSource.DEFAULT_MAP if self.name in context.obj.defaults:
+                return str(context.obj.defaults[self.name].source)
+        return max(self.opts, key=len)
+
+    def get_error_hint(self, context: Any) -> str:
+        """See click.Parameter."""
+        return super().get_error_hint(context) if context is None else self.source(context)
+
+
+def _keep(context: click.Context, option: Any, value: Any) -> None:
     """Set the field of Settings that is named after an option."""
     assert option.name is not None
     source = context.get_parameter_source(option.name)
@@ -203,10 +235,11 @@ def _keep(context: click.Context, option: click.Parameter, value: Any) -> None:
     is_unset = getattr(context.obj, option.name) == getattr(Settings(), option.name)
     if source is ParameterSource.COMMANDLINE or is_unset:
         setattr(context.obj, option.name, value)
+        context.obj.sources[option.name] = option.source(context)
 
 
 def _option(*names: str, **more: Any) -> click.Option:
-    return click.Option(names, callback=_keep, expose_value=False, **more)
+    return _CommonOption(names, callback=_keep, expose_value=False, **more)
 
 
 OPTIONS = (
@@ -263,18 +296,26 @@ OPTIONS = (
     ),
     _option(
         "--timeout",
-        type=click.FloatRange(0.001, 3600),
-        default=10.0,
+        type=Duration(0.001, 3600),
+        default="10s",
         show_default=True,
-        metavar="SECONDS",
         help="How long to try, also at other nodes and during an election.",
     ),
     _option(
         "--patience",
-        type=click.FloatRange(0, 3600),
+        type=Duration(0, 3600),
         hidden=True,  # --timeout is enough, but scripts for the first release use this
     ),
 )
+
+
+def keys_of_settings_file() -> dict[str, str]:
+    """Return the parameter for each key of the settings file, which has the names of options."""
+    return {
+        max(option.opts, key=len).removeprefix("--"): option.name
+        for option in OPTIONS
+        if option.name and not option.is_flag
+    }
 
 
 def accept_everywhere(command: click.Command) -> None:

@@ -10,11 +10,13 @@ from typing import Any, NamedTuple
 from uring.client.arguments import check_seconds
 from uring.client.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
 from uring.client.transport import Limits, authorization
+from uring.inputs.addresses import split_list
+from uring.inputs.files import BYTE_ORDER_MARK, read_secret
+from uring.inputs.units import parse_duration
 
 TIMEOUT_SECONDS = 10.0
 """Longer than the election of a leader, and than the time-outs of a node."""
 _TIMEOUT_SECONDS_MIN = 0.001
-_TOKEN_BYTES_MAX = 4096
 
 
 class Configuration(NamedTuple):
@@ -102,7 +104,7 @@ def _addresses(given: Sequence[Any]) -> tuple[tuple[str, ...], str | None]:
 def _split(given: Any) -> list[Any]:
     if not isinstance(given, str):
         return [given]
-    return [each.strip() for each in given.split(",") if each.strip()]
+    return split_list(given)
 
 
 def _running() -> tuple[str, ...]:
@@ -118,18 +120,18 @@ def _timeout(given: float | None) -> float:
     if given is None:
         text = os.environ.get("URING_TIMEOUT", "").strip()
         try:
-            given = float(text) if text else TIMEOUT_SECONDS
-        except ValueError:
-            raise ValueError(f"URING_TIMEOUT must be a number of seconds, not {text!r}") from None
+            given = parse_duration(text) if text else TIMEOUT_SECONDS
+        except ValueError as problem:
+            raise ValueError(f"URING_TIMEOUT: {problem}") from None
     return check_seconds("timeout", given, _TIMEOUT_SECONDS_MIN)
 
 
 def _token() -> str | None:
     for name in _variable("URING_TOKEN_FILE"):
-        try:
-            with open(name, "rb") as file:
-                return file.read(_TOKEN_BYTES_MAX).decode("utf-8", "replace").strip()
-        except OSError as error:  # the name is not shown: it may be the token itself
-            text = f"URING_TOKEN_FILE names no file that can be read ({error.strerror})"
-            raise ValueError(text) from None
-    return next(iter(_variable("URING_TOKEN")), None)
+        return read_secret(name, "URING_TOKEN_FILE").strip()
+    return token_in_environment()
+
+
+def token_in_environment() -> str | None:
+    """Return URING_TOKEN.  ``$(cat FILE)`` leaves a byte order mark and a carriage return in it."""
+    return os.environ.get("URING_TOKEN", "").lstrip(BYTE_ORDER_MARK).strip() or None

@@ -130,6 +130,7 @@ def replace_member(cluster: Cluster, member: Member) -> list[str]:
 def last_resort(cluster: Cluster) -> str:
     """Return where to read on if the quorum is lost forever.  The command changes nothing."""
     return (
-        "only if the disks of a majority are lost for good, see docs/EMERGENCIES.md; it begins with "
-        f"python -m uring.recover --id {cluster.contact.id} on each survivor, which changes nothing"
+        "only if the disks of a majority are lost for good, see docs/EMERGENCIES.md; it begins "
+        f"with python -m uring.recover --id {cluster.contact.id} on each survivor, which changes "
+        "nothing"
     )

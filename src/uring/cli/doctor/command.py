@@ -12,6 +12,7 @@ from uring.cli import exit_codes
 from uring.cli.doctor.local_node import LocalNode, endpoints, listener_of, parse_command
 from uring.cli.doctor.probe import probe_again, probe_all
 from uring.cli.doctor.report import show_diagnosis
+from uring.cli.parameters import UserPath
 from uring.cli.run import Settings, Stop, in_reactor
 from uring.diagnosis.cluster_view import ClusterView
 from uring.diagnosis.conclusions import diagnose
@@ -30,9 +31,9 @@ DEPTH_MAX = 2
     epilog="Exit code 8 if anything is wrong, 0 if all is well.",
 )
 @click.option(
-    "--config", "-c", type=click.Path(exists=True, dir_okay=False), help="A node's TOML file."
+    "--config", "-c", type=UserPath(exists=True, dir_okay=False), help="A node's TOML file."
 )
-@click.option("--data-dir", "-d", type=click.Path(), help="Its data directory, if not in FILE.")
+@click.option("--data-dir", "-d", type=UserPath(), help="Its data directory, if not in FILE.")
 @click.argument("words", nargs=-1, type=click.UNPROCESSED, metavar="[-- NODE-OPTIONS...]")
 @click.pass_obj
 def doctor(
@@ -56,7 +57,7 @@ def doctor(
     try:
         node = parse_command(given) if given else None
     except ValueError as problem:
-        raise click.UsageError(str(problem)) from None
+        raise Stop(exit_codes.BAD_USE, str(problem)) from None
     named = list(settings.endpoints if node is not None else settings.nodes)
     named += endpoints(node) if node is not None else []
 

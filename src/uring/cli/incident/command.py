@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import re
+import math
 import sys
 from pathlib import Path
 from typing import Any
@@ -13,39 +13,29 @@ from uring.cli import exit_codes
 from uring.cli.doctor.command import examine
 from uring.cli.incident.formats import page, text
 from uring.cli.incident.report import make_report
-from uring.cli.run import Settings, Stop, in_reactor, show_json
-from uring.cli.settings import Parsed
+from uring.cli.parameters import Duration, UserPath
+from uring.cli.run import Settings, Stop, in_reactor, show_json, show_text
 
-_UNITS = {"s": 1, "m": 60, "min": 60, "h": 3600, "d": 86_400}
 DAY_SECONDS = 86_400
-
-
-def parse_duration(written: str) -> int:
-    """Return the seconds of a duration such as 90s, 30m, 1h or 1d.  Raises ValueError."""
-    match = re.fullmatch(r"([0-9]{1,6})(s|m|min|h|d)", written.replace(" ", ""))
-    seconds = int(match[1]) * _UNITS[match[2]] if match is not None else 0
-    if not 1 <= seconds <= DAY_SECONDS:
-        raise ValueError(f"{written!r}: write 90s, 30m or 1h; nodes remember a day")
-    return seconds
+"""Nodes remember a day."""
 
 
 @click.command()
 @click.option(
     "--last",
-    type=Parsed("duration", parse_duration),
+    type=Duration(1, DAY_SECONDS),
     default="1h",
     show_default=True,
-    metavar="DURATION",
     help="How far back: 90s, 30m, 1h, 1d.",
 )
 @click.option(
     "--html",
-    type=click.Path(dir_okay=False, writable=True, path_type=Path),
+    type=UserPath(dir_okay=False, writable=True, path_type=Path),
     metavar="FILE",
     help="Write one HTML file, which needs nothing else.",
 )
 @click.pass_obj
-def incident(settings: Settings, last: int, html: Path | None) -> None:
+def incident(settings: Settings, last: float, html: Path | None) -> None:
     """Show what happened to the cluster lately, for the post-mortem.
 
     Asks every member for its timeline, its faults and its warnings, and puts them into one order.
@@ -58,7 +48,7 @@ def incident(settings: Settings, last: int, html: Path | None) -> None:
         if not view.clusters:
             problems = "; ".join(f"{each.address}: {each.detail}" for each in view.results)
             raise Stop(exit_codes.UNAVAILABLE, f"no member of a cluster answered ({problems})")
-        report = await make_report(settings, view, findings, last)
+        report = await make_report(settings, view, findings, math.ceil(last))
         if html is not None:
             html.write_text(page(report), "utf-8")
             click.echo(f"wrote {html}")
@@ -66,6 +56,6 @@ def incident(settings: Settings, last: int, html: Path | None) -> None:
             show_json(report.json())
         else:
             is_text = settings.output == "text" or sys.stdout.isatty()
-            click.echo(text(report) if is_text else page(report))
+            show_text(text(report) if is_text else page(report))
 
     in_reactor(work)

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import html
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
-from html import escape
 from importlib.resources import files
 from string import Template
 
 from uring.cli.incident.report import LEVELS, Event, Report, Source, spans
 from uring.cli.run import one_line
+from uring.inputs.escaping import printable
 
 _SIGNS = {"leader": "★", "silent": "◌", "heard": "●", "fault": "▲", "mended": "●", "stalled": "▲"}
 _STATES = {"leads": "leads", "away": "no response", "fault": "fault"}
@@ -78,7 +79,7 @@ def page(report: Report) -> str:
     ]
     template = files("uring.cli.incident").joinpath("page.html").read_text("utf-8")
     return Template(template).substitute(
-        title=escape(report.title),
+        title=_escape(report.title),
         day=_date(report.ended)[:10],
         period=f"From {_date(report.began)} to {_date(report.ended)}",
         lanes="\n".join(_lane(report, source.id) for source in report.sources),
@@ -95,8 +96,12 @@ def page(report: Report) -> str:
     )
 
 
+def _escape(text: str) -> str:
+    return html.escape(printable(text))
+
+
 def _row(cells: Iterable[str], kind: str = "") -> str:
-    shown = "".join(f"<td>{escape(cell)}</td>" for cell in cells)
+    shown = "".join(f"<td>{_escape(cell)}</td>" for cell in cells)
     return f'<tr class="{kind}">{shown}</tr>'
 
 

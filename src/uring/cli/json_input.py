@@ -1,0 +1,164 @@
+"""Reads JSON from files and pipes: one document, or any number of objects in constant memory."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import IO, Any
+
+import msgspec
+
+from uring.inputs import files
+from uring.inputs.files import InputError
+from uring.inputs.names import quoted
+from uring.inputs.units import format_size
+
+DOCUMENT_BYTES_MAX = 16 << 20
+"""A node accepts far less, but a file can be indented, and in UTF-16."""
+OBJECT_CHARACTERS_MAX = 8 << 20
+"""The largest value fits, even if each of its bytes is escaped by six characters."""
+_DEPTH_MAX = 32
+
+# Joined files have byte order marks between them, and "jq --seq" writes 0x1e.
+_SPACE = re.compile("[\\s\ufeff\x1e]*")
+# The numbers of repetitions are limited, because the regular expression needs memory for each.
+_BETWEEN_BRACKETS = re.compile(r'(?:[^"{}\[\]]+|"[^"\\\n]*"){0,1000}')
+_WITHIN_STRING = re.compile(r'(?:[^"\\\n]+|\\.){0,1000}')
+_MALFORMED = re.compile(r"JSON is malformed: (.*) \(byte (\d+)\)")
+
+Place = tuple[int, int]
+"""A line and a column."""
+
+
+def read_document(stream: IO[bytes], name: str) -> Any:
+    """Return the one value in ``stream``.  Raises InputError."""
+    text = files.decode(files.read_limited(stream, name, DOCUMENT_BYTES_MAX), name)
+    if not text.strip():
+        raise InputError(name, "it is empty")
+    return _decode(text, name, (1, 1))
+
+
+def read_objects(stream: IO[bytes], name: str) -> Iterator[tuple[Place, dict[str, Any]]]:
+    """Yield each object with its place.  They follow each other, or are the elements of arrays.
+
+    Raises InputError after it has yielded all objects before the mistake.
+    """
+    scanner = _Scanner(files.text_chunks(stream, name), name)
+    while first := scanner.peek():
+        if first != "[":
+            yield scanner.take_object()
+            continue
+        scanner.skip()
+        while scanner.peek() != "]":
+            yield scanner.take_object()
+            if scanner.peek() == ",":
+                scanner.skip()
+            elif scanner.peek() != "]":
+                raise scanner.unexpected("a comma or ]")
+        scanner.skip()
+
+
+class _Scanner:
+    """Finds the end of each object, so that msgspec can decode it alone."""
+
+    def __init__(self, chunks: Iterator[str], name: str) -> None:
+        self._chunks, self._name = chunks, name
+        self._text = ""
+        self._start = 0
+        """The index in the text of the first character that was not consumed."""
+        self._place: Place = (1, 1)
+        """The place of this character in the file."""
+
+    def peek(self) -> str:
+        """Consume spaces, and return the next character; nothing at the end."""
+        while True:
+            self._consume(_end(_SPACE, self._text, self._start))
+            if self._start < len(self._text) or not self._read_more():
+                return self._text[self._start : self._start + 1]
+
+    def skip(self) -> None:
+        self._consume(self._start + 1)
+
+    def unexpected(self, expected: str) -> InputError:
+        found = self._text[self._start :].partition("\n")[0][:20]
+        shown = quoted(found) if found else "the end of the file"
+        return InputError(self._name, f"expected {expected}, but found {shown}", *self._place)
+
+    def take_object(self) -> tuple[Place, dict[str, Any]]:
+        if self.peek() != "{":
+            raise self.unexpected("a JSON object in { }")
+        place, length = self._place, self._length_of_object()
+        return place, _decode(self._consume(self._start + length), self._name, place)
+
+    def _length_of_object(self) -> int:
+        """Return the characters up to the closing bracket, or up to where it is surely missing."""
+        length, depth, is_in_string = 1, 1, False
+        while 0 < depth <= _DEPTH_MAX:
+            pattern = _WITHIN_STRING if is_in_string else _BETWEEN_BRACKETS
+            end = _end(pattern, self._text, self._start + length)
+            length, following = end - self._start, self._text[end : end + 2]
+            if length > OBJECT_CHARACTERS_MAX:
+                raise self._too_large()
+            if following in ("", "\\"):
+                if not self._read_more():
+                    break
+            elif following[0] == '"':
+                length, is_in_string = length + 1, not is_in_string
+            elif is_in_string:
+                if following[0] == "\n" or following == "\\\n":
+                    return length + len(following)
+            elif following[0] in "{[":
+                length, depth = length + 1, depth + 1
+            elif following[0] in "}]":
+                length, depth = length + 1, depth - 1
+        if depth > _DEPTH_MAX:
+            raise InputError(self._name, "the object is nested too deeply", *self._place)
+        return length
+
+    def _too_large(self) -> InputError:
+        try:  # a missing bracket also makes an object endless
+            msgspec.json.decode(self._text[self._start :], type=msgspec.Raw)
+        except msgspec.DecodeError as problem:
+            if _MALFORMED.match(str(problem)):
+                return _error(problem, self._text[self._start :], self._name, self._place)
+        limit = format_size(OBJECT_CHARACTERS_MAX)
+        return InputError(self._name, f"the object is larger than {limit}", *self._place)
+
+    def _consume(self, end: int) -> str:
+        text, self._start = self._text[self._start : end], end
+        if text:
+            self._place = files.place_after(text, *self._place)
+        return text
+
+    def _read_more(self) -> bool:
+        chunk = next(self._chunks, "")
+        self._text, self._start = self._text[self._start :] + chunk, 0
+        return bool(chunk)
+
+
+def _end(pattern: re.Pattern[str], text: str, start: int) -> int:
+    found = pattern.match(text, start)
+    return start if found is None else found.end()
+
+
+def _decode(text: str, name: str, place: Place) -> Any:
+    try:
+        return msgspec.json.decode(text)
+    except msgspec.DecodeError as problem:
+        raise _error(problem, text, name, place) from None
+    except RecursionError:
+        raise InputError(name, "the JSON is nested too deeply", place[0]) from None
+
+
+def _error(problem: msgspec.DecodeError, text: str, name: str, place: Place) -> InputError:
+    """Return the error of msgspec for a ``text`` that begins at ``place``."""
+    found = _MALFORMED.match(str(problem))
+    if found is not None:
+        cause, before = found[1], text.encode()[: int(found[2])].decode("utf-8", "ignore")
+        if cause.startswith(("expected", "invalid character in")):
+            before = before.rstrip()  # what is missing belongs at the end of the previous line
+    elif "truncated" in str(problem):
+        cause, before = "it ends too early", text.rstrip()
+    else:
+        cause, before = str(problem), ""
+    return InputError(name, f"not valid JSON: {cause}", *files.place_after(before, *place))

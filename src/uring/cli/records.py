@@ -1,0 +1,128 @@
+"""The format of ``uring export`` and ``uring import``: one JSON object for each key."""
+
+from __future__ import annotations
+
+from base64 import b64decode
+from collections.abc import Callable, Iterator
+from typing import IO, Any
+
+from attrs import field, frozen
+
+from uring.cli.json_input import Place, read_objects
+from uring.client.arguments import TTL_SECONDS_MAX, TTL_SECONDS_MIN
+from uring.client.keyspace import Value, to_json
+from uring.inputs.files import InputError
+from uring.inputs.names import quoted, suggestion
+from uring.inputs.units import format_duration, format_size, parse_duration
+from uring.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
+from uring.recipes import running_keys
+
+FIELDS = frozenset({"key", "value", "ttl", "running"})
+_WARNINGS_MAX = 10
+
+
+@frozen
+class Record:
+    """One line of an export."""
+
+    key: str
+    value: Value
+    ttl: float | None = None
+    running: bool | None = None
+    """Whether the key stands for a process; None if its name and its TTL tell that."""
+    place: Place = field(default=(0, 0), eq=False)
+    """Its line in a file, and its column if it does not begin the line."""
+
+    def is_running(self) -> bool:
+        key = self.key.encode()
+        if self.running is not None:
+            return self.running
+        is_lock = self.ttl is not None and running_keys.resembles_lock_key(key, bool(self.value))
+        return is_lock or running_keys.is_running(key, 0)
+
+    def json(self) -> dict[str, Any]:
+        found = {"key": self.key, "value": to_json(self.value)}
+        if self.ttl is not None:
+            found["ttl"] = self.ttl
+        if self.running is not None:
+            found["running"] = self.running
+        return found
+
+
+def read_records(
+    stream: IO[bytes], name: str = "", warn: Callable[[str], object] = lambda text: None
+) -> Iterator[Record]:
+    """Yield the records in a file.  Raises InputError at the first one that is not valid.
+
+    ``warn`` is called once for each unknown field.
+    """
+    reported = set(FIELDS)
+    for (line, column), found in read_objects(stream, name):
+        place = (line, 0 if column == 1 else column)
+        try:
+            record = Record(_key(found), _value(found), _ttl(found), _running(found), place)
+        except ValueError as problem:
+            raise InputError(name, str(problem), *place) from None
+        if not reported.issuperset(found):
+            room = max(0, len(FIELDS) + _WARNINGS_MAX - len(reported))
+            for unknown in [each for each in found if each not in reported][:room]:
+                reported.add(unknown)
+                cause = f"the field {quoted(unknown)} is unknown, and ignored"
+                warn(str(InputError(name, cause + suggestion(unknown, FIELDS), *place)))
+        yield record
+
+
+def _required(found: dict[str, Any], name: str) -> Any:
+    if name not in found:
+        others = [each for each in found if each.strip().lower() == name]
+        advice = f"; rename {quoted(others[0])}" if others else ""
+        raise ValueError(f"the field {name!r} is missing{advice}")
+    return found[name]
+
+
+def _key(found: dict[str, Any]) -> str:
+    key = _required(found, "key")
+    if not isinstance(key, str):
+        raise ValueError("the key must be a text in quotes")
+    if not key:
+        raise ValueError("the key is empty")
+    if len(key.encode()) > KEY_BYTES_MAX:
+        raise ValueError(f"the key is larger than the limit of {format_size(KEY_BYTES_MAX)}")
+    return key
+
+
+def _value(found: dict[str, Any]) -> Value:
+    value: Value
+    match _required(found, "value"):
+        case str(text):
+            value = text
+        case {"base64": str(text)}:
+            try:
+                value = b64decode("".join(text.split()), validate=True)
+            except ValueError:
+                raise ValueError("the value is not valid base64") from None
+        case _:
+            raise ValueError('the value must be a text in quotes, or {"base64": "..."} for bytes')
+    if len(value.encode() if isinstance(value, str) else value) > VALUE_BYTES_MAX:
+        raise ValueError(f"the value is larger than the limit of {format_size(VALUE_BYTES_MAX)}")
+    return value
+
+
+def _ttl(found: dict[str, Any]) -> float | None:
+    if found.get("ttl") is None:
+        return None
+    try:
+        ttl = parse_duration(found["ttl"])
+    except ValueError as problem:
+        raise ValueError(f"the ttl {problem}") from None
+    if not TTL_SECONDS_MIN <= ttl <= TTL_SECONDS_MAX:
+        least, most = format_duration(TTL_SECONDS_MIN), format_duration(TTL_SECONDS_MAX)
+        raise ValueError(f"the ttl must be from {least} to {most}; leave it out to keep the key")
+    return ttl
+
+
+def _running(found: dict[str, Any]) -> bool | None:
+    running = found.get("running")
+    if running is None or isinstance(running, bool):
+        return running
+    raise ValueError("the field 'running' must be true or false")

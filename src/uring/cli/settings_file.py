@@ -1,0 +1,36 @@
+"""The file ``~/.config/uring/config.toml``, with defaults for the options of all commands."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from typing import NamedTuple
+
+
+class Default(NamedTuple):
+    value: str
+    source: str
+    """The file, the line and the key, for messages."""
+
+
+def read(options: Mapping[str, str]) -> dict[str, Default]:
+    """Return the defaults by parameter; ``options`` has that of each key.  Raises InputError."""
+    home = os.environ.get("XDG_CONFIG_HOME") or "~/.config"
+    path = os.path.expanduser(os.path.join(home, "uring", "config.toml"))
+    if not os.path.exists(path):
+        return {}
+    from uring.inputs.names import quoted, suggestion
+    from uring.inputs.toml_file import TomlFile
+
+    file = TomlFile(path)
+    found = {}
+    for key, value in file.content.items():
+        name = options.get(key.replace("_", "-"))
+        if name is None:
+            advice = suggestion(key, options) or f"; use {', '.join(options)}"
+            raise file.error(key, f"there is no option {quoted(key)}{advice}")
+        parts = value if isinstance(value, list) else [value]
+        if any(isinstance(each, bool) or not isinstance(each, str | int) for each in parts):
+            raise file.error(key, f"{key}: write a text or a number")
+        found[name] = Default(",".join(map(str, parts)), str(file.error(key, key)))
+    return found
