@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from functools import partial
 from typing import Any
 
 from attrs import define, field
@@ -16,6 +15,7 @@ from uring.keyspace.changes import Change
 from uring.keyspace.history import read
 from uring.keyspace.state_machine import Applied
 from uring.watch.history import PIECE_BYTES, History, notifications
+from uring.watch.pieces import Piece, PieceCache
 from uring.watch.prefix_index import PrefixIndex
 from uring.watch.subscription import Mode, Notification, Sink, Snapshot, Subscription, Watch
 
@@ -32,6 +32,13 @@ LIVE_EVENTS = 10_000
 """Events that are sent at once, to all subscriptions together."""
 SMALL_BATCH = 100
 """Further subscriptions get a larger batch from the history, one after the other."""
+TURN_BYTES = 512 << 10
+"""The work for subscriptions that are behind after which the reactor handles other events.  It is
+measured as the size of the pieces that they get, and takes some milliseconds."""
+VISIT_BYTES, SEARCH_SHARE = 1000, 1 / 16
+"""The same measure for the turn of a subscription, and for a byte of names that is searched."""
+CACHE_SECONDS = 10.0
+"""The time for which pieces of the history are kept after the last use."""
 
 
 @define(eq=False)
@@ -59,6 +66,12 @@ class Hub:
     _waiting: dict[Subscription, None] = field(factory=dict, init=False)
     _queue: deque[Subscription] = field(factory=deque, init=False)
     """Subscriptions that are behind and whose clients read; each gets one piece in turn."""
+    _blocked: deque[Subscription] = field(factory=deque, init=False)
+    """Those that wait for the end of a read of the history, which may have their next piece."""
+    _is_reading: bool = field(default=False, init=False)
+    _pieces: PieceCache = field(factory=PieceCache, init=False)
+    _pieces_used: float = field(default=0.0, init=False)
+    _work_done: float = field(default=0.0, init=False)
     _working: Any = field(default=None, init=False)
     _snapshots: int = field(default=0, init=False)
     _swept: float = field(default=0.0, init=False)
@@ -124,6 +137,8 @@ class Hub:
         if now - self._swept < SWEEP_SECONDS:
             return
         self._swept = now
+        if now - self._pieces_used > CACHE_SECONDS:
+            self._pieces = PieceCache()
         self._may_send()
         for subscription in list(self._all):
             idle = now - subscription.last_event_at
@@ -143,6 +158,7 @@ class Hub:
         """
         following = self.history.next
         self.history.reset(revision, floor)
+        self._pieces = PieceCache()
         for subscription in list(self._all):
             if subscription.snapshot:
                 reason = "the state of this node was replaced; read the snapshot again"
@@ -206,16 +222,22 @@ class Hub:
 
     def _send(self, subscription: Subscription, batch: Sequence[Notification], now: float) -> None:
         subscription.is_fresh = False
-        if self._call(subscription, "on_events", batch) is not False:
-            subscription.last_event_at = now
+        try:  # the same as _call, which is too slow for each event of each subscription
+            if subscription.sink.on_events(batch) is not False:
+                subscription.last_event_at = now
+        except Exception:
+            self._failed(subscription)
 
     def _call(self, subscription: Subscription, method: str, *arguments: Any) -> Any:
         """Call a method of the sink; an exception in it ends only this subscription."""
         try:
             return getattr(subscription.sink, method)(*arguments)
         except Exception:
-            self.log.failure("a watch has failed and was closed")
-            self._drop(subscription)
+            self._failed(subscription)
+
+    def _failed(self, subscription: Subscription) -> None:
+        self.log.failure("a watch has failed and was closed")
+        self._drop(subscription)
 
     # -- subscriptions that are behind -------------------------------------------------------------
 
@@ -230,17 +252,24 @@ class Hub:
         self._queue.append(subscription)
         self._work_later()
 
+    def _next_queue(self) -> deque[Subscription]:
+        return self._blocked if self._blocked and not self._is_reading else self._queue
+
     def _work_later(self) -> None:
-        if self._working is None and self._queue:
+        if self._working is None and self._next_queue():
             self._working = self.clock.callLater(0, self.guarded, self._work)
 
     def _work(self) -> None:
-        """Send one piece to one subscription, so that the reactor is not busy for long."""
-        self._working = None
-        if self._queue:
-            self._may_send()
-            subscription = self._queue.popleft()
+        """Send one piece each to some subscriptions, so that the reactor is not busy for long."""
+        self._working, self._work_done = None, 0
+        self._may_send()
+        for _ in range(len(self._blocked) + len(self._queue)):
+            queue = self._next_queue()
+            if not queue or self._work_done >= TURN_BYTES:
+                break
+            subscription = queue.popleft()
             subscription.is_queued = False
+            self._work_done += VISIT_BYTES
             self._advance(subscription)
         self._work_later()
 
@@ -270,28 +299,48 @@ class Hub:
                 self._catch_up(subscription)
 
     def _catch_up(self, subscription: Subscription) -> None:
-        changes = self.history.recent(subscription.next)
-        if changes:
-            self._send_changes(subscription, changes)
-            self._enqueue(subscription)
+        """Skip the pieces without changes for a subscription, and send or read the next one."""
+        self._pieces_used = self.clock.seconds()
+        wanted, piece, searched = self._pieces.skip(subscription.next, subscription.watch.prefix)
+        self._work_done += searched * SEARCH_SHARE
+        subscription.next = wanted
+        if wanted == self.history.next:
+            self._go_live(subscription)
             return
-        subscription.is_reading = True
+        first = wanted if piece is None else max(piece.first, self.history.floor)
+        if piece is None or not piece.changes:
+            piece = Piece.of(self.history.recent(first))
+            if piece is None:
+                self._read_piece(subscription, first)
+                return
+            self._pieces.add(piece)
+        self._send_piece(subscription, piece)
+        self._enqueue(subscription)
+
+    def _read_piece(self, subscription: Subscription, first: int) -> None:
+        if self._is_reading:
+            subscription.is_queued = True
+            self._blocked.append(subscription)
+            return
+        self._is_reading = subscription.is_reading = True
         if not self.read(
-            partial(read, revision=subscription.next, size=PIECE_BYTES),
+            lambda view: Piece.of(read(view, first, PIECE_BYTES)),
             lambda result: self.guarded(lambda: self._was_read(subscription, result)),
         ):
-            subscription.is_reading = False  # the next sweep tries again
+            self._is_reading = subscription.is_reading = False  # the next sweep tries again
 
-    def _was_read(self, subscription: Subscription, result: Any) -> None:
-        subscription.is_reading = False
+    def _was_read(self, subscription: Subscription, result: Piece | Failure | None) -> None:
+        self._is_reading = subscription.is_reading = False
+        self._work_later()
         if subscription.mode is Mode.ENDED or not self._may_send():
             return
         wanted, floor = subscription.next, self.history.floor
         is_missing = isinstance(result, Failure)
-        if is_missing:
+        if isinstance(result, Failure):
             self.log.warn("a watch has ended: {why}", why=result.getErrorMessage())
-        elif result and result[0].revision <= wanted:
-            self._send_changes(subscription, result)
+        elif result and result.first <= wanted:
+            self._pieces.add(result)
+            self._send_piece(subscription, result)
         elif wanted <= floor:
             # It was compacted meanwhile, or the floor is a revision that a recovery has skipped.
             subscription.next += wanted == floor
@@ -302,16 +351,12 @@ class Hub:
             self._end(subscription, Unavailable(reason), wanted)
         self._enqueue(subscription)
 
-    def _send_changes(self, subscription: Subscription, changes: Sequence[Change]) -> None:
-        first, prefix = subscription.next, subscription.watch.prefix
-        subscription.next = changes[-1].revision + 1
-        wanted = [
-            change
-            for change in changes
-            if change.revision >= first and change.name.startswith(prefix)
-        ]
-        if wanted:
-            self._send(subscription, list(notifications(wanted)), self.clock.seconds())
+    def _send_piece(self, subscription: Subscription, piece: Piece) -> None:
+        self._work_done += piece.size
+        batch = piece.select(subscription.watch.prefix, subscription.next)
+        subscription.next = max(subscription.next, piece.last + 1)
+        if batch:
+            self._send(subscription, batch, self.clock.seconds())
 
     # -- snapshots ---------------------------------------------------------------------------------
 

@@ -2,12 +2,22 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
+from typing import TypeVar
 
 from attrs import define, field
 
 from uring.keyspace.changes import Event
 from uring.watch.subscription import Notification, Subscription
+
+T = TypeVar("T")
+
+
+def _add(counter: Counter[T], key: T, change: int) -> None:
+    counter[key] += change
+    if not counter[key]:
+        del counter[key]
 
 
 @define(eq=False)
@@ -21,29 +31,41 @@ class PrefixIndex:
     _groups: dict[bytes, dict[Subscription, None]] = field(factory=dict, init=False)
     _lengths: list[int] = field(factory=list, init=False)
     """The lengths of the prefixes, in ascending order."""
-    _heads: set[bytes] = field(factory=set, init=False)
-    """The prefixes, cut to the length of the shortest one."""
+    _counts: Counter[int] = field(factory=Counter, init=False)
+    """The number of prefixes of each length."""
+    _heads: Counter[bytes] = field(factory=Counter, init=False)
+    """The prefixes, cut to ``_head_length``."""
+    _head_length: int = field(default=0, init=False)
+    """The length of the shortest prefix since the index was last empty."""
 
     def add(self, subscription: Subscription) -> None:
-        self._groups.setdefault(subscription.watch.prefix, {})[subscription] = None
-        self._prefixes_changed()
+        prefix = subscription.watch.prefix
+        if prefix not in self._groups:
+            if not self._groups or len(prefix) < self._head_length:
+                self._head_length = len(prefix)
+                self._heads = Counter(each[: len(prefix)] for each in self._groups)
+            self._groups[prefix] = {}
+            self._count(prefix, 1)
+        self._groups[prefix][subscription] = None
 
     def remove(self, subscription: Subscription) -> None:
         prefix = subscription.watch.prefix
         group = self._groups.get(prefix, {})
         group.pop(subscription, None)
         if not group and self._groups.pop(prefix, None) is not None:
-            self._prefixes_changed()
+            self._count(prefix, -1)
 
-    def _prefixes_changed(self) -> None:
-        self._lengths = sorted({len(prefix) for prefix in self._groups})
-        self._heads = {prefix[: self._lengths[0]] for prefix in self._groups}
+    def _count(self, prefix: bytes, change: int) -> None:
+        _add(self._heads, prefix[: self._head_length], change)
+        _add(self._counts, len(prefix), change)
+        if len(self._counts) != len(self._lengths):
+            self._lengths = sorted(self._counts)
 
     def candidates(self, events: Iterable[Event]) -> list[Event]:
         """Return the events that can match.  Usually these are few, and this is quick."""
         if not self._lengths:
             return []
-        length, heads = self._lengths[0], self._heads
+        length, heads = self._head_length, self._heads
         return [event for event in events if event.name[:length] in heads]
 
     def match(

@@ -25,6 +25,9 @@ class Notification:
     """Whether the history has the events, so that a client can resume after them."""
     texts: Sequence[bytes] = ()
     """The events as JSON: the API encodes them once for all clients."""
+    encoded: dict[object, Any] = field(factory=dict)
+    """The messages that APIs have made of batches that begin with this notification.  All
+    subscriptions with the same prefix get the same objects."""
 
 
 @frozen(kw_only=True)

@@ -50,6 +50,26 @@ def last_of_revisions(batch: Sequence[Notification]) -> dict[int, Notification]:
     return {each.revision: each for each in batch if each.is_kept}
 
 
+def message_tails(
+    channel: str, prefix: str | None, batch: Sequence[Notification]
+) -> Sequence[bytes]:
+    """Return a WebSocket's messages about ``batch``, from the first field after the rid on."""
+    key, encoded = (channel, prefix, len(batch)), batch[0].encoded
+    tails: list[bytes] | None = encoded.get(key)
+    if tails is None:
+        tails, last = [], last_of_revisions(batch)
+        for notification in batch:
+            texts = event_texts(channel, notification)
+            is_last = not notification.is_kept or last[notification.revision] is notification
+            tails += [
+                b'%b,"more":true}}' % text[1:-1] for text in (texts[:-1] if is_last else texts)
+            ]
+            if texts and is_last:
+                tails.append(texts[-1][1:] + b"}")
+        encoded[key] = tails
+    return tails
+
+
 def _key_event(event: Event) -> dict[str, Any]:
     if isinstance(event, Change):
         item, old = event.kv, previous_value(event.previous)

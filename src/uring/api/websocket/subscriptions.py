@@ -10,7 +10,7 @@ from attrs import define, evolve, field
 
 from uring.api.client_limits import Limits
 from uring.api.schema import messages, replies
-from uring.api.schema.events import CHANNELS, event_texts, last_of_revisions, read_keys, read_ring
+from uring.api.schema.events import CHANNELS, message_tails, read_keys, read_ring
 from uring.api.schema.messages import Subscribe, Unsubscribe, WatchArguments
 from uring.api.schema.values import dumps
 from uring.engine.interface import Engine
@@ -63,15 +63,11 @@ class SocketSink:
         self._send("Subscribed", revision=revision)
 
     def on_events(self, batch: Sequence[Notification]) -> bool:
-        send, last = self.owner.send, last_of_revisions(batch)
-        for notification in batch:
-            texts = event_texts(self.about["channel"], notification)
-            is_last = not notification.is_kept or last[notification.revision] is notification
-            for text in texts[:-1] if is_last else texts:
-                send(b'%b%b,"more":true}}' % (self.head, text[1:-1]))
-            if texts and is_last:
-                send(b"%b%b}" % (self.head, texts[-1][1:]))
-        return any(notification.texts for notification in batch)
+        send, head = self.owner.send, self.head
+        tails = message_tails(self.about["channel"], self.about.get("prefix"), batch)
+        for tail in tails:
+            send(head + tail)
+        return bool(tails)
 
     def compacted(self, revision: int, oldest: int) -> None:
         self._send("Compacted", revision=revision, oldest=oldest)

@@ -1,0 +1,136 @@
+"""Pieces of the history, which the subscriptions that are behind share.
+
+After a failover, hundreds of watches resume at about the same revision, and most of them want few
+of the changes.  So the names in a piece are kept longer than its changes: a watch skips the pieces
+without its prefix, and reads only the others again.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Sequence
+from operator import attrgetter
+
+from attrs import define, field
+
+from uring.keyspace.changes import Change
+from uring.watch.history import notifications
+from uring.watch.subscription import Notification
+
+NAMES_BYTES = 8 << 20
+CHANGES_BYTES = 2 << 20
+"""The memory for the names of all pieces, and for the changes of those that were used last."""
+OVERHEAD = 200
+"""The estimated memory of a piece or a change in addition to its data, in bytes."""
+SELECTIONS_MAX = 4
+"""The number of prefixes for which a piece keeps its notifications, with their encodings."""
+
+_FIRST, _REVISION = attrgetter("first"), attrgetter("revision")
+
+
+@define(eq=False)
+class Piece:
+    """The changes of the revisions from ``first`` to ``last``."""
+
+    first: int
+    last: int
+    names: bytes
+    """Their names, each after a line break."""
+    changes: Sequence[Change]
+    """Empty if they must be read again."""
+    size: int
+    _selections: dict[bytes, list[Notification]] = field(factory=dict, init=False)
+
+    @classmethod
+    def of(cls, changes: Sequence[Change]) -> Piece | None:
+        if not changes:
+            return None
+        names = b"\n".join([b"", *dict.fromkeys([each.name for each in changes])])
+        size = sum([len(each.new) + len(each.old) for each in changes]) + OVERHEAD * len(changes)
+        return cls(changes[0].revision, changes[-1].revision, names, changes, size)
+
+    def may_have(self, prefix: bytes) -> bool:
+        return b"\n" + prefix in self.names
+
+    def select(self, prefix: bytes, first: int) -> Sequence[Notification]:
+        """Return the notifications about the keys with ``prefix``, from revision ``first`` on."""
+        found = self._selections.get(prefix)
+        if found is None:
+            if len(self._selections) >= SELECTIONS_MAX:
+                del self._selections[next(iter(self._selections))]
+            wanted = [each for each in self.changes if each.name.startswith(prefix)]
+            found = self._selections[prefix] = list(notifications(wanted))
+        return found[bisect_left(found, first, key=_REVISION) :]
+
+    def end_before(self, revision: int) -> None:
+        if self.last >= revision:
+            self.last = revision - 1
+            self.changes = self.changes[: bisect_left(self.changes, revision, key=_REVISION)]
+            self._selections.clear()
+
+    def drop_changes(self) -> None:
+        self.changes = ()
+        self._selections.clear()
+
+
+@define(eq=False)
+class PieceCache:
+    _pieces: list[Piece] = field(factory=list, init=False)
+    """In ascending order, without overlaps."""
+    _names_size: int = field(default=0, init=False)
+    _loaded: dict[Piece, None] = field(factory=dict, init=False)
+    """The pieces with changes; the one that was used last is at the end."""
+    _changes_size: int = field(default=0, init=False)
+
+    def skip(self, revision: int, prefix: bytes) -> tuple[int, Piece | None, int]:
+        """Skip the pieces from ``revision`` on that have no key with ``prefix``.
+
+        Return the next revision, its piece if that is known, and the number of searched bytes.
+        """
+        pieces, searched = self._pieces, 0
+        for place in range(max(0, bisect_right(pieces, revision, key=_FIRST) - 1), len(pieces)):
+            piece = pieces[place]
+            if piece.first > revision:
+                break
+            if piece.last >= revision:
+                searched += _memory_of_names(piece)
+                if piece.may_have(prefix):
+                    if piece in self._loaded:
+                        self._loaded[piece] = self._loaded.pop(piece)
+                    return revision, piece, searched
+                revision = piece.last + 1
+        return revision, None, searched
+
+    def add(self, piece: Piece) -> None:
+        """Add a piece that was just read.  It is cut off where the next known one begins."""
+        while self._pieces and self._names_size > NAMES_BYTES:
+            self._remove(0)
+        pieces = self._pieces
+        place = bisect_left(pieces, piece.first, key=_FIRST)
+        if place < len(pieces) and pieces[place].first == piece.first:
+            self._remove(place)
+        if place:
+            pieces[place - 1].end_before(piece.first)
+        if place < len(pieces):
+            piece.end_before(pieces[place].first)
+        pieces.insert(place, piece)
+        self._names_size += _memory_of_names(piece)
+        while self._loaded and self._changes_size + piece.size > CHANGES_BYTES:
+            self._unload(next(iter(self._loaded)))
+        self._loaded[piece] = None
+        self._changes_size += piece.size
+
+    def _remove(self, place: int) -> None:
+        piece = self._pieces.pop(place)
+        self._names_size -= _memory_of_names(piece)
+        if piece in self._loaded:
+            self._unload(piece)
+
+    def _unload(self, piece: Piece) -> None:
+        del self._loaded[piece]
+        self._changes_size -= piece.size
+        piece.drop_changes()
+
+
+def _memory_of_names(piece: Piece) -> int:
+    return len(piece.names) + OVERHEAD
