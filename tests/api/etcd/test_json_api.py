@@ -98,12 +98,12 @@ class KeyTests(EtcdTestCase):
             self.assertEqual(found.get("error"), f"etcdserver: {error}")
 
     async def test_large_range(self) -> None:
-        """A range that cannot be sorted or returned as a whole is refused."""
+        """A range that cannot be sorted or filtered as a whole is refused."""
         self.patch(keys, "RANGE_BYTES_MAX", 100)
         for key in "abcd":
             await self.ask("kv/put", {"key": b64(key), "value": b64("x" * 30)})
         everything = {"key": b64("a"), "range_end": b64("z")}
-        for options in ({}, {"limit": 1, "sort_target": "MOD"}, {"min_mod_revision": 1}):
+        for options in ({"limit": 1, "sort_target": "MOD"}, {"min_mod_revision": 1}):
             found = await self.ask("kv/range", {**everything, **options})
             self.assertEqual(found.get("code"), 8, options)
         found = await self.ask("kv/range", {**everything, "limit": 1})

@@ -13,9 +13,11 @@ from tests.support.commands import delete, put
 from tests.support.fake_engine import FakeEngine
 from uring.api.etcd.calls import receive
 from uring.api.etcd.errors import EtcdError
-from uring.api.etcd.watch import NO_WATCH, PROGRESS_SECONDS, WATCHES_MAX, WatchStream
+from uring.api.etcd.server import PROGRESS_SECONDS
+from uring.api.etcd.watch import NO_WATCH, WATCHES_MAX, WatchStream
 from uring.engine.requests import write
 from uring.errors import NoLeader
+from uring.etcd_protocol.encoding import decode
 from uring.etcd_protocol.messages import (
     Empty,
     WatchCancelRequest,
@@ -34,11 +36,16 @@ class FakeStream:
 
     full: bool = False
     needs_leader: bool = False
+    is_json: bool = False
+    progress_seconds: float = PROGRESS_SECONDS
     sent: list[Any] = field(factory=list)
     error: EtcdError | None = None
 
     def send(self, response: Any) -> None:
         self.sent.append(response)
+
+    def send_encoded(self, response: bytes) -> None:
+        self.sent.append(decode(WatchResponse, response))
 
     def end(self, error: EtcdError | None = None) -> None:
         self.error = error
@@ -236,6 +243,29 @@ class StreamTests(WatchTestCase):
         self.clock.advance(PROGRESS_SECONDS / 2)
         self.engine.hub.sweep()
         self.assertEqual(len(self.taken()), 1)
+
+    def test_progress_before_the_start(self) -> None:
+        """No revision is confirmed that is earlier than the start of a watch."""
+        self.create(progress_notify=True, start_revision=3)
+        for expected in (0, 2):
+            self.submit(put("b", "1"))
+            self.watches.received(WatchRequest(progress_request=Empty()))
+            self.clock.advance(PROGRESS_SECONDS)
+            self.engine.hub.sweep()
+            self.assertEqual(len(self.taken()), expected)
+
+    def test_watches_with_other_options(self) -> None:
+        """Only equal watches share their encoded events."""
+        self.submit(put("a", "1"))
+        for options in ({}, {}, {"prev_kv": True}, {"filters": ("NOPUT",)}, {"start_revision": 4}):
+            self.create(**options)
+        self.engine._apply([put("a", "2"), delete("a")], lambda results: None)  # in one entry
+        got = [
+            (each.watch_id, len(each.events), bool(each.events[0].prev_kv)) for each in self.taken()
+        ]
+        self.assertEqual(
+            got, [(0, 2, False), (1, 2, False), (2, 2, True), (3, 1, False), (4, 1, False)]
+        )
 
     def test_progress_of_a_slow_watch(self) -> None:
         """While events are missing, no revision is confirmed."""

@@ -11,10 +11,12 @@ from twisted.internet.defer import CancelledError
 from uring.api.etcd.auth import Login
 from uring.api.etcd.errors import NO_LEADER, translate
 from uring.api.etcd.methods import Method
+from uring.api.etcd.ranges import LargeRange
 from uring.api.etcd.streams import Receiver, Stream
 from uring.api.etcd.waiting import until_served
+from uring.engine.interface import Engine
 from uring.errors import NoLeader
-from uring.etcd_protocol.messages import Response
+from uring.etcd_protocol.encoding import Message
 
 ELECTION_SECONDS = 2.0
 """The time for the election of a leader.  Clients that give up earlier use another node."""
@@ -23,13 +25,20 @@ ELECTION_SECONDS = 2.0
 async def _catch_up(login: Login, method: Method) -> None:
     """Wait for the newest tokens.  Those that this node knows suffice for calls about itself."""
     engine = login.authenticator.engine
-    if not (method.is_local and engine.is_member and engine.position().node_id in engine.members()):
+    is_local = (
+        method.is_local and engine.is_member and engine.position().node_id in engine.members()
+    )
+    if not (is_local or method.is_public):
         await login.catch_up()
+
+
+def _engine(login: Login, token: str, method: Method) -> Engine:
+    return login.authenticator.engine if method.is_public else login.engine(token)
 
 
 async def respond(
     login: Login, token: str, method: Method, request: Any, is_waiting: Callable[[float], bool]
-) -> Response:
+) -> Message | LargeRange:
     """Return the response to one request.  Raises EtcdError.
 
     If there is no leader, nothing was done, and the call is repeated for a time, because clients of
@@ -43,7 +52,7 @@ async def respond(
             await _catch_up(login, method)
             if method.call is None:
                 return login.authenticate(request)
-            return await method.call(login.engine(token), request)
+            return await method.call(_engine(login, token, method), request)
         except CancelledError:
             raise  # the client has disconnected
         except NoLeader as error:
@@ -62,7 +71,7 @@ async def open_stream(login: Login, token: str, method: Method, stream: Stream) 
         catch_up = partial(_catch_up, login, method)
         await until_served(login.authenticator.engine, catch_up, stream.needs_leader)
         assert method.open is not None
-        return method.open(login.engine(token), stream)
+        return method.open(_engine(login, token, method), stream)
     except CancelledError:
         raise  # the client has disconnected
     except Exception as error:

@@ -2,66 +2,61 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Coroutine, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
-from urllib.parse import quote
 
-from hpack.hpack import encode_integer
-from twisted.internet.defer import Deferred
+from attrs import field, frozen
+from twisted.internet.defer import CancelledError, Deferred, DeferredLock
 from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
 from uring.api.etcd.auth import Login
 from uring.api.etcd.calls import open_stream, receive, respond
 from uring.api.etcd.errors import TOO_LARGE, TOO_MANY_REQUESTS, Code, EtcdError, translate
+from uring.api.etcd.grpc_messages import (
+    HEADERS,
+    NOT_GRPC,
+    OK,
+    PREFIX_BYTES,
+    decompress,
+    end_of_message,
+    error_trailers,
+    timeout_seconds,
+)
 from uring.api.etcd.http2_stream import Connection, Stream
-from uring.api.etcd.kv import SingleCommand
+from uring.api.etcd.kv import SingleCommand, bounds, encode_found
 from uring.api.etcd.large_responses import encode_in_pieces, is_large
 from uring.api.etcd.methods import BY_NAME, unsupported
+from uring.api.etcd.ranges import LargeRange
 from uring.api.etcd.streams import Receiver
 from uring.engine.interface import Engine
 from uring.errors import Conflict, NoLeader, UringError
-from uring.etcd_protocol.encoding import decode_request, encode
-from uring.etcd_protocol.messages import RangeResponse, Response, TxnResponse
-from uring.keyspace.commands import Refused
+from uring.etcd_protocol.encoding import Message, decode_request, encode
+from uring.etcd_protocol.messages import RangeRequest, RangeResponse, TxnResponse
+from uring.keyspace.commands import Range, RangeResult, Refused
 from uring.keyspace.limits import RANGE_BYTES_MAX
 
-_PREFIX_BYTES = 5
-"""The size of the prefix of a message: one byte for its compression, and four for its length."""
-_UNITS = {b"H": 3600, b"M": 60, b"S": 1, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
-"""The units of the header grpc-timeout in seconds."""
+_RANGE = BY_NAME[b"/etcdserverpb.KV/Range"]
 
 
-def _end(data: bytes | bytearray) -> int:
-    """Return the size of the message at the beginning of ``data``, with its prefix."""
-    return _PREFIX_BYTES + int.from_bytes(data[1:_PREFIX_BYTES])
+@frozen
+class GrpcClient:
+    """What the calls of one connection share."""
+
+    login: Login
+    progress_seconds: float
+    large_ranges: DeferredLock = field(factory=DeferredLock)
+    """Held until the client has taken the response."""
 
 
-def _seconds(timeout: bytes) -> float:
-    """Return the value of the header grpc-timeout, which may be missing."""
-    if not timeout[:-1].isdigit():
-        return math.inf
-    return int(timeout[:-1]) * _UNITS.get(timeout[-1:], math.inf)
+def _is_plain_get(request: RangeRequest) -> bool:
+    """Tell whether ``request`` reads one key of a client, without options."""
+    return request == RangeRequest(request.key) and request.key[:1] != b"\0"
 
 
-def _literal(name: bytes, value: bytes) -> bytes:
-    """Encode a header without the client's compression table, so that the result can be reused."""
-    sizes = (encode_integer(len(text), 7) for text in (name, value))
-    return b"\0" + b"".join(size + text for size, text in zip(sizes, (name, value), strict=True))
-
-
-_HEADERS = b"\x88" + _literal(b"content-type", b"application/grpc")  # 0x88 is ":status: 200"
-_OK = _literal(b"grpc-status", b"0")
-
-
-def _trailers(error: EtcdError) -> bytes:
-    message = quote(str(error), safe=" !\"#$&'()*+,/:;<=>?@[\\]^`{|}").encode()
-    return _literal(b"grpc-status", b"%d" % error.code) + _literal(b"grpc-message", message)
-
-
-def _is_read(response: Response) -> bool:
+def _is_read(response: Message) -> bool:
     """Tell whether ``response`` has keys, and the call has changed none."""
     if isinstance(response, TxnResponse):
         return all(part.response_range is not None for part in response.responses)
@@ -71,7 +66,8 @@ def _is_read(response: Response) -> bool:
 class GrpcCall(Stream):
     """A call by gRPC.  Implements :class:`uring.api.etcd.streams.Stream`."""
 
-    _headers = _HEADERS
+    is_json = False
+    _headers = HEADERS
     """The headers of the response, until they are sent."""
     _waiting: Deferred[None] | None = None
     """The work that is cancelled when the client disconnects."""
@@ -80,16 +76,18 @@ class GrpcCall(Stream):
     _running = 0
     """The number of requests without a response."""
     _receiver: Receiver | None = None
+    _readable: Deferred[None] | None = None
+    """Fires when the client reads again, or has gone."""
 
     def __init__(
         self,
-        login: Login,
+        client: GrpcClient,
         connection: Connection,
         number: int,
         headers: dict[bytes, bytes],
     ) -> None:
         super().__init__(connection, number)
-        self._login = login
+        self._client, self._login = client, client.login
         self._metadata = headers
         self.needs_leader = headers.get(b"hasleader") == b"true"
         self._method = BY_NAME.get(headers.get(b":path", b""))
@@ -98,11 +96,16 @@ class GrpcCall(Stream):
         self._is_opening = self._method is not None and self._method.open is not None
         """Whether requests must wait for the receiver."""
         if not headers.get(b"content-type", b"").startswith(b"application/grpc"):
-            self.end(EtcdError(Code.UNKNOWN, "this port supports only gRPC over HTTP/2"))
+            why = "this port supports only gRPC over HTTP/2; send JSON over HTTP/1.1"
+            self.write(NOT_GRPC, f"{why}\n".encode(), error_trailers(EtcdError(Code.UNKNOWN, why)))
         elif self._method is None:
             self.end(unsupported(headers.get(b":path", b"").decode("latin-1")))
         elif self._is_opening:
             self._start(self._open())
+
+    @property
+    def progress_seconds(self) -> float:
+        return self._client.progress_seconds
 
     @property
     def _token(self) -> str:
@@ -115,7 +118,9 @@ class GrpcCall(Stream):
         if self.is_ended:
             return
         try:
-            if not (self._buffer or self._is_opening) and len(data) == _end(data):  # most requests
+            if not (self._buffer or self._is_opening) and len(data) == end_of_message(
+                data
+            ):  # most requests
                 self._handle(data)
             else:
                 self._collect(data)
@@ -132,8 +137,8 @@ class GrpcCall(Stream):
         connection.incomplete += len(data)
         if connection.incomplete > connection.limits.backlog_bytes:
             raise TOO_MANY_REQUESTS
-        while len(buffer) >= _PREFIX_BYTES and not (self._is_opening or self.is_ended):
-            end = _end(buffer)
+        while len(buffer) >= PREFIX_BYTES and not (self._is_opening or self.is_ended):
+            end = end_of_message(buffer)
             if end > connection.limits.message_bytes:
                 raise TOO_LARGE
             if len(buffer) < end:
@@ -151,8 +156,9 @@ class GrpcCall(Stream):
         """Handle a complete message."""
         assert self._method is not None
         if message[0]:
-            raise EtcdError(Code.UNIMPLEMENTED, "compressed messages are not supported")
-        request = decode_request(self._method.request, message, _PREFIX_BYTES)
+            encoding = self._metadata.get(b"grpc-encoding", b"")
+            message = decompress(message, encoding, self.connection.limits.message_bytes)
+        request: Any = decode_request(self._method.request, message, PREFIX_BYTES)
         if self._is_requested and not self._method.is_stream:
             raise EtcdError(Code.UNIMPLEMENTED, "this call accepts only one request")
         self._is_requested = True
@@ -165,6 +171,8 @@ class GrpcCall(Stream):
         is_current = self._login.authenticator.engine.is_current
         if isinstance(call, SingleCommand) and call.is_plain(request) and is_current():
             self._submit(call, request)
+        elif self._method is _RANGE and _is_plain_get(request) and is_current():
+            self._get(request)
         else:
             self._start(self._respond(request))
 
@@ -187,7 +195,28 @@ class GrpcCall(Stream):
             elif isinstance(result, UringError):
                 raise result
             else:
-                self._send(call.response(engine, request, result), _OK)
+                self._write(encode(call.response(engine, request, result)), OK)
+        except Exception as error:
+            self.end(translate(error))
+        self._finished(None)
+
+    def _get(self, request: RangeRequest) -> None:
+        """Do the same as :meth:`_respond`, in a third of the time."""
+        engine, query = self._login.engine(self._token), Range(*bounds(request.key, b""))
+        self._running += 1
+        self.connection.running += 1
+        engine.query((query,), partial(self._found, engine, request))
+
+    def _found(self, engine: Engine, request: RangeRequest, results: Sequence[Any]) -> None:
+        (result,) = results
+        try:
+            if type(result) is RangeResult:
+                self._check_unsent()
+                self._write(encode_found(engine, result), OK)
+            elif isinstance(result, UringError) and not isinstance(result, NoLeader):
+                raise result
+            elif not self.is_ended:  # this waits for a leader, or finds the exact reason
+                self._start(self._respond(request))
         except Exception as error:
             self.end(translate(error))
         self._finished(None)
@@ -230,28 +259,46 @@ class GrpcCall(Stream):
             response = await respond(
                 self._login, self._token, self._method, request, self._is_waiting
             )
+            if isinstance(response, LargeRange):
+                await self._send_range(response)
+                return
             pieces = await self._encode(response)
             if _is_read(response):  # others have taken effect
                 self._check_unsent()
         except EtcdError as error:
             self.end(error)
         else:
-            await self._send_pieces(pieces, b"" if self._method.is_stream else _OK)
+            await self._send_pieces(pieces, b"" if self._method.is_stream else OK)
 
-    async def _encode(self, response: Response) -> list[bytes]:
+    async def _send_range(self, large: LargeRange) -> None:
+        if self._client.large_ranges.locked:
+            large.first = None
+        async with self._client.large_ranges:
+            with suppress(CancelledError):  # the client has gone
+                pieces = await self._encode(await large.read(lambda: not self.is_ended))
+                await self._send_pieces(pieces, OK, is_paced=True)
+
+    async def _encode(self, response: Message) -> list[bytes]:
         if not is_large(response):
             return [encode(response)]
         return await encode_in_pieces(response, self._login.authenticator.clock, as_json=False)
 
-    async def _send_pieces(self, pieces: list[bytes], trailers: bytes) -> None:
+    async def _send_pieces(
+        self, pieces: list[bytes], trailers: bytes, is_paced: bool = False
+    ) -> None:
+        """Send a message.  A paced one does not count as unsent, and ends when it was taken."""
         headers, self._headers = self._headers, b""
         pieces[0] = b"\0%b%b" % (sum(map(len, pieces)).to_bytes(4), pieces[0])
-        for piece in pieces[:-1]:
-            self.write(headers, piece)
+        pieces.reverse()
+        while len(pieces) > 1 and not self.is_ended:
+            self.write(headers, pieces.pop())
             headers = b""
-            if not (self.full or self.is_ended):  # otherwise it only joins a queue
+            if self.full and is_paced:
+                self._readable = Deferred()
+                await self._readable
+            elif not self.full:  # otherwise the next piece only joins a queue
                 await deferLater(self._login.authenticator.clock, 0)
-        self.write(headers, pieces[-1], trailers)
+        self.write(headers, pieces[0], trailers)
 
     def _check_unsent(self) -> None:
         """Raise an error if the client reads too slowly.  One large response is always allowed."""
@@ -261,7 +308,9 @@ class GrpcCall(Stream):
 
     def _is_waiting(self, waited: float) -> bool:
         """Tell whether the client wants a response ``waited`` seconds after its request."""
-        return not self.is_ended and waited < _seconds(self._metadata.get(b"grpc-timeout", b""))
+        return not self.is_ended and waited < timeout_seconds(
+            self._metadata.get(b"grpc-timeout", b"")
+        )
 
     async def _open(self) -> None:
         assert self._method is not None
@@ -275,23 +324,34 @@ class GrpcCall(Stream):
 
     # -- responses -------------------------------------------------------------------------------
 
-    def send(self, response: Response) -> None:
-        self._send(response, b"")
+    def send(self, response: Message) -> None:
+        self.send_encoded(encode(response))
 
-    def _send(self, response: Response, trailers: bytes) -> None:
+    def send_encoded(self, response: bytes) -> None:
+        if self._headers:
+            self._write(response, b"")
+        else:
+            self.write_data(len(response).to_bytes(PREFIX_BYTES) + response)
+
+    def _write(self, message: bytes, trailers: bytes) -> None:
         headers, self._headers = self._headers, b""
-        message = encode(response)
-        self.write(headers, b"\0%b%b" % (len(message).to_bytes(4), message), trailers)
+        self.write(headers, len(message).to_bytes(PREFIX_BYTES) + message, trailers)
 
     def end(self, error: EtcdError | None = None) -> None:
         headers, self._headers = self._headers, b""
         self._forget(len(self._buffer))
         # Without a message, the headers and the trailers are one block.
-        self.write(b"", b"", headers + (_OK if error is None else _trailers(error)))
+        self.write(b"", b"", headers + (OK if error is None else error_trailers(error)))
 
     def resumed(self) -> None:
         if self._receiver is not None:
             self._receiver.resumed()
+        self._continue_sending()
+
+    def _continue_sending(self) -> None:
+        readable, self._readable = self._readable, None
+        if readable is not None:
+            readable.callback(None)
 
     def closed(self) -> None:
         receiver, self._receiver = self._receiver, None
@@ -300,3 +360,4 @@ class GrpcCall(Stream):
             receiver.closed()
         if self._waiting is not None:
             self._waiting.cancel()
+        self._continue_sending()

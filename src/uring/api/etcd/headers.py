@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 from uring.engine.interface import Engine
-from uring.etcd_protocol.messages import ResponseHeader
+from uring.etcd_protocol.encoding import encode
+from uring.etcd_protocol.messages import Response, ResponseHeader
 
 
 def header(engine: Engine, revision: int | None = None) -> ResponseHeader:
@@ -15,3 +18,14 @@ def header(engine: Engine, revision: int | None = None) -> ResponseHeader:
         revision=now.revision if revision is None else revision,
         raft_term=now.term,
     )
+
+
+def encoded_header(engine: Engine, revision: int) -> bytes:
+    """Return the beginning of a response as Protocol Buffers."""
+    now = engine.position()
+    return _encode(now.cluster_id, now.node_id, revision, now.term)
+
+
+@lru_cache(maxsize=8)
+def _encode(cluster_id: bytes, node_id: int, revision: int, term: int) -> bytes:
+    return encode(Response(ResponseHeader(int.from_bytes(cluster_id[:8]), node_id, revision, term)))

@@ -50,6 +50,12 @@ Headers: TypeAlias = dict[bytes, bytes]
 
 KNOWN_MAX, KNOWN_BYTES_MAX = 64, 512
 """The most header blocks that a connection keeps decoded, and the encoded size of each."""
+EMPTY_FRAMES_MAX = 8
+"""Empty frames in one block of headers."""
+HEADER_TABLE_SIZE = 1
+NO_TABLE = b"\x20"
+"""Reduces the client's compression table, which responses do not use, to the size 0.  A client
+that has limited its table expects this (RFC 7541, 4.2)."""
 PONG_SECONDS = 0.1
 """The least time between two answers to pings.  Clients of gRPC send the next ping, which measures
 the bandwidth, with the first response after each answer."""
@@ -71,6 +77,7 @@ class Http2Protocol(Protocol):
         self.is_paused = False
         self.window = self.initial_window = 65_535
         self.unsent = self.incomplete = self.running = 0
+        self.table_update = b""
         self._make_stream = make_stream
         self._streams: dict[int, Stream] = {}
         self._last = 0
@@ -82,6 +89,10 @@ class Http2Protocol(Protocol):
         self._is_closing = False
         self._out: list[bytes] = []
         """The data that is sent together at the end of this reactor iteration."""
+        self._data: list[bytes] = []
+        self._data_number = self._data_size = 0
+        """The parts, the stream and the size of a frame that follows, and may still grow."""
+        self._empty_frames = 0
         self._headers: tuple[int, int, bytes] | None = None
         """The stream, the flags and the first part of headers that a CONTINUATION must complete."""
         self._decoder = Decoder(HEADER_BYTES_MAX)
@@ -119,11 +130,29 @@ class Http2Protocol(Protocol):
     # -- out -------------------------------------------------------------------------------------
 
     def write(self, data: bytes) -> None:
-        if not self._out:
+        if self._data:
+            self._end_frame()
+        elif not self._out:
             self.site.websockets.flush_later(self)
         self._out.append(data)
 
+    def write_data(self, number: int, data: bytes) -> None:
+        if not self._data:
+            if not self._out:
+                self.site.websockets.flush_later(self)
+        elif number != self._data_number or self._data_size + len(data) > FRAME_BYTES:
+            self._end_frame()
+        self._data.append(data)
+        self._data_number = number
+        self._data_size += len(data)
+
+    def _end_frame(self) -> None:
+        self._out.append(frame(Kind.DATA, 0, self._data_number, b"".join(self._data)))
+        self._data, self._data_size = [], 0
+
     def _flush(self) -> None:
+        if self._data:
+            self._end_frame()
         out, self._out = self._out, []
         if self.connected and out:
             write_now(self.transport, b"".join(out))
@@ -257,6 +286,7 @@ class Http2Protocol(Protocol):
         if not flags & END_HEADERS:
             self._headers = (number, flags, payload)
             return
+        self._empty_frames = 0
         # They are decoded even if they are not used, because they may change the table.
         headers = self._known.get(payload) or self._decode(payload)
         if number in self._streams:  # these are trailers
@@ -275,10 +305,13 @@ class Http2Protocol(Protocol):
                     self._on_data(END_STREAM, number, b"")
 
     def _on_continuation(self, flags: int, number: int, payload: bytes) -> None:
-        if self._headers is None or not payload:
+        if self._headers is None:
             raise Http2Error(Reason.PROTOCOL_ERROR, "there are no headers to continue")
         _, first_flags, begun = self._headers
         self._headers = None
+        self._empty_frames += not payload
+        if self._empty_frames > EMPTY_FRAMES_MAX:
+            raise Http2Error(Reason.PROTOCOL_ERROR, "the headers have too many empty frames")
         if len(begun) + len(payload) > HEADER_BYTES_MAX:
             raise Http2Error(Reason.ENHANCE_YOUR_CALM, "the headers are too long")
         self._on_headers(flags & END_HEADERS | first_flags & END_STREAM, number, begun + payload)
@@ -327,6 +360,8 @@ class Http2Protocol(Protocol):
                 for stream in self._streams.values():
                     stream.window += change
                 self._check_window(value)
+            elif name == HEADER_TABLE_SIZE:
+                self.table_update = NO_TABLE
         self.write(frame(Kind.SETTINGS, ACK, 0))
         self._send_more(list(self._streams.values()))
 

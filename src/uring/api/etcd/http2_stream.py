@@ -17,6 +17,8 @@ from uring.etcd_protocol.http2_frames import (
     frame,
 )
 
+_HEADERS, _DATA = int(Kind.HEADERS), int(Kind.DATA)  # members of an enum are slow to look up
+
 
 class Connection(Protocol):
     """The attributes and methods of a connection that its streams use."""
@@ -34,7 +36,13 @@ class Connection(Protocol):
     is_paused: bool
     """Whether the client does not read."""
 
+    table_update: bytes
+    """The beginning of each block of headers."""
+
     def write(self, data: bytes) -> None: ...
+
+    def write_data(self, number: int, data: bytes) -> None:
+        """Send data that fits into a frame, if possible in the last frame of this stream."""
 
     def forget(self, stream: Stream) -> None:
         """Remove a stream that has ended."""
@@ -83,8 +91,14 @@ class Stream:
         """
         if self.is_ended:
             return
+        if headers and trailers and self._write_whole(headers, data, trailers):
+            return
         if headers:
-            self.connection.write(frame(Kind.HEADERS, END_HEADERS, self.number, headers))
+            self.connection.write(
+                frame(
+                    Kind.HEADERS, END_HEADERS, self.number, self.connection.table_update + headers
+                )
+            )
         if data:
             self._unsent.append(data)
             self.connection.unsent += len(data)
@@ -92,6 +106,33 @@ class Stream:
             self._trailers = trailers
             self.is_ended = True
         self.send_more()
+
+    def _write_whole(self, headers: bytes, data: bytes, trailers: bytes) -> bool:
+        """Send a whole response at once if that is possible, as it is for most."""
+        connection, number, size = self.connection, self.number, len(data)
+        fits = size <= self.window and size <= connection.window and size <= FRAME_BYTES
+        if not (fits and self.is_received) or connection.table_update:
+            return False
+        self.is_ended = True
+        connection.window -= size
+        connection.write(
+            frame(_HEADERS, END_HEADERS, number, headers)
+            + frame(_DATA, 0, number, data)
+            + frame(_HEADERS, END_HEADERS | END_STREAM, number, trailers)
+        )
+        connection.forget(self)
+        return True
+
+    def write_data(self, data: bytes) -> None:
+        """Do the same as ``write(b"", data)``, faster, and with fewer frames for small parts."""
+        connection, size = self.connection, len(data)
+        fits = size <= self.window and size <= connection.window and size <= FRAME_BYTES
+        if self._unsent or self.is_ended or not fits:
+            self.write(b"", data)
+        else:
+            self.window -= size
+            connection.window -= size
+            connection.write_data(self.number, data)
 
     def send_more(self) -> None:
         """Send what the client accepts now."""
@@ -111,7 +152,8 @@ class Stream:
             connection.unsent -= size
             connection.write(frame(Kind.DATA, 0, self.number, data))
         if self._trailers:
-            end = frame(Kind.HEADERS, END_HEADERS | END_STREAM, self.number, self._trailers)
+            trailers = connection.table_update + self._trailers
+            end = frame(Kind.HEADERS, END_HEADERS | END_STREAM, self.number, trailers)
             if not self.is_received:
                 end += frame(Kind.RST_STREAM, 0, self.number, NUMBER.pack(Reason.NO_ERROR))
             connection.write(end)

@@ -1,9 +1,11 @@
-"""The JSON form of etcd's API over HTTP/1.1, with the paths of etcd's own engine."""
+"""The JSON form of etcd's API over HTTP/1.1, with the paths of etcd's own gateway."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Coroutine
 from typing import Any, TypeVar
+from urllib.parse import parse_qs
 
 import msgspec
 from attrs import define, field
@@ -14,20 +16,45 @@ from zope.interface import implementer
 from uring.api.etcd.auth import Login
 from uring.api.etcd.calls import open_stream, receive, respond
 from uring.api.etcd.errors import HTTP_STATUS, EtcdError, translate
+from uring.api.etcd.health import TEXT, probe
 from uring.api.etcd.large_responses import encode_in_pieces, is_large
-from uring.api.etcd.maintenance import VERSION
-from uring.api.etcd.methods import BY_PATH, unsupported
+from uring.api.etcd.maintenance import CLUSTER_VERSION, VERSION
+from uring.api.etcd.methods import BY_PATH, Method, unsupported
+from uring.api.etcd.ranges import LargeRange
 from uring.api.etcd.streams import Receiver
 from uring.api.http.large_bodies import send_pieces
 from uring.api.http.request import UringRequest
 from uring.api.schema import replies
 from uring.errors import UringError
-from uring.etcd_protocol.encoding import request_from_json, to_json
-from uring.etcd_protocol.messages import Response
+from uring.etcd_protocol.encoding import (
+    REQUEST_FIELDS_MAX,
+    Message,
+    TooManyFields,
+    request_from_json,
+    to_json,
+)
 
-VERSIONS = msgspec.json.encode({"etcdserver": VERSION, "etcdcluster": VERSION})
+VERSIONS = msgspec.json.encode({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION})
 T = TypeVar("T")
-TEXT = b"text/plain; charset=utf-8"
+_TOKENS = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|[{}]', re.DOTALL)
+"""The strings and braces of JSON."""
+REQUESTS_MAX = 4096
+"""The number of requests in one body."""
+
+
+def split_requests(body: bytes) -> list[bytes]:
+    """Return the JSON objects that follow each other in ``body``.  Raises TooManyFields."""
+    texts, start, depth = list[bytes](), 0, 0
+    for number, token in enumerate(_TOKENS.finditer(body)):
+        if number > REQUEST_FIELDS_MAX or len(texts) >= REQUESTS_MAX:
+            raise TooManyFields
+        depth += (token[0] == b"{") - (token[0] == b"}")
+        if not depth and token[0] == b"}":
+            texts.append(body[start : token.end()])
+            start = token.end()
+    if body.count(b",") > REQUEST_FIELDS_MAX:
+        raise TooManyFields
+    return [*texts, body[start:]] if body[start:].strip() or not texts else texts
 
 
 class JsonRequest(UringRequest):
@@ -51,51 +78,60 @@ class JsonRequest(UringRequest):
                 await self._call(self.path.decode())
             elif self.path == b"/version":
                 self.answer(replies.Response(200, VERSIONS))
-            elif self.path == b"/health":
-                await self._health()
             else:
-                self.answer(replies.Response(404, b"404 page not found\n", TEXT))
+                await self._probe()
         except CancelledError:
             pass  # the client has disconnected
         except Exception as error:
             self._answer_error(translate(error))
 
-    async def _health(self) -> None:
-        status, reason = 200, ""
-        try:
-            await self.channel.site.engine.catch_up()
-        except UringError as error:
-            status, reason = 503, str(error)
-        is_healthy = "false" if reason else "true"
-        body = msgspec.json.encode({"health": is_healthy, "reason": reason})
-        self.answer(replies.Response(status, body, TEXT))
+    async def _probe(self) -> None:
+        query = parse_qs(self.uri.partition(b"?")[2].decode("latin-1"), keep_blank_values=True)
+        response = await probe(self.channel.site.engine, self.path.decode(), query)
+        self.answer(response or replies.Response(404, b"404 page not found\n", TEXT))
 
     async def _call(self, path: str) -> None:
         method = BY_PATH.get(path)
         if method is None:
             raise unsupported(path)
-        request = request_from_json(method.request, self.content.read())
+        body = self.content.read()
+        texts = split_requests(body) if method.is_stream else [body]
+        requests = [request_from_json(method.request, text) for text in texts]
         address = getattr(self.getClientAddress(), "host", "")
-        login, token = Login(self.channel.site.authenticator, address), self._token()
+        login = Login(self.channel.site.authenticator, address, self.transport)
+        token = self._token()
         if method.open is not None:
-            stream = JsonStream(self)
+            needs_leader = self.getHeader("grpc-metadata-hasleader") == "true"
+            stream = JsonStream(self, self.channel.progress_seconds, needs_leader)
             receiver = await self._run(open_stream(login, token, method, stream))
             stream.start(receiver)
-            receive(receiver, stream, request)
-            return
+            for request in requests:
+                if stream.is_open:
+                    receive(receiver, stream, request)
+        elif method.is_stream:
+            messages = [await self._response(login, token, method, each) for each in requests]
+            lines = [b'{"result":%b}\n' % to_json(message) for message in messages]
+            self.answer(replies.Response(200, b"".join(lines)))
+        else:
+            message = await self._response(login, token, method, requests[0])
+            await self._send(message, login.authenticator.clock)
+
+    async def _response(self, login: Login, token: str, method: Method, request: Any) -> Message:
         responding = respond(login, token, method, request, lambda waited: self.channel is not None)
         message = await (self._run(responding) if method.waits else responding)
-        if is_large(message):
-            pieces = await encode_in_pieces(message, login.authenticator.clock, as_json=True)
-            if len(pieces) > 1:
-                send_pieces(self, replies.JSON, pieces, login.authenticator.clock)
-            else:
-                self.answer(replies.Response(200, pieces[0]))
+        if isinstance(message, LargeRange):
+            return await message.read(lambda: self.channel is not None)
+        return message
+
+    async def _send(self, message: Message, clock: Any) -> None:
+        if not is_large(message):
+            self.answer(replies.Response(200, to_json(message)))
             return
-        response = to_json(message)
-        if method.is_stream:
-            response = b'{"result":%b}\n' % response
-        self.answer(replies.Response(200, response))
+        pieces = await encode_in_pieces(message, clock, as_json=True)
+        if len(pieces) > 1:
+            send_pieces(self, replies.JSON, pieces, clock)
+        else:
+            self.answer(replies.Response(200, pieces[0]))
 
     def _run(self, work: Coroutine[Any, Any, T]) -> Deferred[T]:
         """Return the result of ``work``, which is cancelled if the client disconnects."""
@@ -119,8 +155,10 @@ class JsonStream:
     """Sends the responses of a call as JSON objects, one on each line."""
 
     request: Any
+    progress_seconds: float
+    needs_leader: bool
+    is_json: bool = True
     full: bool = False
-    needs_leader: bool = False
     _receiver: Receiver | None = field(default=None, init=False)
 
     def start(self, receiver: Receiver) -> None:
@@ -130,9 +168,16 @@ class JsonStream:
         self.request.setHeader(b"Content-Type", b"application/json")
         self.request.registerProducer(self, True)
 
-    def send(self, response: Response) -> None:
+    @property
+    def is_open(self) -> bool:
+        return self._receiver is not None
+
+    def send(self, response: Message) -> None:
+        self.send_encoded(to_json(response))
+
+    def send_encoded(self, response: bytes) -> None:
         if self._receiver is not None:
-            self.request.write(b'{"result":%b}\n' % to_json(response))
+            self.request.write(b'{"result":%b}\n' % response)
 
     def end(self, error: EtcdError | None = None) -> None:
         if self._receiver is None:

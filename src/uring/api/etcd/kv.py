@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from itertools import accumulate
 from typing import Any
 
 from attrs import frozen
@@ -10,7 +11,8 @@ from msgspec.structs import replace
 
 from uring.api.etcd import errors
 from uring.api.etcd.errors import Code, EtcdError
-from uring.api.etcd.headers import header
+from uring.api.etcd.headers import encoded_header, header
+from uring.api.etcd.key_encoding import ClientKeys, encode_key
 from uring.api.etcd.lease_ids import signed, unsigned
 from uring.auth.permissions import ADMIN
 from uring.engine.interface import Engine
@@ -69,16 +71,6 @@ _OPERANDS = {
 }
 
 
-async def read_range(engine: Engine, request: RangeRequest) -> RangeResponse:
-    query = _to_range(request)
-    if query.key[:1] == SYSTEM:
-        engine.require(ADMIN)
-    (result,) = await read(engine, query, stale=request.serializable)
-    check_size(result, query)
-    revision = None if request.revision else result.revision
-    return _range_response(result, header(engine, revision))
-
-
 @frozen
 class SingleCommand:
     """A call that carries out one command."""
@@ -111,7 +103,7 @@ async def transact(engine: Engine, request: TxnRequest) -> TxnResponse:
         raise EtcdError(Code.UNIMPLEMENTED, why)
     else:
         (result,) = await change(engine, txn)
-    return _txn_response(result, request, txn, header(engine, result.revision))
+    return _txn_response(result, request, header(engine, result.revision))
 
 
 async def _read_txn(engine: Engine, txn: commands.Txn) -> commands.TxnResult:
@@ -224,7 +216,7 @@ def _bounds_with_rings(key: bytes, range_end: bytes) -> tuple[bytes, bytes]:
     return SYSTEM + name[1:], end and SYSTEM + end[1:]
 
 
-def _to_range(request: RangeRequest) -> commands.Range:
+def to_range(request: RangeRequest) -> commands.Range:
     is_descending = request.sort_order == "DESCEND"
     is_sorted = is_descending or request.sort_target != "KEY"  # keys are in ascending order anyway
     return commands.Range(
@@ -283,7 +275,7 @@ def _to_op(op: RequestOp, depth: int) -> Op:
     if op.request_put is not None:
         return to_put(op.request_put)
     if op.request_range is not None:
-        return _to_range(op.request_range)
+        return to_range(op.request_range)
     if op.request_delete_range is not None:
         return _to_delete(op.request_delete_range)
     if op.request_txn is not None:
@@ -311,7 +303,18 @@ def to_kv(item: Record) -> KeyValue:
 
 def _to_kvs(items: tuple[Record, ...]) -> Any:
     """Return the value of a field with keys."""
-    return LongList(items, to_kv) if len(items) > SHORT_LIST else tuple(map(to_kv, items))
+    return to_kvs(items, items[0].name) if len(items) > SHORT_LIST else tuple(map(to_kv, items))
+
+
+def to_kvs(items: Sequence[Record], name: bytes) -> Any:
+    """Return the value of a field with many keys; ``name`` is that of one of them."""
+    return (ClientKeys if name[:1] == CLIENT else LongList)(items, to_kv)
+
+
+def encode_found(engine: Engine, result: commands.RangeResult) -> bytes:
+    """Return the encoded response to the read of one key of a client."""
+    head = encoded_header(engine, result.revision)
+    return head + encode_key(b"\x12", result.items[0]) + b"\x20\x01" if result.items else head
 
 
 def check_size(result: commands.RangeResult, query: commands.Range) -> None:
@@ -324,7 +327,7 @@ def check_size(result: commands.RangeResult, query: commands.Range) -> None:
         raise EtcdError(Code.RESOURCE_EXHAUSTED, why)
 
 
-def _range_response(result: commands.RangeResult, header: ResponseHeader) -> RangeResponse:
+def range_response(result: commands.RangeResult, header: ResponseHeader) -> RangeResponse:
     return RangeResponse(header, _to_kvs(result.items), result.more, result.count)
 
 
@@ -347,20 +350,22 @@ delete_range = SingleCommand(_to_delete, _delete_response)
 
 
 def _txn_response(
-    result: commands.TxnResult, request: TxnRequest, txn: commands.Txn, header: ResponseHeader
+    result: commands.TxnResult, request: TxnRequest, header: ResponseHeader, revision: int = 0
 ) -> TxnResponse:
+    """``revision`` is that after the earlier operations of the transactions around this one."""
     ops = request.success if result.succeeded else request.failure
-    sent = txn.then if result.succeeded else txn.otherwise
+    # All operations after the first change have the new revision.
+    revisions = accumulate((each.revision for each in result.results), max, initial=revision)
     parts = LongList(
-        list(zip(result.results, ops, sent, strict=True)), lambda each: _op_response(*each)
+        list(zip(result.results, ops, revisions, strict=False)), lambda each: _op_response(*each)
     )
     responses: Any = parts if len(ops) > SHORT_LIST else tuple(parts)
     return TxnResponse(header, result.succeeded, responses)
 
 
-def _op_response(result: OpResult, request: RequestOp, op: Op) -> ResponseOp:
+def _op_response(result: OpResult, request: RequestOp, revision: int) -> ResponseOp:
     # As in etcd, the header of a part has only the revision, and that of a nested txn nothing.
-    header = ResponseHeader(revision=result.revision)
+    header = ResponseHeader(revision=max(revision, result.revision))
     if isinstance(result, commands.PutResult):
         assert request.request_put is not None
         return ResponseOp(response_put=_put_response(result, request.request_put, header))
@@ -369,7 +374,7 @@ def _op_response(result: OpResult, request: RequestOp, op: Op) -> ResponseOp:
         assert delete is not None
         return ResponseOp(response_delete_range=_delete_response(result, delete, header))
     if isinstance(result, commands.RangeResult):
-        return ResponseOp(response_range=_range_response(result, header))
-    assert request.request_txn is not None and isinstance(op, commands.Txn)
-    nested = _txn_response(result, request.request_txn, op, ResponseHeader())
+        return ResponseOp(response_range=range_response(result, header))
+    assert request.request_txn is not None
+    nested = _txn_response(result, request.request_txn, ResponseHeader(), revision)
     return ResponseOp(response_txn=nested)

@@ -13,6 +13,7 @@ from attrs import define, field
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
+from uring.api.etcd.key_encoding import ClientKeys
 from uring.etcd_protocol.encoding import (
     Field,
     LongList,
@@ -103,6 +104,11 @@ def _values(message: Message) -> Iterator[tuple[int, Field, Any]]:
 
 def _write_protobuf(message: Message, output: _Output) -> _Steps:
     for tag, each, value in _values(message):
+        if isinstance(value, ClientKeys):
+            for data in value.encode(encode_number(b"", tag)):
+                output.write(data)
+                yield len(data)
+            continue
         for item in value if each.is_repeated else (value,):
             if isinstance(item, _WITH_LISTS) and is_large(item):
                 inner = _Output()

@@ -30,8 +30,9 @@ _ALARMS = SYSTEM + b"etcd-alarm/"
 """The prefix of the keys with the alarms of clients; the member and the type follow."""
 PAGE_BYTES = 256 << 10
 """The size of the records that are read together for a checksum."""
-VERSION = "3.5.0"
-"""The version that is sent to etcd's clients, some of which choose paths and calls by it."""
+VERSION, CLUSTER_VERSION = "3.5.16", "3.5.0"
+"""The versions that are sent to etcd's clients, some of which choose paths and calls by them.
+Kubernetes relies on progress notifications from 3.5.13 on."""
 
 
 async def status(engine: Engine, request: Empty) -> StatusResponse:

@@ -7,7 +7,7 @@ from typing import Any, TypeAlias
 
 from attrs import frozen
 
-from uring.api.etcd import auth, cluster, counters, kv, lease, locks, maintenance
+from uring.api.etcd import auth, cluster, counters, health, kv, lease, locks, maintenance, ranges
 from uring.api.etcd.errors import Code, EtcdError
 from uring.api.etcd.snapshot import SnapshotStream
 from uring.api.etcd.streams import Receiver, Stream
@@ -16,7 +16,7 @@ from uring.engine.interface import Engine
 from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.encoding import Message
 
-Call: TypeAlias = Callable[[Engine, Any], Awaitable[m.Response]]
+Call: TypeAlias = Callable[[Engine, Any], Awaitable[Message | ranges.LargeRange]]
 
 
 @frozen
@@ -24,6 +24,7 @@ class Method:
     name: str
     """The service and the name of the call."""
     path: str
+    """Empty if the call has no JSON form."""
     request: type[Message]
     call: Call | None = None
     """Returns the response to one request; None for :meth:`.Login.authenticate`."""
@@ -35,12 +36,14 @@ class Method:
     """Whether the call changes the members first, and then reads them."""
     is_local: bool = False
     """Whether the call is about this node, and is served without a quorum."""
+    is_public: bool = False
+    """Whether the call needs neither a token nor a quorum."""
     open: Callable[[Engine, Stream], Receiver] | None = None
     """Starts a call whose responses do not answer single requests."""
 
 
 METHODS = (
-    Method("KV/Range", "kv/range", m.RangeRequest, kv.read_range),
+    Method("KV/Range", "kv/range", m.RangeRequest, ranges.read_range),
     Method("KV/Put", "kv/put", m.PutRequest, kv.put),
     Method("KV/DeleteRange", "kv/deleterange", m.DeleteRangeRequest, kv.delete_range),
     Method("KV/Txn", "kv/txn", m.TxnRequest, kv.transact),
@@ -84,7 +87,7 @@ METHODS = (
     Method("Maintenance/Status", "maintenance/status", m.Empty, maintenance.status, is_local=True),
     Method("Maintenance/Alarm", "maintenance/alarm", m.AlarmRequest, maintenance.alarm),
     Method("Maintenance/Hash", "maintenance/hash", m.HashKVRequest, maintenance.hash_kv),
-    Method("Maintenance/HashKV", "maintenance/hash", m.HashKVRequest, maintenance.hash_kv),
+    Method("Maintenance/HashKV", "maintenance/hashkv", m.HashKVRequest, maintenance.hash_kv),
     Method(
         "Maintenance/Defragment",
         "maintenance/defragment",
@@ -116,14 +119,17 @@ METHODS = (
     Method("Election/Resign", "election/resign", m.ResignRequest, locks.resign),
     Method("Auth/Authenticate", "auth/authenticate", m.AuthenticateRequest),
     Method("Auth/AuthStatus", "auth/status", m.Empty, auth.status),
+    Method("Health/Check", "", m.HealthCheckRequest, health.check, is_public=True),
+    Method("Health/Watch", "", m.HealthCheckRequest, is_public=True, open=health.HealthStream),
 )
 
-BY_PATH = {f"/v3/{method.path}": method for method in METHODS}
+BY_PATH = {f"/v3/{method.path}": method for method in METHODS if method.path}
 # Older paths, which etcd still supports.
 BY_PATH |= {
     f"/v3/kv/{method.path}": method for method in METHODS if method.path.startswith("lease/")
 }
-_PACKAGES = {"Lock": "v3lockpb", "Election": "v3electionpb"}
+BY_PATH |= {path.replace("/v3/", "/v3beta/"): method for path, method in BY_PATH.items()}
+_PACKAGES = {"Lock": "v3lockpb", "Election": "v3electionpb", "Health": "grpc.health.v1"}
 
 
 def _full_name(method: Method) -> bytes:

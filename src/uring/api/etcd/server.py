@@ -14,7 +14,7 @@ from twisted.protocols.policies import ProtocolWrapper
 
 from uring.api.etcd.auth import Login
 from uring.api.etcd.cluster import publish
-from uring.api.etcd.grpc import GrpcCall
+from uring.api.etcd.grpc import GrpcCall, GrpcClient
 from uring.api.etcd.http2 import Http2Protocol
 from uring.api.etcd.json_api import JsonRequest
 from uring.api.http.connection import UringChannel
@@ -23,11 +23,15 @@ from uring.engine.interface import Engine
 from uring.errors import UringError
 from uring.etcd_protocol.http2_frames import PREFACE
 
+PROGRESS_SECONDS = 5.0
+"""The interval of progress notifications that kubeadm sets for etcd."""
+
 
 class EtcdChannel(UringChannel):
     """A connection of an etcd client, which :class:`Http2Protocol` takes over for HTTP/2."""
 
     requestFactory = JsonRequest
+    progress_seconds: float
     _first = b""
     """The first bytes, until they show the protocol."""
     _is_http1 = False
@@ -39,8 +43,9 @@ class EtcdChannel(UringChannel):
         self._first += data
         if self._first.startswith(PREFACE[:4]):
             address = getattr(self.getPeer(), "host", "")
-            login = Login(self.site.authenticator, address)
-            self._pass_on(Http2Protocol(self.site, partial(GrpcCall, login)))
+            login = Login(self.site.authenticator, address, self.transport)
+            client = GrpcClient(login, self.progress_seconds)
+            self._pass_on(Http2Protocol(self.site, partial(GrpcCall, client)))
         elif not PREFACE.startswith(self._first):
             self._is_http1 = True
             super().dataReceived(self._first)
@@ -65,8 +70,8 @@ class EtcdFactory(Factory):
 
     noisy = False
 
-    def __init__(self, site: UringSite) -> None:
-        self.site = site
+    def __init__(self, site: UringSite, progress_seconds: float = PROGRESS_SECONDS) -> None:
+        self.site, self.progress_seconds = site, progress_seconds
 
     def startFactory(self) -> None:
         self.site.doStart()
@@ -79,6 +84,7 @@ class EtcdFactory(Factory):
             return None
         channel = EtcdChannel()
         channel.factory = channel.site = self.site
+        channel.progress_seconds = self.progress_seconds
         return channel
 
 

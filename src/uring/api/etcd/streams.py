@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Protocol
 
 from uring.api.etcd.errors import EtcdError
-from uring.etcd_protocol.messages import Response
+from uring.etcd_protocol.encoding import Message
 
 
 class Stream(Protocol):
@@ -13,12 +13,20 @@ class Stream(Protocol):
 
     needs_leader: bool
     """Whether the client wants an error if there is no leader, instead of waiting for one."""
+    is_json: bool
+    """Whether the responses are JSON, and not Protocol Buffers."""
+
+    @property
+    def progress_seconds(self) -> float:
+        """The time without events after which a watch with progress_notify gets the revision."""
 
     @property
     def full(self) -> bool:
         """Whether the client does not read.  :meth:`Receiver.resumed` is called when it does."""
 
-    def send(self, response: Response) -> None: ...
+    def send(self, response: Message) -> None: ...
+
+    def send_encoded(self, response: bytes) -> None: ...
 
     def end(self, error: EtcdError | None = None) -> None:
         """End the call.  Nothing is sent after this."""

@@ -3,38 +3,31 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from itertools import count, groupby
-from operator import attrgetter
+from itertools import count
 from typing import Any
 
 from attrs import define, field
 
 from uring.api.etcd.errors import Code, EtcdError, translate
 from uring.api.etcd.headers import header
-from uring.api.etcd.kv import bounds, to_kv
+from uring.api.etcd.kv import bounds
 from uring.api.etcd.streams import Stream
+from uring.api.etcd.watch_events import Responses, Selection, encode_id, encode_responses
 from uring.engine.interface import Engine
 from uring.errors import Forbidden, Unavailable, UringError
 from uring.etcd_protocol.messages import (
-    Event,
-    KeyValue,
     WatchCreateRequest,
     WatchRequest,
     WatchResponse,
 )
-from uring.keyspace.changes import Change
 from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT
 from uring.watch import Notification, Subscription, Watch
 
 WATCHES_MAX = 4096
 """The most watches on one stream."""
-PROGRESS_SECONDS = 60.0
-"""The time without events after which a client with progress_notify gets the present revision."""
 LOST_ELECTIONS = 3
 """Election time-outs without a leader after which a stream ends if its client needs a leader."""
-RESPONSE_BYTES = 1 << 20
-"""The most data of several transactions in one response.  Many clients accept at most 4 MiB."""
 NO_WATCH = -1
 """The ID in responses that do not belong to a watch, or that refuse one."""
 
@@ -78,7 +71,9 @@ class WatchStream:
             self._send(watch_id, created=True)
             self._send(watch_id, canceled=True, compact_revision=oldest)
             return ""
-        watcher = self.watchers[watch_id] = Watcher(self, request, watch_id, name, end)
+        options = frozenset(request.filters), request.prev_kv, request.fragment
+        selection = Selection(name, end, *options, self.stream.is_json)
+        watcher = self.watchers[watch_id] = Watcher(self, request, watch_id, selection)
         try:
             watcher.start()
         except Forbidden as error:
@@ -120,27 +115,27 @@ class Watcher:
     owner: WatchStream
     request: WatchCreateRequest
     id: int
-    name: bytes
-    end: bytes
-    """The end of the range; empty for one key."""
+    selection: Selection
     next: int = field(init=False)
     """The first revision that the client wants and has not got, as far as it is known."""
     subscription: Subscription | None = field(default=None, init=False)
     _is_created: bool = field(default=False, init=False)
     """Whether the client knows that the watch exists."""
+    _encoded_id: bytes = field(init=False)
 
     def __attrs_post_init__(self) -> None:
         self.next = self.request.start_revision
+        self._encoded_id = encode_id(self.id, self.selection.is_json)
 
     def start(self) -> None:
         """Begin or continue the watch as soon as this node has the newest state."""
         engine = self.owner.engine
         # The watch includes all events of the range; others are filtered later.
         watch = Watch(
-            prefix=_common_prefix(self.name, self.end),
+            prefix=_common_prefix(self.selection.name, self.selection.end),
             # A client may wait for a revision in the future, which the hub does not support.
             start=self.next if 0 < self.next <= engine.position().revision else None,
-            progress=PROGRESS_SECONDS if self.request.progress_notify else 0.0,
+            progress=self.owner.stream.progress_seconds if self.request.progress_notify else 0.0,
         )
         try:
             self.subscription = engine.watch(watch, self)
@@ -161,7 +156,12 @@ class Watcher:
 
     @property
     def is_up_to_date(self) -> bool:
-        return self.subscription is not None and self.subscription.missing is None
+        """Whether the client has all events, and may be told the present revision.
+
+        It would take a revision before its start for the point at which to resume.
+        """
+        is_live = self.subscription is not None and self.subscription.missing is None
+        return is_live and self.request.start_revision <= self.owner.engine.position().revision
 
     def resume(self) -> None:
         if self.subscription is not None:
@@ -185,27 +185,17 @@ class Watcher:
             self._send(revision, created=True)
 
     def on_events(self, batch: Sequence[Notification]) -> bool:
-        changes = [
-            event
-            for notification in batch
-            for event in notification.events
-            if type(event) is Change and self._is_wanted(event)
-        ]
-        may_split = self.request.fragment
-        parts = list(_parts(changes, may_split))
-        for part in parts:
-            events = tuple(_event(change, self.request.prev_kv) for change in part)
-            is_last = part is parts[-1]
-            revision = (batch if is_last or may_split else part)[-1].revision
-            self._send(revision, events=events, fragment=may_split and not is_last)
-        return bool(parts)
-
-    def _is_wanted(self, change: Change) -> bool:
-        if change.revision < self.next:
-            return False
-        if not (self.name <= change.name < self.end if self.end else change.name == self.name):
-            return False
-        return ("NOPUT" if change.new else "NODELETE") not in self.request.filters
+        if batch[0].revision < self.next:  # the watch begins at a revision that was in the future
+            batch = [each for each in batch if each.revision >= self.next]
+            if not batch:
+                return False
+        key, encoded = (self.selection, len(batch)), batch[0].encoded
+        responses: Responses | None = encoded.get(key)
+        if responses is None:
+            responses = encoded[key] = encode_responses(self.owner.engine, self.selection, batch)
+        for before, rest in responses:
+            self.owner.stream.send_encoded(before + self._encoded_id + rest)
+        return bool(responses)
 
     def compacted(self, revision: int, oldest: int) -> None:
         """See Sink.  Called only for watches that can begin with a snapshot."""
@@ -214,7 +204,8 @@ class Watcher:
         """See Sink.  Called only for watches that can begin with a snapshot."""
 
     def progress(self, revision: int) -> None:
-        self._send(revision)
+        if self.is_up_to_date:
+            self._send(revision)
 
     def ended(self, error: UringError, resume: int | None) -> None:
         """Continue when there is a leader again.  Otherwise, end the whole stream.
@@ -231,29 +222,6 @@ class Watcher:
             self._start_later()
         else:
             self.owner.end(error)
-
-
-def _event(change: Change, with_previous: bool) -> Event:
-    previous = to_kv(change.previous) if with_previous and change.previous else None
-    if change.kv is None:
-        deleted = KeyValue(change.name[1:], mod_revision=change.revision)
-        return Event("DELETE", deleted, previous)
-    return Event("PUT", to_kv(change.kv), previous)
-
-
-def _parts(changes: Sequence[Change], may_split: bool) -> Iterator[list[Change]]:
-    """Yield the changes for each response.  Only with ``may_split``, transactions are split."""
-    part, size = list[Change](), 0
-    for _, group in groupby(changes, id if may_split else attrgetter("revision")):
-        added = list(group)
-        added_size = sum(len(each.name) + len(each.new) + len(each.old) for each in added)
-        if part and size + added_size > RESPONSE_BYTES:
-            yield part
-            part, size = [], 0
-        part += added
-        size += added_size
-    if part:
-        yield part
 
 
 def _common_prefix(name: bytes, end: bytes) -> bytes:
