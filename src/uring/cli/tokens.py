@@ -21,13 +21,23 @@ def token() -> None:
     multiple=True,
     help="Allow only keys with this prefix.  Can be repeated.",
 )
+@click.option(
+    "--certificate",
+    is_flag=True,
+    help="Give the role to clients whose certificates have the common name NAME, without a secret.",
+)
 @with_blocking_client
 async def add(
-    client: RestClient, settings: Settings, name: str, role: str, prefixes: tuple[str, ...]
+    client: RestClient,
+    settings: Settings,
+    name: str,
+    role: str,
+    prefixes: tuple[str, ...],
+    certificate: bool,
 ) -> None:
     """Create a token for the user or program NAME.  It is printed only once."""
-    made = await client.add_token(role, name, prefixes)
-    show(settings, made, made["token"])
+    made = await client.add_token(role, name, prefixes, certificate)
+    show(settings, made, made["id" if certificate else "token"])
 
 
 @token.command("list")
@@ -39,8 +49,15 @@ async def list_(client: RestClient, settings: Settings) -> None:
         show_json(found)
     else:
         fields = ("id", "name", "role", "created")
-        rows = [[*(each[name] for name in fields), " ".join(each["prefixes"])] for each in found]
-        show_table(rows, *fields, "prefixes")
+        rows = [
+            [
+                *(each[name] for name in fields),
+                "certificate" if each.get("certificate") else "secret",
+                " ".join(each["prefixes"]),
+            ]
+            for each in found
+        ]
+        show_table(rows, *fields, "proof", "prefixes")
 
 
 @token.command()

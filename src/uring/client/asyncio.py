@@ -110,6 +110,8 @@ class Client(BaseClient):
         retry: bool = True,
         wait_for_ready: bool = True,
         ca: str | None = None,
+        cert: str | None = None,
+        key: str | None = None,
         token: str | None = None,
         patience: float | None = None,
         repeat: bool | None = None,
@@ -119,7 +121,17 @@ class Client(BaseClient):
         ``patience`` and ``repeat`` are deprecated.
         """
         given = configure(
-            endpoints, timeout, attempt_timeout, retry, wait_for_ready, ca, token, patience, repeat
+            endpoints,
+            timeout,
+            attempt_timeout,
+            retry,
+            wait_for_ready,
+            ca,
+            token,
+            patience,
+            repeat,
+            cert,
+            key,
         )
         runtime = AsyncioRuntime()
         super().__init__(runtime, given, etcd_process(runtime, given))

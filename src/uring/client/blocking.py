@@ -8,9 +8,9 @@ import time
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, TypeVar
 
-from uring.client.authorities import authorities
-from uring.client.endpoints import SECURE
-from uring.client.errors import tls_failed, unreachable
+from uring.client.authorities import authorities, names_at
+from uring.client.endpoints import SECURE, host_and_port
+from uring.client.errors import refused_certificate, tls_failed, unreachable
 from uring.client.transport import CONNECT_SECONDS, Answer, Limits, Request, Transport
 
 __all__ = ["BlockingTransport", "authorities", "run"]
@@ -70,9 +70,10 @@ class BlockingTransport(Transport):
             self._disconnect()
             raise request.unanswered(f"no answer from {endpoint} in {limit:.3g} s") from error
         except (OSError, http.client.HTTPException) as error:
+            refused = refused_certificate(endpoint, _alert(connection) or error)
             self._disconnect()
             why = f"the connection to {endpoint} was lost ({type(error).__name__}: {error})"
-            raise request.unanswered(why) from error
+            raise refused or request.unanswered(why) from error
 
     def _connect(self, endpoint: str, limit: float) -> http.client.HTTPConnection:
         """Return a connection to the endpoint.  Raises Unreachable: nothing was sent yet."""
@@ -94,9 +95,23 @@ class BlockingTransport(Transport):
             connection.connect()
         except ssl.SSLError as error:
             reason = getattr(error, "verify_message", error.reason)
-            raise tls_failed(endpoint, reason) from error
+            names = []
+            if "mismatch" in str(reason):
+                names = names_at(host_and_port(endpoint), self._ca, self._certificate, wait)
+            raise tls_failed(endpoint, str(reason), names) from error
         except OSError as error:
             raise unreachable(endpoint, error) from error
         connection.sock.settimeout(limit)
         self._connection, self._connected_to = connection, endpoint
         return connection
+
+
+def _alert(connection: http.client.HTTPConnection) -> OSError | None:
+    """Return the TLS alert that is still unread after a write has failed."""
+    if isinstance(connection.sock, ssl.SSLSocket):
+        try:
+            connection.sock.setblocking(False)
+            connection.sock.recv(1)
+        except OSError as error:
+            return error if "ALERT" in str(getattr(error, "reason", "")) else None
+    return None

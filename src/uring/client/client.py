@@ -38,6 +38,8 @@ class Client(BaseClient):
         retry: bool = True,
         wait_for_ready: bool = True,
         ca: str | None = None,
+        cert: str | None = None,
+        key: str | None = None,
         token: str | None = None,
         patience: float | None = None,
         repeat: bool | None = None,
@@ -48,7 +50,17 @@ class Client(BaseClient):
         calls use the REST API.  ``patience`` and ``repeat`` are deprecated.
         """
         given = configure(
-            endpoints, timeout, attempt_timeout, retry, wait_for_ready, ca, token, patience, repeat
+            endpoints,
+            timeout,
+            attempt_timeout,
+            retry,
+            wait_for_ready,
+            ca,
+            token,
+            patience,
+            repeat,
+            cert,
+            key,
         )
         if reactor is None:
             from twisted.internet import reactor as default_reactor

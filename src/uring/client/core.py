@@ -86,7 +86,8 @@ class CoreClient(RestClient):
     def _new_state(self, loop: Hashable) -> LoopState:
         runtime, given = self._runtime, self._configuration
         self._forget_ended_loops()
-        network = runtime.network(given.ca, self._etcd.socket_path if self._etcd else None)
+        socket_path = self._etcd.socket_path if self._etcd else None
+        network = runtime.network(given.ca, socket_path, given.certificate)
         transport = SharedTransport(given.endpoints, given.limits, given.token, runtime, network)
         if self._etcd is not None:
             transport.until_started = self._etcd.until_started
@@ -125,7 +126,13 @@ class CoreClient(RestClient):
         elif state.witness is None and self._runtime.has_processes:
             from uring.client.witness import Witness
 
-            state.witness = Witness(self._runtime, state.transport.in_order, given.ca, given.token)
+            state.witness = Witness(
+                self._runtime,
+                state.transport.in_order,
+                given.ca,
+                given.token,
+                certificate=given.certificate,
+            )
         return state.witness
 
     @witness.setter

@@ -34,6 +34,12 @@ class WrongCertificate(TlsFailed):
     code = "wrong_certificate"
 
 
+class CertificateRefused(TlsFailed):
+    """The node requires a certificate of the client, which has none that the node accepts."""
+
+    code = "certificate_refused"
+
+
 class InvalidValue(BadRequest, ValueError):
     """An argument has a value that is not allowed; nothing was sent."""
 
@@ -77,10 +83,26 @@ def none_reachable(failures: Sequence[UringError]) -> Unreachable:
     return found
 
 
-def tls_failed(endpoint: str, reason: str) -> TlsFailed:
-    """Return the error for a failed TLS handshake; ``reason`` is OpenSSL's."""
+def refuses_certificate(reason: str) -> bool:
+    """Tell whether OpenSSL's ``reason`` is a server's alert about the client's certificate."""
+    _, _, alert = reason.lower().replace("_", " ").partition("alert ")
+    return "certificate" in alert or alert.startswith(("unknown ca", "decrypt error"))
+
+
+def tls_failed(endpoint: str, reason: str, names: Sequence[str] = ()) -> TlsFailed:
+    """Return the error for a failed TLS handshake; ``reason`` is OpenSSL's.
+
+    ``names`` are those in the certificate of the node.
+    """
     if "mismatch" in reason:
-        return WrongCertificate(f"the certificate of {endpoint} is for another name")
+        shown = f": {', '.join(names)!r:.500}" if names else ""
+        return WrongCertificate(f"the certificate of {endpoint} is for another name{shown}")
+    if refuses_certificate(reason):
+        alert = reason.lower().replace("_", " ").partition("alert ")[2]
+        return CertificateRefused(
+            f"{endpoint} requires a valid client certificate of its authority ({alert}); specify "
+            "one with its key (cert=FILE, key=FILE; --cert FILE --key FILE)"
+        )
     if "wrong version" in reason.lower().replace("_", " ") or "RECORD_LAYER" in reason:
         address = endpoint.removeprefix(SECURE)
         return TlsNotSpoken(f"{address} does not speak TLS; leave https:// out")
@@ -95,6 +117,15 @@ def standard_tls_failure(endpoint: str, cause: BaseException | None) -> TlsFaile
     reason = getattr(cause, "verify_message", None) or getattr(cause, "reason", None)
     is_tls = type(cause).__module__ == "ssl" and reason and "EOF" not in reason
     return tls_failed(endpoint, str(reason)) if is_tls else None
+
+
+def refused_certificate(endpoint: str, cause: BaseException | None) -> TlsFailed | None:
+    """Return the error if a request has failed because the node refused the client's certificate.
+
+    In TLS 1.3, the client learns this only when it reads.  The node has not seen the request.
+    """
+    found = standard_tls_failure(endpoint, cause)
+    return found if isinstance(found, CertificateRefused) else None
 
 
 def error_from(status: int, answer: Any) -> UringError:

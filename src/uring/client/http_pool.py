@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 import h11
 
 from uring.client.endpoints import SECURE
+from uring.client.errors import refused_certificate
 from uring.client.network import Network, Stream
 from uring.client.runtime.base import Condition, Runtime
 from uring.client.transport import CONNECT_SECONDS, Answer, Request
@@ -22,6 +23,7 @@ class _Connection:
         self.http = h11.Connection(h11.CLIENT)
         self.changed = Condition(runtime)
         self.is_open = True
+        self.error: BaseException | None = None
 
     def data_received(self, data: bytes) -> None:
         if self.http.our_state is h11.IDLE:  # such as a proxy's 408 before it closes
@@ -31,7 +33,7 @@ class _Connection:
         self.changed.notify()
 
     def connection_lost(self, error: BaseException | None) -> None:
-        self.is_open = False
+        self.is_open, self.error = False, error
         self.http.receive_data(b"")
         self.changed.notify()
 
@@ -112,7 +114,8 @@ class HttpPool:
                 raise request.unanswered(f"no answer from {endpoint} in time") from None
             if isinstance(error, h11.ProtocolError):
                 why = f"the connection to {endpoint} was lost ({error})"
-                raise request.unanswered(why) from error
+                refused = refused_certificate(endpoint, connection.error)
+                raise refused or request.unanswered(why) from error
             raise
         idle = self._idle.setdefault(endpoint, [])
         if http.our_state is http.their_state is h11.DONE and len(idle) < IDLE_MAX:

@@ -108,14 +108,19 @@ class RestClient(KeyCalls):
         await self._do("POST", f"/leader/{int(node_id)}")
 
     async def add_token(
-        self, role: str, name: str = "", prefixes: Sequence[str] = ()
+        self, role: str, name: str = "", prefixes: Sequence[str] = (), certificate: bool = False
     ) -> dict[str, Any]:
         """Create a token, and return its fields; ``token`` is the secret, which is shown only once.
 
         ``role`` is read, write or admin.  Raises Conflict if the first token is not an admin's.
         After OutcomeUnknown, look for the token by its name and remove it: its secret is lost.
+
+        With ``certificate``, there is no secret: clients whose certificates have the common name
+        ``name`` get the role.
         """
-        body = {"role": role, "name": name, "prefixes": list(prefixes)}
+        body: dict[str, Any] = {"role": role, "name": name, "prefixes": list(prefixes)}
+        if certificate:  # earlier releases refuse the field
+            body["certificate"] = True
         return await self._do("POST", "/tokens", body, repeatable=False)
 
     async def tokens(self) -> list[dict[str, Any]]:

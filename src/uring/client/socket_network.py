@@ -9,20 +9,27 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
 from uring.client.endpoints import SECURE, host_and_port
-from uring.client.errors import standard_tls_failure, unreachable
+from uring.client.errors import WrongCertificate, standard_tls_failure, tls_failed, unreachable
 from uring.client.network import Http, Network, Receiver, Stream
 from uring.client.runtime.base import Future, Runtime
 
 if TYPE_CHECKING:
     import ssl
 
+    from uring.inputs.renewal import Renewable
+
 
 class SocketNetwork(Network):
     """A thread looks up the name and connects, because the former can block."""
 
     def __init__(
-        self, runtime: Runtime, ca: str | None, unix_socket: Callable[[], str] | None
+        self,
+        runtime: Runtime,
+        ca: str | None,
+        unix_socket: Callable[[], str] | None,
+        certificate: tuple[str, str] | None = None,
     ) -> None:
+        self._certificate = certificate
         self._runtime, self._ca, self._unix_socket = runtime, ca, unix_socket
         self._first = 0
         """The address of each name to begin with."""
@@ -38,16 +45,34 @@ class SocketNetwork(Network):
         return sock
 
     @cached_property
-    def _context(self) -> ssl.SSLContext:
-        from uring.client.authorities import authorities
+    def _contexts(self) -> Renewable[ssl.SSLContext]:
+        from uring.client.authorities import renewable_context
 
-        return authorities(self._ca)
+        return renewable_context(self._ca, self._certificate)
+
+    @property
+    def _context(self) -> ssl.SSLContext:
+        return self._contexts.current()
 
     async def connect(self, endpoint: str, receiver: Receiver, timeout: float) -> Stream:
         try:
             return await self._runtime.timeout(timeout, self._connect(endpoint, receiver, timeout))
         except (OSError, UnicodeError) as error:  # UnicodeError: a name with an empty label
-            raise self.tls_failure(endpoint, error) or unreachable(endpoint, error) from error
+            failure = self.tls_failure(endpoint, error)
+            if isinstance(failure, WrongCertificate):
+                failure = tls_failed(endpoint, "mismatch", await self._names(endpoint, timeout))
+            raise failure or unreachable(endpoint, error) from error
+
+    async def _names(self, endpoint: str, timeout: float) -> list[str]:
+        """Return the names in the certificate of a node."""
+        from uring.client.authorities import names_at
+
+        found: Future[list[str]] = self._runtime.future()
+        self._runtime.start_thread(
+            partial(names_at, host_and_port(endpoint), self._ca, self._certificate, timeout),
+            lambda names, error: None if found.done() else found.set_result(names or []),
+        )
+        return await found
 
     def tls_failure(self, endpoint: str, error: BaseException | None) -> Exception | None:
         return standard_tls_failure(endpoint, error)

@@ -40,14 +40,22 @@ class _Stream(Protocol):
 
 
 class TwistedNetwork(Network):
-    def __init__(self, reactor: Any, ca: str | None, http: Any, unix_socket: str | None) -> None:
+    def __init__(
+        self,
+        reactor: Any,
+        ca: str | None,
+        http: Any,
+        unix_socket: str | None,
+        certificate: tuple[str, str] | None = None,
+    ) -> None:
+        self._certificate = certificate
         self.has_streams = http is None
         self._addresses = AddressRotation(reactor, unix_socket=unix_socket)
         self._reactor, self._ca, self._replacement = reactor, ca, http
 
     @cached_property
     def _trust(self) -> TlsTrust:
-        return TlsTrust(self._ca)
+        return TlsTrust(self._ca, self._certificate)
 
     def _open_http(self) -> Http:
         from uring.client.http import TreqClient

@@ -2,7 +2,7 @@
 
 The program runs beside the worker, or as its parent: ``uring run`` gives it the worker's command.
 It must start fast and stay small, so it imports only small modules of the standard library, and
-``ssl`` only if the nodes use TLS.  Workers start and use it through :mod:`uring.client.witness`.
+what TLS needs only if the nodes use it.  Workers use it through :mod:`uring.client.witness`.
 
 Each lease has a channel, which the worker holds open, and a small shared memory with times of the
 monotonic clock.  The worker renews its lease itself.  The witness renews it only if the worker is
@@ -20,6 +20,7 @@ import socket
 import sys
 import time
 from contextlib import suppress
+from functools import cache
 from threading import Thread
 
 TYPE_CHECKING = False  # importing ``typing`` would take longer than all other imports together
@@ -89,11 +90,9 @@ class LeaseWatcher(Thread):
         self._is_etcd: bool = order["is_etcd"]
         self._headers = "".join(f"{name}: {value}\r\n" for name, value in order["headers"].items())
         self._pid: int = order["pid"]
-        self._tls = (
-            _tls_context(order["ca"], order["certificate"])
-            if _SECURE in "".join(self.endpoints)
-            else None
-        )
+        self._tls_files = order["ca"], order["certificate"]
+        if _SECURE in "".join(self.endpoints):
+            _tls_context(*self._tls_files)  # loading takes too long for an urgent request
         self._channel = socket.socket(fileno=channel)
         self._times = memoryview(mmap.mmap(memory, MEMORY_BYTES)).cast("d")
         os.close(memory)
@@ -227,8 +226,10 @@ class LeaseWatcher(Thread):
         )
         try:
             connection = socket.create_connection((host, int(port)), max(self.ttl / 6, 0.25))
-            if self._tls is not None and address != self.endpoints[0]:
-                connection = self._tls.wrap_socket(connection, server_hostname=host)
+            if address != self.endpoints[0]:
+                connection = _tls_context(*self._tls_files).wrap_socket(
+                    connection, server_hostname=host
+                )
             with connection:
                 connection.sendall(request.encode())
                 with connection.makefile("rb") as answer:
@@ -243,14 +244,19 @@ class LeaseWatcher(Thread):
 
 
 def _tls_context(ca: str | None, certificate: list[str] | None) -> Any:
-    """Return the same context as :func:`uring.client.authorities.authorities`."""
-    import ssl
+    """Return the same context as the worker has, with the present content of the files."""
+    return _tls_contexts(ca, tuple(certificate) if certificate else None).current()
 
-    context = ssl.create_default_context(cafile=ca)
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    if certificate is not None:
-        context.load_cert_chain(*certificate)
-    return context
+
+@cache
+def _tls_contexts(ca: str | None, certificate: Any) -> Any:
+    # This program runs without the directories of installed packages.
+    packages = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+    if packages not in sys.path:
+        sys.path.append(packages)
+    from uring.client.authorities import renewable_context
+
+    return renewable_context(ca, certificate)
 
 
 def serve(control: socket.socket) -> None:

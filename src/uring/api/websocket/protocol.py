@@ -100,7 +100,7 @@ class SessionProtocol(ExtensibleProtocol):
         authenticator = self.factory.authenticator
         try:
             header = self.http_headers.get("authorization")
-            return authenticator.authenticate_header(header, peer).guard
+            return authenticator.authenticate_header(header, peer, self.transport).guard
         except UringError:  # the token was removed during the handshake
             return authenticator.anonymous.guard
 

@@ -101,8 +101,8 @@ class RingMember:
 
     @property
     def trust(self) -> Trust | None:
-        ca = self._client._configuration.ca
-        return None if ca is None else Trust(ca)
+        given = self._client._configuration
+        return Trust(given.ca, given.certificate) if given.ca or given.certificate else None
 
     @property
     def token(self) -> str | None:
@@ -358,5 +358,8 @@ def _with_client(
 ) -> tuple[Any, ...]:
     """Return the arguments of a RingMember for those of the deprecated form."""
     ca = None if trust is None else trust.file
-    client = Client(*endpoints, reactor=reactor, timeout=timeout, ca=ca, token=token)
+    cert, key = (trust and trust.certificate) or (None, None)
+    client = Client(
+        *endpoints, reactor=reactor, timeout=timeout, ca=ca, cert=cert, key=key, token=token
+    )
     return client, name, host, port, instance, vnodes, ttl, weight, zone, parallel

@@ -89,8 +89,13 @@ class AsyncioRuntime(Runtime):
         loop.add_reader(descriptor, read)
         return partial(loop.remove_reader, descriptor)
 
-    def network(self, ca: str | None, unix_socket: Callable[[], str] | None) -> SocketNetwork:
-        return _AsyncioNetwork(self, ca, unix_socket)
+    def network(
+        self,
+        ca: str | None,
+        unix_socket: Callable[[], str] | None,
+        certificate: tuple[str, str] | None = None,
+    ) -> SocketNetwork:
+        return _AsyncioNetwork(self, ca, unix_socket, certificate)
 
     def stopped_by_sigterm(self, stop: Callable[[], None]) -> AbstractContextManager[None]:
         return sigterm.handled(partial(self.threadsafe(), stop))

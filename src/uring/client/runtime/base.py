@@ -198,7 +198,12 @@ class Runtime(ABC):
         """Call ``read`` whenever the descriptor is readable.  Return a function that ends this."""
 
     @abstractmethod
-    def network(self, ca: str | None, unix_socket: Callable[[], str] | None) -> Network:
+    def network(
+        self,
+        ca: str | None,
+        unix_socket: Callable[[], str] | None,
+        certificate: tuple[str, str] | None = None,
+    ) -> Network:
         """Return the way to the nodes; with ``unix_socket``, all connections lead to this path."""
 
     @abstractmethod

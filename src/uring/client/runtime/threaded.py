@@ -175,8 +175,13 @@ class ThreadedRuntime(Runtime):
         loop.watch(descriptor, EVENT_READ, lambda events: read())
         return partial(loop.unwatch, descriptor)
 
-    def network(self, ca: str | None, unix_socket: Callable[[], str] | None) -> SocketNetwork:
-        return _ThreadedNetwork(self, ca, unix_socket)
+    def network(
+        self,
+        ca: str | None,
+        unix_socket: Callable[[], str] | None,
+        certificate: tuple[str, str] | None = None,
+    ) -> SocketNetwork:
+        return _ThreadedNetwork(self, ca, unix_socket, certificate)
 
     def stopped_by_sigterm(self, stop: Callable[[], None]) -> AbstractContextManager[None]:
         return sigterm.handled(partial(self.threadsafe(), stop))

@@ -109,10 +109,16 @@ class TwistedRuntime(Runtime):
         self.reactor.addReader(reader)
         return lambda: self.reactor.removeReader(reader)
 
-    def network(self, ca: str | None, unix_socket: Callable[[], str] | None) -> Network:
+    def network(
+        self,
+        ca: str | None,
+        unix_socket: Callable[[], str] | None,
+        certificate: tuple[str, str] | None = None,
+    ) -> Network:
         from uring.client.twisted_network import TwistedNetwork
 
-        return TwistedNetwork(self.reactor, ca, self._http, unix_socket and unix_socket())
+        path = unix_socket and unix_socket()
+        return TwistedNetwork(self.reactor, ca, self._http, path, certificate)
 
     @contextmanager
     def stopped_by_sigterm(self, stop: Callable[[], None]) -> Iterator[None]:

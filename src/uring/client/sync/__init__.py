@@ -111,6 +111,8 @@ class Client(BaseClient):
         retry: bool = True,
         wait_for_ready: bool = True,
         ca: str | None = None,
+        cert: str | None = None,
+        key: str | None = None,
         token: str | None = None,
     ) -> None:
         """Use the nodes at ``endpoints``: "host:port,host:port", with "https://" for TLS.
@@ -123,9 +125,21 @@ class Client(BaseClient):
         ``attempt_timeout``.  Without ``retry``, each node is asked once.  Without
         ``wait_for_ready``, a call fails at once if no node can be reached.  ``ca`` (URING_CA) is
         the file of the trusted authorities, and ``token`` (URING_TOKEN_FILE, URING_TOKEN) the
-        access token.  Raises ValueError or TypeError for an invalid argument.
+        access token.  ``cert`` and ``key`` (URING_CERT, URING_KEY) are the files of the client's
+        own certificate, for nodes that require one.  Raises ValueError or TypeError for an
+        invalid argument.
         """
-        given = configure(endpoints, timeout, attempt_timeout, retry, wait_for_ready, ca, token)
+        given = configure(
+            endpoints,
+            timeout,
+            attempt_timeout,
+            retry,
+            wait_for_ready,
+            ca,
+            token,
+            cert=cert,
+            key=key,
+        )
         runtime = ThreadedRuntime(present)
         self._core = base.BaseClient(runtime, given, base.etcd_process(runtime, given))
         Facade._instances[id(self._core)] = self

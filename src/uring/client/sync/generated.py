@@ -815,13 +815,18 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """Make ``node_id`` the leader."""
         self._wait("transfer", node_id)
 
-    def add_token(self, role: str, name: str = "", prefixes: Sequence[str] = ()) -> dict[str, Any]:
+    def add_token(
+        self, role: str, name: str = "", prefixes: Sequence[str] = (), certificate: bool = False
+    ) -> dict[str, Any]:
         """Create a token, and return its fields; ``token`` is the secret, which is shown only once.
 
         ``role`` is read, write or admin.  Raises Conflict if the first token is not an admin's.
         After OutcomeUnknown, look for the token by its name and remove it: its secret is lost.
+
+        With ``certificate``, there is no secret: clients whose certificates have the common name
+        ``name`` get the role.
         """
-        return self._wait("add_token", role, name, prefixes)
+        return self._wait("add_token", role, name, prefixes, certificate)
 
     def tokens(self) -> list[dict[str, Any]]:
         """Return all tokens, without their secrets."""
