@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 from unittest.mock import patch
 
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from tests.keyspace.base import KeyspaceTestCase
@@ -62,6 +62,7 @@ class FastPathTests(KeyspaceTestCase):
 
     @settings(deadline=None)
     @given(st.lists(st.tuples(st.sampled_from(b"abcdefghij"), LEASES)), st.lists(ENDINGS))
+    @example(list(zip(b"abcdefg", (1, 2, 2, 2, 2, 3, 3), strict=True)), [Revoke(1), Revoke(3)])
     def test_leases_that_end(self, keys, endings) -> None:
         """Reading the keys of several leases together changes neither outcome nor budget."""
 

@@ -23,7 +23,7 @@ from uring.keyspace.commands import (
     Refused,
     Revoke,
 )
-from uring.keyspace.records import KeyValue
+from uring.keyspace.records import CLIENT, KeyValue
 from uring.node.requests import proposals
 
 if TYPE_CHECKING:
@@ -117,11 +117,7 @@ class Holder:
             self._renewals = self.random.randrange(8)
             self._ask(Grant(int(1000 * self._seconds)), self._granted)
         elif not self._renewals:
-            if self.random.random() < 0.4:
-                self._revoke(self._lease)
-            self._lease = 0
-            self._call += 1  # a late answer is ignored
-            self._later(self.random.uniform(0.0, 2.0))
+            self._give_up(is_revoked=self.random.random() < 0.4)
         else:
             self._renewals -= 1
             leader = self.world.leader()
@@ -130,6 +126,13 @@ class Holder:
                 seconds = self.random.uniform(0.05, 0.3)
                 self.world.schedule(0.005, "", lambda: leader.pause(seconds))
             self._ask(KeepAlive(self._lease), self._renewed)
+
+    def _give_up(self, is_revoked: bool) -> None:
+        if is_revoked:
+            self._revoke(self._lease)
+        self._lease = 0
+        self._call += 1  # a late answer is ignored
+        self._later(self.random.uniform(0.0, 0.5 if is_revoked else 2.0))
 
     def _ask(self, command: Command, then: Callable[[Lease, float], None]) -> None:
         """Ask any node; without an answer, ask again, or another one, some time later."""
@@ -174,8 +177,16 @@ class Holder:
             # A request that is too long for one batch is divided, and batches can be reordered.
             if revisions != sorted(set(revisions)) and len(keys) <= proposals.BATCH_COMMANDS_MAX:
                 self.world.properties.violated(f"one request was applied at {revisions}")
+            if lease == self._lease and len(keys) > 2 and self.random.random() < 0.6:
+                self._give_up(is_revoked=True)  # with small limits, it ends in parts
+
+        def check_unanswered() -> None:
+            name = CLIENT + keys[0].encode()
+            if (record := life.directory.state.get(name)) and KeyValue(name, record).version > 2:
+                self.world.properties.violated(f"a put of {keys[0]!r} was applied twice")
 
         life.node.engine.submit(list(map(put, keys, values, repeat(lease))), done)
+        life.later(0.3, "", check_unanswered)
 
     def _check_once(self, previous: KeyValue) -> None:
         if previous.version > 1:
