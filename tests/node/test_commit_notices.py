@@ -7,7 +7,7 @@ from collections.abc import Callable
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.node.outbox import NOTICE_SECONDS, Outbox
+from uring.node.outbox import BATCH_SECONDS, NOTICE_SECONDS, OVERTAKING_BYTES, Outbox
 from uring.raft.messages import Append, Heartbeat, Message
 from uring.raft.types import Entry
 
@@ -128,3 +128,49 @@ class CommitNoticesTests(SynchronousTestCase):
         self.outbox.stop()
         self.clock.advance(1)
         self.assertEqual(self.late, [])
+
+
+class SteadyLoadTests(SynchronousTestCase):
+    """Commits follow each other closely, and need follower 2."""
+
+    def setUp(self) -> None:
+        self.clock = Clock()
+        self.sent: list[Message] = []
+        self.outbox = Outbox(self.clock, lambda to, batch: self.sent.extend(batch), lambda f: f())
+        self.addCleanup(self.outbox.stop)
+        for _ in range(2):
+            self.outbox.committed([3])
+
+    def put(self, commit: int, size: int = 1) -> None:
+        """Send the notice of ``commit``, and soon afterwards the next entry."""
+        self.outbox.send([append(commit)])
+        self.outbox.committed([3])
+        self.clock.advance(BATCH_SECONDS / 5)
+        self.outbox.send([append(commit, Entry(term=1, index=10, data=bytes(size)))])
+
+    def commits(self) -> list[int]:
+        return [each.commit for each in self.sent]
+
+    def test_overtaken(self) -> None:
+        """Entries leave at once, and the commit index only with the last one in its time."""
+        for commit in range(1, 7):
+            self.put(commit)
+        self.assertEqual(self.commits(), [0, 0, 0, 4, 0, 0])
+        self.clock.advance(BATCH_SECONDS)
+        self.assertEqual(self.sent[6:], [append(6)])
+
+    def test_clients(self) -> None:
+        self.outbox.reported(2, has_watches=True)
+        self.put(1)
+        self.assertEqual(self.commits()[-1], 1)
+
+    def test_large(self) -> None:
+        self.put(1, OVERTAKING_BYTES)
+        self.assertEqual(self.commits(), [1])
+
+    def test_read(self) -> None:
+        """Any other message, such as the answer to a read, comes after the notice."""
+        self.put(1)
+        beat = Heartbeat(to=2, from_=1, term=1)
+        self.outbox.send([beat])
+        self.assertEqual(self.sent[1:], [append(1), beat])

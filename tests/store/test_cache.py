@@ -20,6 +20,16 @@ class RecordCacheTests(SynchronousTestCase):
         recent.clear()
         self.assertEqual(recent.records, {})
 
+    def test_single_records(self) -> None:
+        """Records that are added one by one are evicted as if they had come by update."""
+        single, together = RecordCache(1 << 19), RecordCache(1 << 19)
+        for number in range(3 * ABSENT_MAX):
+            key, value = b"%d" % number, None if number % 2 else bytes(number % 200)
+            single.add(key, value)
+            together.update({key: value})
+        self.assertEqual(single.records, together.records)
+        self.assertLess(len(single.records), 2 * ABSENT_MAX)
+
     def test_many_keys_deleted_at_once(self) -> None:
         """None of them stays, with or without its old value."""
         cache = RecordCache()

@@ -95,6 +95,9 @@ def _hash(command: Once) -> bytes:
 def new_names(transaction: Transaction, commands: Sequence[Once]) -> list[bytes]:
     """Return the names of the commands' records if all keys are valid, different and unused."""
     names = list(map(_name, commands))
+    if len(names) == 1:  # a client that waits for each reply
+        is_new = 1 < len(names[0]) <= ONCE_KEY_BYTES_MAX + 1 and not transaction.get(names[0])
+        return names if is_new else []
     is_valid = min(map(len, names)) > 1 and max(map(len, names)) <= ONCE_KEY_BYTES_MAX + 1
     if not is_valid or len(set(names)) < len(names):
         return []

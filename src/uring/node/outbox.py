@@ -2,12 +2,15 @@
 
 - A commit notice is an Append that only carries a new commit index.  The next Append with entries
   follows soon, and carries the same index, which saves half of all messages.  Followers may learn
-  of a commit late (Raft paper, 5.3), unless they wait for a batch that they have forwarded.
+  of a commit late (Raft paper, 5.3), unless they wait for a batch that they have forwarded.  If a
+  follower has no clients, small entries even overtake the notice.  It then applies several entries
+  together, which takes much less time than one by one.
 - A commit waits only for the fastest majority.  The other followers get several small entries in
   one Append, and need only one sync for them.  If a fast follower slows down, another one overtakes
   it, and its Appends are no longer delayed.
 
-This only delays and joins messages, in their order, which does not affect the safety of Raft.
+This only delays and joins messages, and withholds commit indexes, which does not affect the safety
+of Raft.
 """
 
 from __future__ import annotations
@@ -25,9 +28,11 @@ from uring.raft.storage import data_size
 NOTICE_SECONDS = 0.005
 """The delay of a notice, if the latest entries came within this time after the previous Append."""
 BATCH_SECONDS = 0.02
-"""The longest time that entries wait."""
+"""The longest time that entries wait, and notices for followers without clients."""
 BATCH_BYTES = 64 << 10
 """Entries do not wait if they have at least this size together."""
+OVERTAKING_BYTES = 1 << 10
+"""Larger entries do not overtake a notice: applying many of them would delay acknowledgements."""
 _EARLY_SECONDS = NOTICE_SECONDS / 100
 """An Append that is due within this time is not worth another timer."""
 
@@ -60,6 +65,8 @@ class Outbox:
     _unneeded: Sequence[int] = field(default=(), init=False)
     """The followers that the last commit did not wait for."""
     _committed_at: float = field(default=float("-inf"), init=False)
+    _is_steady: bool = field(default=False, init=False)
+    """Whether the last commit has closely followed the one before."""
     _append_at: float = field(default=float("-inf"), init=False)
     """The time of the last Append, with or without entries."""
     _is_busy: bool = field(default=False, init=False)
@@ -87,7 +94,8 @@ class Outbox:
     def committed(self, lacking: Sequence[int]) -> None:
         """Record a commit.  The followers in ``lacking`` have not acknowledged its entry yet."""
         before, self._committed_at = self._committed_at, self._clock.seconds()
-        self._unneeded = lacking if self._committed_at - before < BATCH_SECONDS / 2 else ()
+        self._is_steady = self._committed_at - before < BATCH_SECONDS / 2
+        self._unneeded = lacking
 
     # -- sending -----------------------------------------------------------------------------------
 
@@ -117,6 +125,10 @@ class Outbox:
                 frame[:1] = _join(held.append, frame[0])
             elif commit is None or commit < held.append.commit:
                 frame.insert(0, held.append)
+            elif self._overtakes(frame, held, follower):
+                follower.held = held
+                self._send(to, [replace(frame[0], commit=0)])
+                return
         first = frame[0]
         if len(frame) == 1 and type(first) is Append and (delay := self._delay(follower, first)):
             since = self._append_at if held is None else held.since
@@ -130,15 +142,32 @@ class Outbox:
     def _delay(self, follower: _Follower, append: Append) -> float:
         """Return how long ``append`` can wait."""
         if (
-            append.to in self._unneeded
+            self._is_steady
             and not follower.has_clients
             and self._append_at - self._committed_at < BATCH_SECONDS
-            and data_size(append.entries) < BATCH_BYTES
+            and (
+                not append.entries
+                or (append.to in self._unneeded and data_size(append.entries) < BATCH_BYTES)
+            )
         ):
             return BATCH_SECONDS
         if self._is_busy and not append.entries and follower.commit >= follower.awaited:
             return NOTICE_SECONDS
         return 0.0
+
+    def _overtakes(self, frame: list[Message], notice: _Held, follower: _Follower) -> bool:
+        """Tell whether ``frame`` has small entries that must leave now, while ``notice`` waits."""
+        append = frame[-1]
+        return (
+            len(frame) == 1
+            and type(append) is Append
+            and not follower.has_clients
+            and append.to not in self._unneeded
+            and (append.term, append.commit) == (notice.append.term, notice.append.commit)
+            and 0 < data_size(append.entries) < OVERTAKING_BYTES
+            # A notice that is nearly due leaves with these entries, which saves a message.
+            and notice.due - self._append_at > NOTICE_SECONDS
+        )
 
     def _wake_at(self, due: float) -> None:
         # Most Appends leave with the next one, so a timer that is too early is not moved.

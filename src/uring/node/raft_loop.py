@@ -17,7 +17,7 @@ from twisted.internet.interfaces import IDelayedCall
 from uring.node.components import Components
 from uring.node.context import Context
 from uring.raft.messages import AppendResponse, InstallSnapshot, Message, VoteResponse
-from uring.raft.ready import StorageAppend
+from uring.raft.ready import Ready, StorageAppend
 from uring.raft.types import Entry, EntryKind, HardState
 from uring.store.journal import JournalFull
 
@@ -25,9 +25,12 @@ LOG_FAILED = "the log could not be written"
 
 TURN_SECONDS = 0.02
 """After this time a turn lets the reactor handle other events."""
-WAIT_SECONDS = 0.001
-"""An idle node waits up to this long for a disk write.  Waiting releases the interpreter lock, so
-the disk thread can run at once.  With a fast disk, it also saves an iteration of the reactor."""
+WAIT_SECONDS = 0.002
+"""An idle node waits up to this long for a disk write, unless the last one took longer.  Waiting
+releases the interpreter lock, so the disk thread can run at once, and it saves an iteration of the
+reactor."""
+SINGLE_COMMANDS = 2
+"""So many commands may be a single call of one client: that for a lock has two."""
 _ENTRIES = attrgetter("entries")
 
 
@@ -40,6 +43,8 @@ class RaftLoop:
     _unwritten_commit: HardState | None = field(default=None, init=False)
     """A hard state with only a new commit index, which is written with the next entries."""
     _is_writing: bool = field(default=False, init=False)
+    _notices: list[Message] = field(factory=list, init=False)
+    """The messages about a commit that are sent after its reply."""
 
     # -- turns -----------------------------------------------------------------------------------
 
@@ -72,6 +77,9 @@ class RaftLoop:
             more = self._write()  # first, because other nodes wait for it
             if self.node.applier.waiting and runner.is_running:
                 more = self._apply() or more
+            if self._notices:
+                notices, self._notices = self._notices, []
+                self._send(notices)
             more = more and self._has_work()
             if self.node.applier.can_apply or (
                 more and context.clock.seconds() - began > TURN_SECONDS
@@ -88,11 +96,14 @@ class RaftLoop:
 
     def run_soon(self) -> None:
         """Run a turn now, unless clients are likely to send more in this reactor iteration."""
-        node = self.node
-        if self._call is None and node.proposals.waiting + node.reads.waiting <= 1:
+        if self._call is None and self._is_nearly_idle():
             self.run()
         else:
             self.schedule()
+
+    def _is_nearly_idle(self) -> bool:
+        commands, reads = self.node.proposals.waiting, self.node.reads.waiting
+        return commands <= SINGLE_COMMANDS if not reads else commands + reads == 1
 
     def _has_work(self) -> bool:
         node = self.node
@@ -106,7 +117,10 @@ class RaftLoop:
             ready = raft.ready()
             if ready.soft_state is not None:
                 self.context.update_role()
-            self._send(ready.messages)
+            if self._replies_first(ready):
+                self._notices += ready.messages
+            else:
+                self._send(ready.messages)
             for state in ready.read_states:
                 self.node.reads.confirm(state.context, state.index)
                 self._request_read_index()  # for the reads that came in the meantime
@@ -116,6 +130,17 @@ class RaftLoop:
                     self.node.outbox.committed(raft.lacking(raft.commit))
             if ready.apply is not None:
                 self.node.applier.waiting.append(ready.apply)
+
+    def _replies_first(self, ready: Ready) -> bool:
+        """Tell whether ``ready`` only commits the entry that a client of the leader waits for."""
+        return (
+            ready.apply is not None
+            and len(ready.apply.entries) == 1
+            and ready.apply.entries[0].kind is EntryKind.NORMAL
+            and not (ready.append is not None and ready.append.entries)
+            and 0 < self.node.proposals.waiting <= SINGLE_COMMANDS
+            and self.context.raft.is_leader
+        )
 
     def _request_read_index(self) -> None:
         if self.node.reads.is_index_needed and self.context.raft.leader_id:
@@ -239,8 +264,9 @@ class RaftLoop:
     def _can_block(self) -> bool:
         """Tell whether the reactor can wait for the write without delaying a client's reply."""
         node = self.node
-        allowed = 1 if self.context.raft.is_leader and not node.applier.waiting else 0
-        return node.proposals.waiting <= allowed and not node.reads.waiting
+        allowed = SINGLE_COMMANDS if self.context.raft.is_leader and not node.applier.waiting else 0
+        is_fast = self.context.disk.last_duration < WAIT_SECONDS
+        return is_fast and node.proposals.waiting <= allowed and not node.reads.waiting
 
     def _wait_for_flush(
         self, hard_state: HardState | None, entries: list[Entry], responses: list[Any]

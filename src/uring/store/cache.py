@@ -44,6 +44,17 @@ class RecordCache:
                 self._evict([key for key in absent if key in self.records])
                 writes = {key: value for key, value in writes.items() if value is not None}
         self._store(writes)
+        self._keep_limits()
+
+    def add(self, key: bytes, value: bytes | None) -> None:
+        """Add one record that was read, and that the cache lacks; faster than :meth:`update`."""
+        self.records[key] = value
+        self._size += len(key) + len(value or b"") + RECORD_OVERHEAD
+        if value is None:
+            self._absent.append(key)
+        self._keep_limits()
+
+    def _keep_limits(self) -> None:
         if len(self._absent) > ABSENT_MAX:
             self._evict_absent()
         while self._size > self.limit or len(self.records) > RECORDS_MAX:

@@ -104,11 +104,20 @@ class StateStore:
 
     def get(self, key: bytes) -> bytes | None:
         """Return the value under ``key``, or None.  Raises :exc:`StoreFailed`."""
-        self.database.health.check()
-        try:
-            return self.cache.records[key]
-        except KeyError:
-            return self._read([key])[key]
+        health, records = self.database.health, self.cache.records
+        if health.failure is not None:
+            health.check()
+        if key in records:
+            return records[key]
+        with self.database.gate, health:  # an installation waits for the gate
+            for each in (self._pending.current, *reversed(self._pending.writing)):
+                if key in each.writes:
+                    value = each.writes[key]
+                    break
+            else:
+                value = read(self.database.db, DATA + key)
+            self.cache.add(key, value)
+        return value
 
     def get_all(self, keys: Sequence[bytes], for_update: bool = False) -> dict[bytes, bytes | None]:
         """Return the values under ``keys``, or None where there is none.

@@ -13,6 +13,9 @@ from uring.store.database import range_of
 from uring.store.overlay import Item, Overlay
 from uring.store.values import Value
 
+FEW_WRITES = 32
+"""So many writes are compared with the range of an iteration faster than an overlay is made."""
+
 
 class Store(Protocol):
     """What a transaction needs of :class:`uring.store.state.StateStore`."""
@@ -92,6 +95,9 @@ class StateTransaction:
 
     def _iterate(self, start: bytes, stop: bytes, with_values: bool) -> Iterator[Item]:
         if self._overlay is None:
+            writes = self.writes
+            if len(writes) <= FEW_WRITES and not [key for key in writes if start <= key < stop]:
+                return self._store.iterate_range(start, stop, with_values)
             self._overlay = Overlay(dict(self.writes))
         stored = partial(self._store.iterate_range, with_values=with_values)
         return self._overlay.iterate(stored, start, stop)
