@@ -13,6 +13,7 @@ from tests.node.test_serving import ServingTestCase
 from tests.support.commands import put
 from tests.support.node import TICK
 from tests.support.watching import Recorder
+from uring.keyspace.commands import DeleteRange
 from uring.keyspace.encoding import Proposal, encode
 from uring.node.outbox import BATCH_BYTES, BATCH_SECONDS, Outbox
 from uring.peers.messages import Forward, Report
@@ -141,6 +142,21 @@ class LeaderTests(MembershipTestCase):
         self.assertEqual(self.write(5), [])
         self.bench.clock.advance(BATCH_SECONDS)
         self.assertEqual(self.entries_sent(), [5])
+
+    def test_heavy_entry(self) -> None:
+        """Followers learn of the commit before the reply, unless the entry is applied quickly."""
+        mesh, told = self.bench.mesh, []
+        for command in (put("k", "v"), DeleteRange(b"k", b"l")):
+            self.bench.clock.advance(BATCH_SECONDS)
+
+            def note(results: object) -> None:
+                commit = self.bench.node.raft.commit
+                told.append(any(getattr(each, "commit", 0) == commit for _, each in mesh.sent))
+
+            self.bench.node.engine.submit([command], note)
+            self.bench.settle()
+            self.acknowledge(2)
+        self.assertEqual(told, [False, True])
 
     def test_watches(self) -> None:
         """A follower gets each entry at once while it reports that it has watches."""

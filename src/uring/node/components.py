@@ -31,6 +31,7 @@ from uring.node.upkeep.lease_expiry import LeaseExpiry
 from uring.node.upkeep.lease_times import LeaseTimes
 from uring.node.upkeep.log_compaction import Compaction
 from uring.node.upkeep.token_repair import TokenRepair
+from uring.store.failures import StoreFailed
 from uring.store.view import StateView
 from uring.watch import Hub
 from uring.watch.history import History
@@ -52,6 +53,7 @@ class Components:
             context.measures,
             version=lambda: min(state.cluster_version, RULES),
             has_room=lambda: state.has_room,
+            count_keys=self._count_keys,
         )
         self.reads = LinearizableReads(settings, life)
         self._load_tokens()
@@ -103,6 +105,12 @@ class Components:
         if self.context.installing or self.context.directory.failed:
             return None
         return self.context.directory.state.view()
+
+    def _count_keys(self, lease: int) -> int:
+        try:
+            return leases.count_keys(self.context.directory.state, lease)
+        except StoreFailed:  # the node stops with its next tick
+            return 0
 
     def _load_tokens(self) -> None:
         """Read the tokens from the state, and check the waiting requests against them."""

@@ -16,6 +16,7 @@ from twisted.internet.interfaces import IDelayedCall
 
 from uring.node.components import Components
 from uring.node.context import Context
+from uring.node.requests.proposals import SINGLE_COMMANDS
 from uring.raft.messages import AppendResponse, InstallSnapshot, Message, VoteResponse
 from uring.raft.ready import Ready, StorageAppend
 from uring.raft.types import Entry, EntryKind, HardState
@@ -29,8 +30,6 @@ WAIT_SECONDS = 0.002
 """An idle node waits up to this long for a disk write, unless the last one took longer.  Waiting
 releases the interpreter lock, so the disk thread can run at once, and it saves an iteration of the
 reactor."""
-SINGLE_COMMANDS = 2
-"""So many commands may be a single call of one client: that for a lock has two."""
 _ENTRIES = attrgetter("entries")
 
 
@@ -132,13 +131,18 @@ class RaftLoop:
                 self.node.applier.waiting.append(ready.apply)
 
     def _replies_first(self, ready: Ready) -> bool:
-        """Tell whether ``ready`` only commits the entry that a client of the leader waits for."""
+        """Tell whether ``ready`` only commits the entry that a client of the leader waits for.
+
+        Followers must begin a heavy entry at once.  Otherwise the next write would wait for the
+        leader to apply it, and then for them.
+        """
         return (
             ready.apply is not None
             and len(ready.apply.entries) == 1
             and ready.apply.entries[0].kind is EntryKind.NORMAL
             and not (ready.append is not None and ready.append.entries)
-            and 0 < self.node.proposals.waiting <= SINGLE_COMMANDS
+            and self.node.proposals.waiting > 0
+            and self.node.proposals.is_light_call
             and self.context.raft.is_leader
         )
 

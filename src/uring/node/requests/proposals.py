@@ -33,6 +33,7 @@ from uring.keyspace.limits import COMMAND_BYTES_MAX
 from uring.keyspace.sessions import WINDOW
 from uring.keyspace.state_machine import Applied
 from uring.keyspace.validation import count_parts
+from uring.node.requests.light_commands import is_light
 from uring.node.settings import NodeSettings
 
 BATCH_COMMANDS_MAX = 2048
@@ -41,6 +42,8 @@ BATCH_PARTS_MAX = 4096
 """Comparisons and operations of the transactions in one entry, unless a single one has more."""
 BATCH_BYTES_MAX = 1024 * 1024
 """Bytes of encoded commands in one entry, unless a single command is larger."""
+SINGLE_COMMANDS = 2
+"""So many commands may be a single call of one client: that for a lock has two."""
 REST_SECONDS = 1.0
 """The longest time that postponed commands wait for the store to write the earlier changes."""
 
@@ -92,6 +95,9 @@ class Proposals:
     """Returns the cluster version whose rules apply to new batches."""
     has_room: Callable[[], bool] = lambda: True
     """Tells whether the store has written the earlier changes."""
+    count_keys: Callable[[int], int] = lambda lease: 0
+    is_light_call: bool = field(default=False, init=False)
+    """Whether the waiting commands are a single call that is certainly applied quickly."""
     _queue: deque[QueuedCommands] = field(factory=deque, init=False)
     _batches: dict[int, Batch] = field(factory=dict, init=False)
     """By sequence number, ascending."""
@@ -143,6 +149,11 @@ class Proposals:
         is_full = waiting > settings.waiting_commands or size > settings.waiting_bytes
         if is_full or count > BATCH_COMMANDS_MAX or (count > 1 and parts > BATCH_PARTS_MAX):
             return Overloaded("too many commands are waiting on this node; try again later")
+        self.is_light_call = (
+            waiting <= SINGLE_COMMANDS
+            and (self.is_light_call or not self.waiting)
+            and all(is_light(each, self.count_keys) for each in commands)
+        )
         self.waiting, self.waiting_bytes = waiting, size
         deadline = self.seconds() + settings.request_timeout
         self._requests = number = self._requests + 1
