@@ -9,6 +9,8 @@ import attrs
 from attrs import field, frozen
 
 from uring.api.client_limits import Limits
+from uring.inputs.names import suggestion
+from uring.inputs.units import parse_duration, parse_size
 from uring.peers.framing import PeerLimits
 
 
@@ -42,7 +44,8 @@ class AllLimits:
                 warnings.warn(f"--limit={name} has no effect any more", FutureWarning, stacklevel=2)
                 continue
             if name not in values:
-                raise ValueError(f"--limit={name}: unknown; known are {', '.join(sorted(values))}")
+                advice = suggestion(name, values) or f"; known are {', '.join(sorted(values))}"
+                raise ValueError(f"--limit={name}: unknown{advice}")
             values[name] = _number(name, text, type(values[name]))
         groups = [
             group(**{each.name: values[prefix + each.name] for each in attrs.fields(group)})
@@ -60,11 +63,20 @@ class AllLimits:
 
 
 def _number(name: str, text: str, kind: type) -> float:
+    value: float
+    other = ""
     try:
-        value: float = int(text) if kind is int else float(text)
+        if name.endswith("_bytes"):
+            other = ", or a size such as 64MiB"
+            value = parse_size(text)
+        elif name.endswith("_seconds"):
+            other = ", or a duration such as 30s"
+            value = parse_duration(text)
+        else:
+            value = int(text) if kind is int else float(text)
     except ValueError:
         value = 0
     if not 0 < value <= VALUE_MAX:
         whole = "a whole number" if kind is int else "a number"
-        raise ValueError(f"--limit={name}={text}: write {whole} above 0, up to {VALUE_MAX}")
+        raise ValueError(f"--limit={name}={text}: write {whole} above 0, up to {VALUE_MAX}{other}")
     return value
