@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from uring.cli.parameters import Duration
 from uring.cli.run import Settings, show, show_json, show_table, with_blocking_client
 from uring.client.rest import RestClient
 
@@ -40,10 +41,10 @@ async def list_(client: RestClient, settings: Settings) -> None:
 
 
 @lease.command()
-@click.argument("ttl", type=click.FloatRange(1, 30 * 24 * 3600), metavar="SECONDS")
+@click.argument("ttl", type=Duration(1, 30 * 24 * 3600), metavar="DURATION")
 @with_blocking_client
 async def grant(client: RestClient, settings: Settings, ttl: float) -> None:
-    """Create a lease that lasts SECONDS, and print its ID."""
+    """Create a lease that lasts DURATION, such as 30 (seconds) or 5m, and print its ID."""
     made = await client.grant(ttl)
     show(settings, {"id": made, "ttl": ttl}, made)
 

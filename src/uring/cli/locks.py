@@ -9,6 +9,7 @@ from twisted.internet.defer import CancelledError
 
 from uring.cli import exit_codes
 from uring.cli.command_under_lock import hold
+from uring.cli.parameters import Duration
 from uring.cli.run import Settings, Stop, show, with_client
 from uring.cli.settings import Parsed
 from uring.client import Client, Leader
@@ -16,16 +17,14 @@ from uring.client.locks import check_name
 
 TTL = click.option(
     "--ttl",
-    type=click.FloatRange(1, 30 * 24 * 3600),
-    default=10.0,
+    type=Duration(1, 30 * 24 * 3600),
+    default="10s",
     show_default=True,
-    metavar="SECONDS",
     help="If this process dies or is cut off, release the lock after this time.",
 )
 _WAIT = click.option(
     "--wait",
-    type=click.FloatRange(0),
-    metavar="SECONDS",
+    type=Duration(0),
     help="How long to wait for the lock; 0: do not wait.  [default: no limit]",
 )
 
