@@ -26,7 +26,9 @@ from tests.sim.replicas import Replicas
 from tests.sim.stores import open_files
 from tests.sim.versions import NEWER
 from uring.cli.copy import Copy
-from uring.cli.import_export import Export, Import, parse_records
+from uring.cli.import_export import Export
+from uring.cli.importing import Import
+from uring.cli.records import read_records
 from uring.client.keyspace import delete_op
 from uring.engine.callbacks import single
 from uring.errors import UringError
@@ -259,7 +261,7 @@ class Migrations:
     def _import(self):
         lines = [msgspec.json.encode(each) for each in self.random.choice(self.exports)]
         begun, memberships = len(self.begun), [each._membership for each in self.workers]
-        self._ask(lambda client: Import(client).run(parse_records(lines)))
+        self._ask(lambda client: Import(client).run(read_records(io.BytesIO(b"\n".join(lines)))))
         held = {each.key.encode(): each.lease for each in self.locks if each.is_held}
         for item in self._keys(f"{NAME}/"):
             if item.lease != held.get(item.key, item.lease):

@@ -73,6 +73,8 @@ class PeerConnection(Protocol):
         self._other_side: Side = "dialled" if dialled is None else "accepted"
         self._hellos: dict[Side, bytes] = {}
         """The encoded hello of each side."""
+        self._proven: Secret | None = None
+        """The secret that the other side has proven."""
         self._received: list[PeerMessage] = []
         self._deadline: float | None = None
         self._outbox: deque[bytes] = deque()
@@ -197,7 +199,7 @@ class PeerConnection(Protocol):
             if self.dialled is None:
                 self._send_hello()
             else:
-                self._send_proof(self.owner.secret)
+                self._send_proof(self.owner.secret.for_dialling(self.dialled))
 
     def _objection(self, hello: Hello) -> HelloRefused | None:
         """Check the version and the means of authentication, but not the cluster."""
@@ -226,11 +228,16 @@ class PeerConnection(Protocol):
     def _on_proof(self, frame: bytes) -> None:
         proof, secret, hellos = decode_hello(frame), self.owner.secret, self._hellos
         if isinstance(proof, HelloRefused):
+            if proof.code == "secret" and self.dialled is not None:
+                secret.refused_at(self.dialled)
             self._refused_by_peer(proof)
             return
         if secret is None or self.claims is None or not isinstance(proof, Proof):
             raise DecodeError("no proof after the hellos")
-        if secret.is_proof(proof.mac, self._other_side, hellos["dialled"], hellos["accepted"]):
+        self._proven = secret.proven_by(
+            proof.mac, self._other_side, hellos["dialled"], hellos["accepted"]
+        )
+        if self._proven is not None:
             self._authenticated(self.claims)
         else:
             self._refuse(HelloRefused("secret", "it has not the secret of this node's peers"))
@@ -247,10 +254,10 @@ class PeerConnection(Protocol):
             self._become_ready(hello)
             return
         self._on_frame = self._on_confirmation
-        if self.owner.secret is None:
+        if self._proven is None:
             self._send_hello()
         else:
-            self._send_proof(self.owner.secret)
+            self._send_proof(self._proven)
 
     def _on_confirmation(self, frame: bytes) -> None:
         """Process the first frame of messages of the dialling side, or its refusal."""
