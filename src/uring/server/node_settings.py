@@ -67,6 +67,8 @@ def node_settings(settings: Settings, address: str, data_dir: Path) -> NodeSetti
         quota=settings.quota_mb << 20,
         history_entries=settings.history_entries,
         history_bytes=settings.history_bytes,
+        history_seconds=settings.history_age_s,
+        client_compacts=settings.client_compacts,
         host=socket.gethostname(),
         data_dir=shown(str(data_dir.absolute())),
         command=settings.command,

@@ -100,8 +100,17 @@ class Settings:
     trailing_entries: int = _number(
         10_000, 0, 2**40, "Entries to keep for followers when compacting, at the most"
     )
-    history_entries: int = _number(100_000, 8, 2**40, "Revisions to keep")
-    history_bytes: int = _number(64 * 2**20, 4096, 2**50, "Bytes of changes to keep")
+    history_age_s: int = _number(600, 0, 366 * 86400, "Time for which changes are kept, in seconds")
+    history_entries: int | None = _number(None, 8, 2**40, "Revisions to keep at the most")
+    history_bytes: int | None = _number(
+        None, 4096, 2**50, "Bytes of changes to keep at the most [default: 2 GiB]"
+    )
+    client_compacts: bool = _option(
+        False, "Keep changes of any age until a client compacts them, or they reach a limit"
+    )
+    etcd_progress_ms: int = _number(
+        5000, 500, MILLISECONDS_MAX, "Time between progress notifications for etcd's clients"
+    )
     backup_dir: str | None = _option(None, "Directory, which exists, for backups from time to time")
     backup_interval_s: int = _number(
         3600, 1, 366 * 86400, "Time from one backup to the next, in seconds"
