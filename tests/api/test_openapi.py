@@ -155,6 +155,17 @@ CASES: dict[tuple[str, str], list[Case]] = {
         case(422, "/txn", TXN, **ONCE),
     ],
     ("post", "/locks/break"): [case(404, "/locks/break", {"name": "jobs"})],
+    ("get", "/partitions/{name}"): [case(200, "/partitions/jobs"), case(404, "/partitions/none")],
+    **{
+        ("post", f"/partitions/{{name}}/{action}"): [case(code, f"/partitions/jobs/{action}", body)]
+        for action, code, body in (
+            ("drain", 404, {"worker": "w"}),
+            ("undrain", 404, {"worker": "w"}),
+            ("pause", 200, {"partitions": [1]}),
+            ("resume", 400, {"partitions": [8]}),
+            ("end-wait", 404, {"worker": "w"}),
+        )
+    },
     ("post", "/lease"): [case(201, "/lease", {"ttl": 5})],
     ("get", "/lease/{id}"): [case(200, "/lease/1"), case(404, "/lease/9")],
     ("post", "/lease/{id}"): [case(200, "/lease/1"), case(404, "/lease/9")],
@@ -227,6 +238,8 @@ class ResponseTests(SiteTestCase):
             self.engine.submit([put("k", "v"), Grant(60_000)], lambda results: None)
             await Rings(self.engine).create(8, "minimal", 1)
             await Rings(self.engine).add(NewNode("n1"))
+            if operation[1].startswith("/partitions"):
+                self.engine.submit([put("partitions/jobs/count", "8")], lambda results: None)
             if operation[0] == "delete":
                 self.engine.known[2] = "127.0.0.1:8082"
             for code, path, body, headers in CASES.get(operation, [case(200, operation[1])]):

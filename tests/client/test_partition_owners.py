@@ -9,7 +9,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.client.test_partitions import TTL, PartitionsTestCase
-from uring.client import Client
+from uring.client import Client, followed_keys
 from uring.client.partitions.counting import key_of, partition_number
 from uring.client.partitions.owners import OwnerMap
 from uring.client.runtime.base import Condition
@@ -71,7 +71,7 @@ class SnapshotTests(SynchronousTestCase):
         """An owner is known while all keys are read again, in several pieces."""
         client = Client("a:1", reactor=Clock())
         watch = FakeWatch(Condition(client._runtime), "kv")
-        client.watch = lambda channel, **options: watch
+        self.patch(followed_keys, "watch", lambda *arguments, **options: watch)
         owners = OwnerMap(client, "jobs")
         self.addCleanup(lambda: Deferred.fromCoroutine(client.close()))
 

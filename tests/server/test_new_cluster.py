@@ -81,7 +81,8 @@ class OwnerTests(KeyspaceTestCase):
             self.assertEqual((found.workers, name), ({}, "former-worker-1"))
             self.assertEqual([each.worker for each in found.owned], [lease] * 4)
         self.apply(put("partitions/jobs/workers/2", "{}"))
-        self.assertIsNone(assign(self.partitions()))
+        self.apply(assign(self.partitions()).txn)
+        self.assertEqual(self.partitions().owned, found.owned)
 
     def test_ending_lease(self):
         """A lease whose keys are being deleted has no holder any more."""

@@ -95,6 +95,8 @@ class FakeEngine:
     measures: Measures = field(factory=Measures)
     backup: FakeBackup = field(factory=FakeBackup)
     locks: dict[str, DeferredLock] = field(factory=dict)
+    _unpublished: list[Any] = field(factory=list, init=False)
+    _is_publishing: bool = field(default=False, init=False)
 
     def __attrs_post_init__(self) -> None:
         self.hub = Hub(
@@ -165,8 +167,19 @@ class FakeEngine:
         assert applied.results is not None
         if applied.auth_changed:
             self.access.load(self.state)
+        self._unpublished.append(applied)
         done(applied.results)
-        self.hub.publish([applied])
+        self._publish()
+
+    def _publish(self) -> None:
+        """Notify watches in the order of revisions, also if their sinks submit commands."""
+        if not self._is_publishing:
+            self._is_publishing = True
+            try:
+                while self._unpublished:
+                    self.hub.publish([self._unpublished.pop(0)])
+            finally:
+                self._is_publishing = False
 
     def query(
         self,

@@ -2,21 +2,56 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime
 from typing import Any
 
 import click
 
 from uring.cli import exit_codes
-from uring.cli.run import Settings, Stop, show, show_json, show_table, with_blocking_client
-from uring.client.partitions import counting
+from uring.cli.parameters import Duration
+from uring.cli.run import (
+    Settings,
+    Stop,
+    one_line,
+    show,
+    show_json,
+    show_table,
+    with_blocking_client,
+)
+from uring.client.partitions import counting, steering
 from uring.client.rest import RestClient
+from uring.diagnosis.unserved_work import as_text, describe_aside, describe_heavy
+
+POLL_SECONDS = 0.25
+RANGES_SHOWN = 12
+
+
+class _Numbers(click.ParamType):  # type: ignore[type-arg]
+    name = "numbers"
+
+    def convert(self, value: Any, param: Any, ctx: Any) -> list[int]:
+        numbers: list[int] = []
+        for each in value.split(","):
+            found = re.fullmatch(r"([0-9]{1,5})(?:-([0-9]{1,5}))?", each)
+            first, last = (int(found[1]), int(found[2] or found[1])) if found else (1, 0)
+            if not first <= last < counting.COUNT_MAX:
+                self.fail(f"{value!r} are no numbers of partitions, such as 17 or 0-3,5")
+            numbers += range(first, last + 1)
+        return numbers
+
+
+_name = click.argument("name")
+_worker = click.argument("worker")
+_numbers = click.argument("numbers", nargs=-1, required=True, type=_Numbers())
 
 
 @click.group(invoke_without_command=True)
 @click.pass_context
 def partitions(context: click.Context) -> None:
-    """Show the partitions of work that programs share by client.partitions()."""
+    """Show and steer the partitions of work that programs share by client.partitions()."""
     if context.invoked_subcommand is None:
         context.invoke(list_)
 
@@ -37,34 +72,77 @@ async def list_(client: RestClient, settings: Settings) -> None:
 
 
 @partitions.command("show")
-@click.argument("name")
+@_name
 @with_blocking_client
 async def show_(client: RestClient, settings: Settings, name: str) -> None:
-    """Show the workers that share the partitions NAME, and the partitions of each."""
-    found = next((each for each in await client.all_partitions() if each["name"] == name), None)
-    if found is None:
-        raise Stop(exit_codes.NOT_FOUND, f"there are no partitions {name!r}")
+    """Show the workers that share the partitions NAME, their processes, and their partitions."""
+    found = await steering.look(client, name)
+    if settings.json:
+        show_json(found)
+        return
+    columns = {"worker": "name", "zone": "zone", "weight": "weight", "load": "load"}
+    columns |= {"value": "value", "partitions": "text", "state": "state", "host": "host"}
+    columns |= {"pid": "pid", "started": "started"}
+    if found.get("balance") == "load":
+        columns |= {"measured": "measured_load", "fullness": "fullness"}
+    # Balancing by load scatters the partitions of a worker over hundreds of ranges.
+    text = _shortened if found.get("balance") == "load" else as_text
+    workers = (
+        {**each, "text": text(each["ranges"]), "started": _time(each.get("started_at"))}
+        for each in found["workers"]
+    )
+    show_table([[each.get(key) for key in columns.values()] for each in workers], *columns)
+    for line in _remarks(found):
+        click.echo(one_line(line))
+
+
+def _remarks(found: Mapping[str, Any]) -> Iterator[str]:
+    """Yield what is unusual.  Nodes of older releases lack some fields."""
+    for field, title in (("unserved", "not served"), ("paused", "paused")):
+        if found.get(field):
+            yield f"{title}: {as_text(found[field])}"
+    if found.get("suspects"):
+        yield f"waiting for a trial after crashes: {as_text(found['suspects'])}"
+    for each in found.get("set_aside", ()):
+        yield f"set aside: {describe_aside(each, found['now'])}"
+    for each in found.get("too_heavy", ()):
+        yield f"too heavy: {describe_heavy(each)}; see `uring partitions resize`"
+    if found["waits_for"]:
+        yield f"some partitions wait for {', '.join(found['waits_for'])} to start again"
+    for each in found["stopping"]:
+        after = "" if each["next"] == each["worker"] else f"; {each['next']} gets it afterwards"
+        yield (
+            f"partition {each['partition']}: {each['worker']} was told to stop its work"
+            f" {each['seconds']} s ago{after}"
+        )
+    if found.get("old_keeper"):
+        yield "a process of an older release assigns these partitions; see `uring doctor`"
+
+
+@partitions.command()
+@_name
+@with_blocking_client
+async def moves(client: RestClient, settings: Settings, name: str) -> None:
+    """List the recent moves of the partitions NAME with their reasons, the newest first."""
+    found = (await steering.look(client, name)).get("moves", [])
     if settings.json:
         show_json(found)
         return
     rows = [
-        (*(each[key] for key in ("name", "zone", "weight", "load", "value")), _text(each["ranges"]))
-        for each in found["workers"]
-    ]
-    show_table(rows, "worker", "zone", "weight", "load", "value", "partitions")
-    if found["unserved"]:
-        click.echo(f"not served: {_text(found['unserved'])}")
-    if found["waits_for"]:
-        click.echo(f"some partitions wait for {', '.join(found['waits_for'])} to start again")
-    for each in found["stopping"]:
-        click.echo(
-            f"partition {each['partition']}: {each['worker']} was told to stop its work"
-            f" {each['seconds']} s ago; {each['next']} gets it afterwards"
+        (
+            _time(each["at"]),
+            each["reason"],
+            each["count"],
+            *(", ".join(each[side]) or None for side in ("from", "to")),
+            _shortened(each["ranges"]),
         )
+        for each in found
+    ]
+    show_table(rows, "time", "reason", "count", "from", "to", "partitions")
 
 
 @partitions.command()
-@click.argument("name")
+@_name
 @click.argument("count", type=click.IntRange(1, counting.COUNT_MAX))
 @with_blocking_client
 async def resize(client: RestClient, settings: Settings, name: str, count: int) -> None:
@@ -73,9 +151,102 @@ async def resize(client: RestClient, settings: Settings, name: str, count: int) 
     show(settings, {"name": name, "count": count}, count)
 
 
-def _text(ranges: Sequence[Sequence[int]]) -> str:
-    """Return ranges as ``0-3,5``."""
-    return ",".join(f"{a}-{b}" if a != b else str(a) for a, b in ranges)
+@partitions.command()
+@_name
+@_worker
+@click.option(
+    "--wait",
+    type=Duration(),
+    help="Wait until the worker has no partitions; fail if that takes longer.",
+)
+@with_blocking_client
+async def drain(
+    client: RestClient, settings: Settings, name: str, worker: str, wait: float | None
+) -> None:
+    """Move all partitions NAME away from WORKER, and give it no others.
+
+    WORKER is its name, its ID, or HOST:PID.  It stays drained until "undrain", or until its process
+    ends.  It keeps its partitions as long as no other worker can take them.
+    """
+    found = await steering.act(client, name, "drain", {"worker": worker})
+    deadline = time.monotonic() + (wait or 0)
+    while (left := _owned_by(found, worker)) and time.monotonic() < deadline:
+        time.sleep(POLL_SECONDS)
+        found = await steering.look(client, name)
+    text = f"{worker} is handing {left} partitions over" if left else f"{worker} is drained"
+    if left and not any(each["state"] == "active" for each in found["workers"]):
+        text = f"{worker} keeps {left} partitions until another worker can take them"
+    if left and wait is not None:
+        raise Stop(exit_codes.CONFLICT, f"after {wait:g} s, {text}")
+    show(settings, found, text)
+
+
+def _owned_by(found: Mapping[str, Any], worker: str) -> int:
+    return sum(
+        each["load"]
+        for each in found["workers"]
+        if worker in (each["name"], str(each["id"]), f"{each['host']}:{each['pid']}")
+    )
+
+
+@partitions.command()
+@_name
+@_worker
+@with_blocking_client
+async def undrain(client: RestClient, settings: Settings, name: str, worker: str) -> None:
+    """Give WORKER partitions NAME again, after a drain or after its crashes."""
+    found = await steering.act(client, name, "undrain", {"worker": worker})
+    show(settings, found, f"{worker} can get partitions")
+
+
+@partitions.command()
+@_name
+@_numbers
+@with_blocking_client
+async def pause(
+    client: RestClient, settings: Settings, name: str, numbers: Sequence[list[int]]
+) -> None:
+    """Stop the work on some of the partitions NAME, such as 17 or 0-3,5, until "resume"."""
+    found = await steering.act(client, name, "pause", {"partitions": sorted(set().union(*numbers))})
+    _show_paused(settings, found)
+
+
+@partitions.command()
+@_name
+@_numbers
+@with_blocking_client
+async def resume(
+    client: RestClient, settings: Settings, name: str, numbers: Sequence[list[int]]
+) -> None:
+    """Start the work on paused partitions again, or retry those now that are set aside."""
+    body = {"partitions": sorted(set().union(*numbers))}
+    _show_paused(settings, await steering.act(client, name, "resume", body))
+
+
+def _show_paused(settings: Settings, found: Mapping[str, Any]) -> None:
+    show(settings, found, f"paused: {as_text(found['paused']) or 'none'}")
+    if found["paused"] and found["old_keeper"]:
+        click.echo("this has no effect yet; see `uring doctor`", err=True)
+
+
+@partitions.command("end-wait")
+@_name
+@_worker
+@with_blocking_client
+async def end_wait(client: RestClient, settings: Settings, name: str, worker: str) -> None:
+    """Give the partitions NAME that wait for the stopped WORKER to other workers now."""
+    found = await steering.act(client, name, "end-wait", {"worker": worker})
+    show(settings, found, f"no partition waits for {worker}")
+
+
+def _time(seconds: float | None) -> str | None:
+    if seconds is None:
+        return None
+    return datetime.fromtimestamp(seconds).astimezone().isoformat(timespec="seconds")
+
+
+def _shortened(ranges: Sequence[Sequence[int]]) -> str:
+    return as_text(ranges[:RANGES_SHOWN]) + (",..." if len(ranges) > RANGES_SHOWN else "")
 
 
 def _count(ranges: Sequence[Any]) -> int:

@@ -176,12 +176,14 @@ class BaseClient(CoreClient):
         keep_on: bool = False,
         silent_for: float | None = None,
         on_stuck: Literal["kill"] | None = None,
+        balance: Literal["count", "load"] = "count",
     ) -> Partitions:
         """Return the partitions of work with the name ``partitions``, which workers share.
 
         The first worker determines their ``count``.  After a planned stop, the partitions of a
         worker with a ``name`` wait ``grace`` seconds for its return.  If its machine fails, others
         get them after ``ttl`` seconds.  The share of a worker is in proportion to its ``weight``.
+        With ``balance="load"``, this is its share of what :meth:`Partition.add_load` counts.
         :meth:`Partitions.owner` returns ``value`` and ``zone`` to other clients.  With
         ``keep_on``, work continues while no node can be reached.  docs/PARTITIONS.md describes
         ``silent_for`` and ``on_stuck``.  Raises ValueError or TypeError for an invalid argument.
@@ -189,7 +191,7 @@ class BaseClient(CoreClient):
         from uring.client.partitions.shared import Partitions
         from uring.client.partitions.worker import Worker
 
-        worker = Worker(name or "", weight, zone, value, ttl, silent_for, on_stuck)
+        worker = Worker(name or "", weight, zone, value, ttl, silent_for, on_stuck, balance)
         return Partitions(self, partitions, count, worker, grace, keep_on)
 
 

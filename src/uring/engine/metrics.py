@@ -92,6 +92,11 @@ class Measures:
 
     Only the leader knows them.
     """
+    partition_details: dict[str, dict[str, float]] = field(factory=dict)
+    """For each name, the values of further metrics by their names; only on the leader."""
+    partition_moves: Counter[tuple[str, str]] = field(factory=Counter)
+    """The partitions that this node has moved as the leader, by name and reason."""
+    partition_crashes: Counter[str] = field(factory=Counter)
     unserved_vnodes: int = 0
     """Vnodes of the ring whose owner has ended; only on the leader."""
     messages: int = 0

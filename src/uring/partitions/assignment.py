@@ -1,4 +1,4 @@
-"""Assigns partitions to workers, and moves as few as possible.
+"""Computes the transaction that brings the owners of partitions nearer to their targets.
 
 :func:`assign` is a pure function from the keys that were read to the next transaction of the
 keeper.  A partition that a running worker owns is never taken from it: the worker is told to stop
@@ -10,59 +10,111 @@ partition is then assigned anew, so that its owner has the greatest token.
 
 from __future__ import annotations
 
-from array import array
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence, Set
+from collections.abc import Collection, Iterator, Mapping, Sequence, Set
+from itertools import chain
 
 import msgspec
 from attrs import define, evolve, field, frozen
 from msgspec.structs import replace
 
 from uring.keyspace.commands import ASSIGNMENT, Compare, DeleteRange, Op, Put, Txn
-from uring.partitions.model import WEIGHT_MAX, Owned, Ownership, Partitions
-from uring.placement.minimal_moves import rearrange
-from uring.placement.shares import NodeShare
+from uring.partitions.crashes import Crashes
+from uring.partitions.loads import Loads, Noted, next_sample, read_loads
+from uring.partitions.model import Owned, Ownership, Partitions
+from uring.partitions.moves import MoveLog, Reason
+from uring.partitions.targets import Targets, failed_on
 
 CHANGES_MAX = 2000
-"""The most keys that a transaction changes, so that nodes apply it in some ten milliseconds."""
+"""The most owners that a transaction changes, so that nodes apply it in some ten milliseconds."""
 GROUP_MAX = 100
 """Operations of one nested transaction.  etcd counts those of all levels together, up to 128."""
-FAILED_SECONDS = 600
-"""The time for which a partition counts for the worker that gave it up."""
+FAILED_CHECK_SECONDS = 60.0
+"""The interval of checks whether a worker on which work has failed can get partitions again."""
 _ENCODE = msgspec.json.encode
 
 
 @frozen
 class Assignment:
-    """The next transaction, and whether another one must follow it."""
+    """What the keeper must do next."""
 
-    txn: Txn
+    txn: Txn | None
+    """None if nothing has to change."""
     is_last: bool
+    """False if another transaction must follow at once."""
+    waits: list[float]
+    """The seconds after which the result changes although no key does."""
+    moves: Counter[str]
+    """The number of partitions that the transaction moves, by reason."""
+    crashes: Crashes
+    loads: Loads | None
+    needs_round: bool
+    """Whether balancing must go on, even if no worker reports anything new."""
 
 
-def assign(found: Partitions, too_new: Collection[int] = (), now: float = 0.0) -> Assignment | None:
-    """Return the next transaction that changes owners, None if nothing has to change.
+def assign(
+    found: Partitions, too_new: Collection[int] = (), now: float = 0.0, is_round: bool = False
+) -> Assignment:
+    """Return the next step for partitions that exist.
 
     The workers in ``too_new`` get no partitions yet, so that several workers that start together
-    share them at once.  ``now`` is the wall clock.
+    share them at once.  ``now`` is the wall clock.  With ``is_round``, loads are balanced.
     """
-    receivers = _receivers(found, too_new)
-    if not found.count or not receivers:
-        return None
-    conflicts = found.conflicts()
+    crashes, loads = Crashes(found, now), read_loads(found, now)
+    crashes.review()
+    probation, conflicts = crashes.probation(), found.conflicts()
+    receivers = _receivers(found, too_new, probation)
     blocked = {part for each in conflicts for part in found.parts(each)}
-    regular = evolve(found, owned=[each for each in found.owned if each not in conflicts])
-    changes = _Changes(regular, receivers, _targets(regular, receivers, blocked, now), int(now))
-    repairs = list(_resolve(found, conflicts, int(now)))
-    ops = [*repairs, *changes.stops(), *changes.moves()]
-    if not ops:
-        return None
-    is_last = len(ops) <= CHANGES_MAX and not changes.is_unfinished and not repairs
-    last = Put(found.key("count"), None)
-    unchanged = Compare(found.key("count"), "mod", "=", found.revision)
+    withheld = found.paused | set(crashes.suspects.with_state("aside"))
+    regular = found
+    if conflicts:
+        regular = evolve(found, owned=[each for each in found.owned if each not in conflicts])
+    targets = Targets(regular, receivers, crashes.suspects, now)
+    if receivers:
+        targets.compute(blocked | withheld, loads, is_round)
+    changes = _Changes(regular, receivers, targets, withheld, crashes, loads, now)
+    repairs = list(_resolve(found, conflicts, int(now))) if receivers else []
+    ops = [*repairs, *changes.operations(CHANGES_MAX - len(repairs))][:CHANGES_MAX]
+    notes = [*crashes.puts(), *changes.log.puts(found, now)]
+    waits = [*crashes.suspects.waits, *probation.values()]
+    if any(failed_on(each, now) for each in found.owned):
+        waits.append(FAILED_CHECK_SECONDS)
+    if loads is not None and is_round:
+        notes += _note_loads(found, loads, targets.is_very_uneven, now)
+    if loads is not None and not ops:
+        sample = next_sample(found, loads.by_worker(found.served()), now)
+        notes += [sample] if isinstance(sample, Put) else []
+        waits += [sample] if isinstance(sample, float) else []
     return Assignment(
-        Txn((unchanged,), (*_grouped(ops[:CHANGES_MAX]), last), label=ASSIGNMENT), is_last
+        _transaction(found, crashes, ops, notes),
+        not changes.is_unfinished and not repairs,
+        waits,
+        changes.log.counts(),
+        crashes,
+        loads,
+        loads is not None and (bool(ops) or not loads.is_complete),
     )
+
+
+def _transaction(
+    found: Partitions, crashes: Crashes, ops: Sequence[Op], notes: Sequence[Put]
+) -> Txn | None:
+    if not ops and not notes:
+        return None
+    unchanged = (
+        Compare(found.key("count"), "mod", "=", found.revision),
+        Compare(found.key("paused"), "mod", "=", found.paused_revision),
+        crashes.unchanged(),
+    )
+    last = [Put(found.key("count"), None)] if ops else []
+    return Txn(unchanged, (*_grouped(ops), *notes, *last), label=ASSIGNMENT)
+
+
+def _note_loads(found: Partitions, loads: Loads, is_very_uneven: bool, now: float) -> list[Put]:
+    if not is_very_uneven and not loads.has_changed():
+        return []
+    unsettled_at = round(now, 3) if is_very_uneven else loads.noted.unsettled_at
+    return [found.put_note("loads", Noted(loads.measured, unsettled_at))]
 
 
 def _resolve(found: Partitions, conflicts: Set[Owned], now: int) -> Iterator[Op]:
@@ -79,92 +131,24 @@ def _resolve(found: Partitions, conflicts: Set[Owned], now: int) -> Iterator[Op]
 def _stop(found: Partitions, owned: Owned, next_: str | None, now: int) -> Txn:
     """Tell an owner to stop its work, unless it has released the partition meanwhile."""
     key = found.key("owners", owned.worker, owned.number)
-    value = Ownership(owned.ownership.count, next_, now)
+    value = replace(owned.ownership, next=next_, told_at=now, failed_on=0, failed_at=0)
     return Txn((Compare(key, "mod", "=", owned.revision),), (Put(key, _ENCODE(value)),))
 
 
-def _receivers(found: Partitions, too_new: Collection[int]) -> dict[str, int]:
-    """Return the workers that can get partitions, by name; of the same name, only the newest one.
+def _receivers(
+    found: Partitions, too_new: Collection[int], probation: Collection[int]
+) -> dict[str, int]:
+    """Return the workers that get partitions now, by name.
 
     A worker is not too new if it replaces another one with the same name.
     """
     known = {each.ownership.next for each in found.owned}
     known |= {found.worker_name(each) for each in {each.worker for each in found.owned}}
-    receivers = {}
-    for worker, about in found.workers.items():
-        name = about.name or str(worker)
-        if about.weight > 0 and (worker not in too_new or name in known):
-            receivers[name] = worker
-    return receivers
-
-
-def _targets(
-    found: Partitions, receivers: dict[str, int], blocked: Set[int], now: float
-) -> dict[int, str]:
-    """Return the name of the worker that each partition should have.
-
-    Partitions that are ``blocked``, or wait for a stopped worker, are left out.
-    """
-    names = list(receivers)
-    slots = {name: slot for slot, name in enumerate(names)}
-    running = {worker: slot for slot, worker in enumerate(receivers.values())}
-    owners = array("H", (len(names),)) * found.count  # this slot stands for no worker
-    waiting = set(blocked)
-    given_up: dict[int, int | None] = {}
-    for each in found.owned:
-        name, present = found.worker_name(each.worker) or "", each.ownership
-        parts = found.parts(each)
-        if present.next in slots:
-            name = present.next
-        elif name not in slots and each.worker in found.stopped.keys() - found.workers.keys():
-            waiting.update(parts)
-            continue
-        owner, failed = slots.get(name), running.get(failed_on(each, now))
-        if failed is not None:
-            given_up.update(dict.fromkeys(parts, None if owner == failed else owner))
-        counted = owner if failed is None else failed
-        if counted is not None:
-            for part in parts:
-                owners[part] = counted
-    places = [part for part in range(found.count) if part not in waiting]
-    targets = array("H", (owners[part] for part in places))
-    shares = [
-        NodeShare(slot, min(found.workers[worker].weight, WEIGHT_MAX))
-        for slot, worker in enumerate(receivers.values())
-    ]
-    if targets:
-        rearrange(targets, Counter(targets), shares, 1)
-    result = dict(zip(places, targets, strict=True))
-    # A partition counts for the worker that gave it up, which would otherwise get others instead.
-    kept = {part: owner for part, owner in given_up.items() if result[part] == owners[part]}
-    _give_to_others(result, kept, shares)
-    return {part: names[slot] for part, slot in result.items()}
-
-
-def _give_to_others(
-    targets: dict[int, int], given_up: dict[int, int | None], shares: Sequence[NodeShare]
-) -> None:
-    """Replace the workers that gave partitions up by the present owners, or by other workers."""
-    loads = Counter(targets[part] for part in targets.keys() - given_up.keys())
-    loads.update(owner for owner in given_up.values() if owner is not None)
-    for part, owner in given_up.items():
-        if owner is not None:
-            targets[part] = owner
-            continue
-        others = [each for each in shares if each.slot != targets[part]] or shares
-        targets[part] = min(others, key=lambda each: loads[each.slot] / each.weight).slot
-        loads[targets[part]] += 1
-
-
-def failed_on(owned: Owned, now: float) -> int:
-    """Return the worker that gave the partition up because its work failed, 0 if there is none.
-
-    After some time, this worker gets partitions again, because the reason may have been temporary.
-    """
-    present = owned.ownership
-    if present.released and present.failed and present.next is None:
-        return owned.worker
-    return present.failed_on if now < present.failed_at + FAILED_SECONDS else 0
+    return {
+        name: worker
+        for name, worker in found.candidates().items()
+        if worker not in probation and (worker not in too_new or name in known)
+    }
 
 
 @define
@@ -172,47 +156,111 @@ class _Changes:
     """The operations that bring the owners nearer to the targets."""
 
     found: Partitions
-    receivers: dict[str, int]
-    targets: dict[int, str]
-    now: int
+    receivers: Mapping[str, int]
+    targets: Targets
+    withheld: Set[int]
+    """The partitions that nobody may work on."""
+    crashes: Crashes
+    loads: Loads | None
+    now: float
+    log: MoveLog = field(factory=MoveLog, init=False)
     is_unfinished: bool = field(default=False, init=False)
-    """Whether the next transaction must create a key again that this one deletes."""
+    """Whether the next transaction must continue this one."""
 
-    def stops(self) -> Iterator[Op]:
+    def operations(self, limit: int) -> Iterator[Op]:
+        for number, op in enumerate(chain(self._stops(), self._moves()), 1):
+            yield op
+            if number >= limit:
+                self.is_unfinished = True
+                return
+
+    def _stops(self) -> Iterator[Op]:
         """Tell running owners to stop their work, unless they keep the partition."""
-        for each in self.found.owned:
-            if not self.found.is_served(each):
+        found, targets = self.found, self.targets.names
+        for each in found.owned:
+            if not found.is_served(each):
                 continue
-            name, present = self.targets[each.number], each.ownership
-            keeps = self.receivers[name] == each.worker and present.count == self.found.count
-            if not keeps and present.next != name:
-                yield _stop(self.found, each, name, self.now)
+            name, present = targets.get(each.number), each.ownership
+            if name is not None:
+                keeps = self.receivers[name] == each.worker and present.count == found.count
+                if not keeps and present.next != name:
+                    if present.next is None:
+                        reason = self._why_stopped(each, name)
+                        self.log.add(reason, each.number, found.worker_name(each.worker), name)
+                    yield _stop(found, each, name, int(self.now))
+            elif present.next is None and not self.withheld.isdisjoint(found.parts(each)):
+                # Workers of all releases stop when there is a next owner, even if they are that.
+                name = found.worker_name(each.worker)
+                self.log.add("pause", each.number, name, None)
+                yield _stop(found, each, name, int(self.now))
 
-    def moves(self) -> Iterator[Op]:
+    def _moves(self) -> Iterator[Op]:
         """Give the partitions without a running owner to their targets."""
-        assigned: set[int] = set()
-        for each in self.found.owned:
-            parts = self.found.parts(each)
+        found, targets, assigned = self.found, self.targets.names, set[int]()
+        waiting = self.withheld | self.targets.untried
+        for each in found.owned:
+            parts = found.parts(each)
             assigned.update(parts)
-            if self.found.is_served(each) or each.number not in self.targets:
+            if found.is_served(each) or not (each.number in targets or each.number in waiting):
                 continue
+            if each.worker in found.stopped and len(parts) > 1 and targets.keys().isdisjoint(parts):
+                continue  # the others of these partitions wait for this worker
             # The old key is deleted first, because CHANGES_MAX may end the transaction here.
-            yield DeleteRange(self.found.key("owners", each.worker, each.number))
+            yield DeleteRange(found.key("owners", each.worker, each.number))
             for part in parts:
-                if part == each.number and self._receiver(part) == each.worker:
+                if part not in targets:
+                    continue
+                if part == each.number and self.receivers[targets[part]] == each.worker:
                     self.is_unfinished = True  # a transaction can change each key only once
                 else:
+                    self._log_take_over(each, part)
                     yield self._give(part, failed_on(each, self.now))
-        yield from (self._give(part) for part in self.targets if part not in assigned)
-
-    def _receiver(self, part: int) -> int:
-        return self.receivers[self.targets[part]]
+        reason: Reason = "resume" if found.paused_revision > found.revision else "start"
+        for part in (part for part in targets if part not in assigned):
+            self.log.add(self._trial_of(part) or reason, part, None, targets[part])
+            yield self._give(part)
 
     def _give(self, part: int, failed: int = 0) -> Put:
-        worker, ownership = self._receiver(part), Ownership(self.found.count, assigned_at=self.now)
+        worker = self.receivers[self.targets.names[part]]
+        seconds, milliseconds = divmod(int(self.now * 1000), 1000)
+        load = None if self.loads is None else self.loads.measured[part]
+        value = Ownership(
+            self.found.count, assigned_at=seconds, assigned_ms=milliseconds, load=load
+        )
         if failed not in (0, worker):
-            ownership = replace(ownership, failed_on=failed, failed_at=self.now)
-        return Put(self.found.key("owners", worker, part), _ENCODE(ownership))
+            value = replace(value, failed_on=failed, failed_at=seconds)
+        return Put(self.found.key("owners", worker, part), _ENCODE(value))
+
+    # -- reasons ---------------------------------------------------------------------------------
+
+    def _why_stopped(self, owned: Owned, next_: str) -> Reason:
+        owner = self.found.workers[owned.worker]
+        if owned.ownership.count != self.found.count:
+            return "resize"
+        if owner.weight <= 0:
+            return "drain" if owner.drained else "leave"
+        if owner.name == next_:
+            return "restart"
+        return "join" if next_ in self.targets.newcomers else "balance"
+
+    def _log_take_over(self, owned: Owned, part: int) -> None:
+        present, next_ = owned.ownership, self.targets.names[part]
+        if present.next is not None and present.released:
+            return  # this move was logged when the owner was told to stop
+        name = self.found.worker_name(owned.worker) or self.crashes.new.get(owned.worker)
+        reason: Reason = "leave"
+        if present.failed:
+            reason = "failure"
+        elif owned.worker in self.found.stopped:
+            reason = "restart"
+        elif not present.released and part in self.crashes.suspects.parts:
+            reason = self._trial_of(part) or "crash"
+        self.log.add(reason, part, name or str(owned.worker), next_)
+
+    def _trial_of(self, part: int) -> Reason | None:
+        if not self.crashes.suspects.is_on_trial(part):
+            return None
+        return "retry" if self.crashes.suspects.parts[part].asides else "trial"
 
 
 def _grouped(ops: Sequence[Op]) -> Iterator[Txn]:

@@ -3,12 +3,14 @@
 Every node has a keeper, but only that of the leader acts.  It watches the keys of all partitions.
 After a change, it reads all keys of the same name, and commits the transaction that :func:`assign`
 computes from them.  The transaction has no effect if another keeper was faster.
+Reports of loads are not urgent: they wait for the next round of balancing.
 """
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable, Sequence
+from math import inf
 from typing import Any, TypeVar
 
 from attrs import define, field
@@ -22,8 +24,9 @@ from uring.errors import Unavailable, UringError
 from uring.keyspace.changes import Change
 from uring.keyspace.commands import ASSIGNMENT, Range
 from uring.keyspace.keys import after
-from uring.partitions.assignment import assign, failed_on
+from uring.partitions.assignment import Assignment, assign
 from uring.partitions.model import PREFIX, Partitions, is_report, load, name_of, partitions_range
+from uring.partitions.views import gauges
 from uring.watch import Notification, Subscription, Watch
 
 SETTLE_SECONDS, SETTLE_SECONDS_MAX = 0.5, 5.0
@@ -33,11 +36,27 @@ TICK_SECONDS = 0.1
 RETRY_SECONDS = 1.0
 COUNT_SECONDS = 1.0
 """The time from an assignment to the update of the metrics."""
-FAILED_CHECK_SECONDS = 60.0
-"""The interval of checks whether a worker on which work has failed can get partitions again."""
+ROUND_SECONDS = 5.0
+"""The shortest time between two rounds of balancing by load."""
 LARGE_KEYS = 500
 """The number of keys above which an assignment is computed in a thread."""
 T = TypeVar("T")
+
+
+@define
+class _Rounds:
+    """The rounds of balancing of the partitions with one name."""
+
+    next_at: float
+    is_needed: bool = True
+    """Whether anything has changed since the last round."""
+
+    def begin(self, now: float) -> bool:
+        """Return whether it is time for a round, and if so, begin it."""
+        if now < self.next_at:
+            return False
+        self.next_at, self.is_needed = now + ROUND_SECONDS, False
+        return True
 
 
 @define(eq=False)
@@ -57,6 +76,8 @@ class Keeper:
     """For each name, the workers that can get partitions."""
     _joining: dict[str, tuple[int, float, float]] = field(factory=dict, init=False)
     """For each name, the number of waiting workers, and when the first and the last joined."""
+    _rounds: dict[str, _Rounds] = field(factory=dict, init=False)
+    """The names that are balanced by load."""
     _is_working: bool = field(default=False, init=False)
     _tick_call: IDelayedCall | None = field(default=None, init=False)
 
@@ -92,9 +113,15 @@ class Keeper:
         subscription, self._subscription = self._subscription, None
         if subscription is not None:
             subscription.close()
-        known = self._engine.measures.partitions
-        for each in (self._changed, self._later, self._settled, self._joining, known):
+        self._changed.clear()
+        self._later.clear()
+        for each in self._by_name():
             each.clear()
+
+    def _by_name(self) -> tuple[dict[str, Any], ...]:
+        """Return everything that is known about existing partitions."""
+        measured = self._engine.measures.partitions, self._engine.measures.partition_details
+        return self._settled, self._joining, self._rounds, *measured
 
     async def _find_all(self) -> None:
         level = Range(PREFIX, after(PREFIX), delimiter=b"/", prefix=len(PREFIX))
@@ -131,6 +158,7 @@ class Keeper:
     async def _assign(self, name: str) -> None:
         """Commit the next change of the owners, if there is one."""
         self._later.pop(name, None)  # this check replaces it
+        is_round = name in self._rounds and self._rounds[name].begin(self._clock.seconds())
         (keys,) = await read(self._engine, partitions_range(name), stale=True)
         if keys.more:  # the missing workers would be taken for dead
             self._log.warn(
@@ -142,25 +170,59 @@ class Keeper:
         is_large = len(keys.items) > LARGE_KEYS
         found = await self._compute(is_large, lambda: load(name, keys.items))
         if not found.count:  # they were deleted, or never existed
-            for each in (self._settled, self._joining, self._engine.measures.partitions):
+            for each in self._by_name():
                 each.pop(name, None)
             return
         too_new, now = self._too_new(found), self._wall_time()
-        next_, unserved = await self._compute(
-            is_large, lambda: (assign(found, too_new, now), found.count_unserved())
-        )
+        next_ = await self._compute(is_large, lambda: assign(found, too_new, now, is_round))
         if not self._is_leader():
             return
-        self._engine.measures.partitions[name] = found.count, len(found.workers), unserved
-        if next_ is None:
-            if any(failed_on(each, now) for each in found.owned):
-                self._later.setdefault(name, self._clock.seconds() + FAILED_CHECK_SECONDS)
+        if next_.txn is not None:
+            (result,) = await write(self._engine, next_.txn)
+            if result.succeeded:
+                self._count(name, next_)
+            if not (result.succeeded and next_.is_last):
+                self._changed[name] = None
+            self._check_in(name, COUNT_SECONDS)
+        for seconds in next_.waits:
+            self._check_in(name, seconds)
+        self._plan_round(found, next_, is_round)
+        await self._measure(found, next_, is_large)
+
+    def _check_in(self, name: str, seconds: float) -> None:
+        self._later[name] = min(self._later.get(name, inf), self._clock.seconds() + seconds)
+
+    def _plan_round(self, found: Partitions, last: Assignment, was_round: bool) -> None:
+        if not found.is_by_load:
+            self._rounds.pop(found.name, None)
             return
-        (result,) = await write(self._engine, next_.txn)
-        if result.succeeded and next_.is_last:
-            self._later.setdefault(name, self._clock.seconds() + COUNT_SECONDS)
-        else:
-            self._changed[name] = None
+        # A new keeper waits, because the previous one may just have had a round.
+        rounds = self._rounds.setdefault(found.name, _Rounds(self._clock.seconds() + ROUND_SECONDS))
+        rounds.is_needed |= last.needs_round or not was_round
+        if rounds.is_needed:
+            self._check_in(found.name, rounds.next_at - self._clock.seconds())
+
+    # -- metrics and the log ---------------------------------------------------------------------
+
+    def _count(self, name: str, done: Assignment) -> None:
+        measures = self._engine.measures
+        measures.partition_moves.update({(name, why): n for why, n in done.moves.items()})
+        measures.partition_crashes[name] += len(done.crashes.new)
+        for part in done.crashes.suspects.new_aside:
+            self._log.warn(
+                "partition {part} of {name} is set aside, because its work ends its workers",
+                part=part,
+                name=name,
+            )
+
+    async def _measure(self, found: Partitions, last: Assignment, is_large: bool) -> None:
+        unserved, details = await self._compute(
+            is_large, lambda: (found.count_unserved(), gauges(found, last.crashes, last.loads))
+        )
+        if self._is_leader():
+            measures = self._engine.measures
+            measures.partitions[found.name] = found.count, len(found.workers), unserved
+            measures.partition_details[found.name] = details
 
     async def _compute(self, is_large: bool, work: Callable[[], T]) -> T:
         return await self._engine.compute(work) if is_large else work()
@@ -188,9 +250,14 @@ class Keeper:
     def on_events(self, batch: Sequence[Notification]) -> None:
         for notification in batch:
             for event in notification.events:
-                is_news = isinstance(event, Change) and event.label != ASSIGNMENT
-                if is_news and not is_report(event.name):
-                    self._changed[name_of(event.name)] = None
+                if not isinstance(event, Change) or event.label == ASSIGNMENT:
+                    continue
+                name = name_of(event.name)
+                if not is_report(event.name):
+                    self._changed[name] = None
+                elif rounds := self._rounds.get(name):
+                    rounds.is_needed = True
+                    self._check_in(name, rounds.next_at - self._clock.seconds())
         self._work()
 
     def ended(self, error: UringError, resume: int | None) -> None:

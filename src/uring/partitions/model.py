@@ -8,25 +8,29 @@ For the partitions with the name ``jobs``, they begin with ``partitions/jobs/``:
 - ``workers/ID``: a running worker, attached to its lease; ID is the lease.
 - ``owners/ID/NUMBER``: partition NUMBER belongs to worker ID.  The create revision is the fencing
   token.  Only the keeper creates and deletes these keys (:mod:`uring.partitions.assignment`).
-- ``reports/ID``: what worker ID has received, and which work fails; only people need this.
+- ``reports/ID``: what worker ID has received, which work fails, and the loads of its partitions.
 - ``stopped/NAME``: a worker that was told to stop and should return.  When its own lease has ended,
   its partitions wait for it until the lease of this key ends.
+- ``paused``: the partitions that an operator has paused.
+- ``keeper/...``: the notes of the keeper, which the next keeper needs: ``crashes``
+  (:mod:`uring.partitions.crashes`), ``loads`` and ``samples/N`` (:mod:`uring.partitions.loads`),
+  and ``moves`` (:mod:`uring.partitions.moves`).  Single ownership depends on none of them.
 """
 
 from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from math import gcd
-from typing import TypeVar
+from typing import Annotated, TypeAlias, TypeVar
 
 import msgspec
 from attrs import define, field
-from msgspec import Struct
+from msgspec import Meta, Struct
 from msgspec.json import Decoder
 
-from uring.keyspace.commands import Range
+from uring.keyspace.commands import Put, Range
 from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT, KeyValue
 
@@ -37,6 +41,11 @@ WEIGHT_MAX = 65_535
 _ID = re.compile(rb"[1-9]\d*")
 _OWNER = re.compile(rb"([1-9]\d*)/(0|[1-9]\d*)")
 T = TypeVar("T")
+Load: TypeAlias = Annotated[float, Meta(ge=0, le=1e300)]
+"""Load per second, in any unit.  The sum of all loads must not overflow."""
+Number: TypeAlias = Annotated[int, Meta(ge=0, lt=COUNT_MAX)]
+Ranges: TypeAlias = list[tuple[Number, Number]]
+"""Partitions, as the first and the last number of each range."""
 
 
 class Worker(Struct, frozen=True):
@@ -47,6 +56,17 @@ class Worker(Struct, frozen=True):
     """A worker with the weight 0 gets no partitions, and hands over those that it has."""
     zone: str = ""
     value: str = ""
+    drained: int = 0
+    """The former weight of a worker that has the weight 0 because it was drained."""
+    balance: str = "count"
+    """With "load", the worker reports the loads of its partitions."""
+    host: str = ""
+    """Empty for workers of older releases, which also lack the remaining fields."""
+    pid: int = 0
+    started_at: int = 0
+    """The wall-clock time when the process started."""
+    command: str = ""
+    """A hash of the command line, which itself may contain secrets."""
 
 
 class Report(Struct, frozen=True):
@@ -56,12 +76,22 @@ class Report(Struct, frozen=True):
     """The token of the newest partition that the worker has received."""
     failing: tuple[int, ...] = ()
     """The partitions whose work fails again and again."""
+    loads: dict[int, Load] = {}
+    """The smoothed load of each partition that the worker has measured."""
 
 
 class Stopped(Struct, frozen=True):
     """The value of a key ``stopped/NAME``."""
 
     worker: int
+
+
+class Paused(Struct, frozen=True):
+    """The value of the key ``paused``."""
+
+    count: Annotated[int, Meta(ge=1)]
+    """The number of partitions when this was stored."""
+    ranges: Ranges
 
 
 class Ownership(Struct, frozen=True, omit_defaults=True, gc=False):
@@ -82,7 +112,15 @@ class Ownership(Struct, frozen=True, omit_defaults=True, gc=False):
     failed_at: int = 0
     """The wall-clock time when the present owner got it from there."""
     assigned_at: int = 0
-    """The wall-clock time when the owner got the partition, for people only."""
+    """The wall-clock time when the owner got the partition."""
+    assigned_ms: int = 0
+    """The milliseconds of that time; older releases accept only whole seconds there."""
+    load: Load | None = None
+    """The load that the previous owner has measured."""
+
+    def age(self, now: float) -> float:
+        """Return for how long the owner has had the partition."""
+        return elapsed(self.assigned_at + self.assigned_ms / 1000, now)
 
 
 class Owned(Struct, frozen=True, gc=False):
@@ -97,7 +135,7 @@ class Owned(Struct, frozen=True, gc=False):
 
 
 _OWNERSHIP, _WORKER, _STOPPED = Decoder(Ownership), Decoder(Worker), Decoder(Stopped)
-_REPORT, _COUNT = Decoder(Report), Decoder(int)
+_REPORT, _COUNT, _PAUSED = Decoder(Report), Decoder(int), Decoder(Paused)
 
 
 @define(eq=False)
@@ -115,14 +153,38 @@ class Partitions:
     owned: list[Owned] = field(factory=list)
     stopped: dict[int, str] = field(factory=dict)
     """The names of the stopped workers that should return."""
+    paused: set[int] = field(factory=set)
+    paused_revision: int = 0
+    """The mod revision of the key ``paused``; 0 if there is none."""
+    notes: dict[str, KeyValue] = field(factory=dict)
+    """The keys below ``keeper/``."""
 
     def key(self, *parts: str | int) -> bytes:
         return PREFIX + "/".join((self.name, *map(str, parts))).encode()
+
+    def note(self, name: str, decoder: Decoder[T]) -> T | None:
+        """Return a note of the keeper; None if it is missing or invalid."""
+        return _decode(self.notes[name].value, decoder) if name in self.notes else None
+
+    def note_revision(self, name: str) -> int:
+        return self.notes[name].mod_revision if name in self.notes else 0
+
+    def put_note(self, name: str, value: object) -> Put:
+        return Put(self.key("keeper", name), msgspec.json.encode(value))
+
+    @property
+    def is_by_load(self) -> bool:
+        """Whether the partitions are balanced by load, because any worker asks for that."""
+        return any(each.balance == "load" for each in self.workers.values())
 
     def worker_name(self, worker: int) -> str | None:
         """Return the name of a running worker, or of one that should return; None for others."""
         found = self.workers.get(worker)
         return self.stopped.get(worker) if found is None else found.name or str(worker)
+
+    def candidates(self) -> dict[str, int]:
+        """Return the workers that want partitions, by name; of the same name, only the newest."""
+        return {it.name or str(id_): id_ for id_, it in self.workers.items() if it.weight > 0}
 
     def is_served(self, owned: Owned) -> bool:
         """Tell whether the owner of a partition may still work on it.
@@ -176,14 +238,41 @@ def name_of(key: bytes) -> str:
 
 
 def is_report(key: bytes) -> bool:
-    """Tell whether a key is the report of a worker, which does not affect any assignment."""
+    """Tell whether a key is the report of a worker, which changes no owner at once."""
     return key[len(PREFIX) :].partition(b"/")[2].startswith(b"reports/")
+
+
+def elapsed(since: float, now: float) -> float:
+    """Return the seconds between two wall-clock times.
+
+    If the clock was set back, a wait ends early.  Otherwise, it could last for hours.
+    """
+    return abs(now - since)
+
+
+def ranges(numbers: Sequence[int]) -> list[list[int]]:
+    """Return the ranges in ascending ``numbers``, each as its first and last number."""
+    found: list[list[int]] = []
+    for number in numbers:
+        if found and number == found[-1][1] + 1:
+            found[-1][1] = number
+        else:
+            found.append([number, number])
+    return found
+
+
+def numbers_in(stored: Iterable[Sequence[int]], former_count: int, count: int) -> list[int]:
+    """Return the partitions in ranges that were stored when there were ``former_count``."""
+    if former_count < 1 or count % former_count:
+        return []
+    former = (each for first, last in stored for each in range(first, min(last + 1, former_count)))
+    return [part for each in former for part in range(each, count, former_count)]
 
 
 def load(name: str, items: Iterable[KeyValue]) -> Partitions:
     """Return the partitions that consist of ``items``.  Keys with an invalid value are ignored."""
     found = Partitions(name)
-    start, joined = len(found.key("")), []
+    start, joined, paused = len(found.key("")), [], None
     for item in items:
         kind, _, rest = item.name[start:].partition(b"/")
         if kind == b"owners" and (ownership := _decode(item.value, _OWNERSHIP)):
@@ -198,9 +287,15 @@ def load(name: str, items: Iterable[KeyValue]) -> Partitions:
             found.reports[int(rest)] = report
         elif kind == b"stopped" and (stopped := _decode(item.value, _STOPPED)):
             found.stopped[stopped.worker] = rest.decode(errors="replace")
+        elif kind == b"keeper":
+            found.notes[rest.decode(errors="replace")] = item
+        elif kind == b"paused" and not rest:
+            paused, found.paused_revision = _decode(item.value, _PAUSED), item.mod_revision
         elif kind == b"count" and 1 <= (_decode(item.value, _COUNT) or 0) <= COUNT_MAX:
             found.count, found.revision = int(item.value), item.mod_revision
     found.workers = {worker: about for _, worker, about in sorted(joined, key=lambda each: each[0])}
+    if paused is not None:
+        found.paused = set(numbers_in(paused.ranges, paused.count, found.count))
     return found
 
 

@@ -13,6 +13,7 @@ _LOCK = re.compile(rb"(?s).+/(-?[0-9a-f]{1,16})")
 _WORKER = re.compile(
     rb"(?s)partitions/[^/]+/(?:(?:workers|reports)/\d+|owners/\d+/\d+|stopped/.+)",
 )
+_KEEPER = re.compile(rb"partitions/[^/]+/keeper/(?:crashes|loads|moves|samples/\d+)")
 _COUNT = re.compile(rb"(partitions/[^/]+/)count")
 LOCK_DIGITS = 16
 """The length of the lease in the keys of uring's locks; etcd's clients write no leading zeros."""
@@ -20,7 +21,7 @@ LOCK_DIGITS = 16
 
 def is_running(key: bytes, lease: int) -> bool:
     """Tell whether a key that is attached to ``lease``, 0 for none, stands for a process."""
-    return is_lock_key(key, lease) or is_worker_key(key) or is_run_key(key)
+    return is_lock_key(key, lease) or is_worker_key(key) or is_keeper_key(key) or is_run_key(key)
 
 
 def is_lock_key(key: bytes, lease: int) -> bool:
@@ -54,6 +55,11 @@ def purpose_of(key: bytes, lease: int) -> str | None:
 def is_worker_key(key: bytes) -> bool:
     """Tell whether a key stands for a worker, or for its ownership of a partition."""
     return _WORKER.fullmatch(key) is not None
+
+
+def is_keeper_key(key: bytes) -> bool:
+    """Tell whether a key has the keeper's notes about the workers of partitions."""
+    return _KEEPER.fullmatch(key) is not None
 
 
 def is_run_key(key: bytes) -> bool:

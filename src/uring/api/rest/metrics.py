@@ -35,6 +35,14 @@ _COUNTERS = {
     "backups": ("backups", "Periodic backups that are complete"),
     "backup_failures": ("backup_failures", "Periodic backups that failed"),
 }
+_PARTITION_DETAILS = {
+    "partitions_paused": "Partitions that an operator has paused",
+    "partitions_set_aside": "Partitions that are set aside because they end their workers",
+    "partitions_too_heavy": "Partitions with more load than a worker should have",
+    "partition_workers_drained": "Workers that are drained",
+    "partition_workers_on_probation": "Workers that get no partitions yet because they crashed",
+    "partition_imbalance": "The load of the fullest worker, relative to the best that is possible",
+}
 _GAUGES = {
     "term": "The node's term",
     "last_index": "The last entry of the log",
@@ -95,6 +103,18 @@ class NodeCollector(Collector):
         }
         for place, (name, text) in enumerate(texts.items()):
             yield _labelled(name, text, "name", {key: found[key][place] for key in sorted(found)})
+        details = sorted(self.engine.measures.partition_details.items())
+        for name, text in _PARTITION_DETAILS.items():
+            values = {key: each[name] for key, each in details if name in each}
+            yield _labelled(name, text, "name", values)
+        crashes = self.engine.measures.partition_crashes
+        text, counter = "Crashes of workers that this leader has seen", core.CounterMetricFamily
+        yield _labelled("partition_worker_crashes", text, "name", crashes, counter)
+        text = "Partitions that this leader has moved"
+        moves = counter("uring_partition_moves", text, labels=["name", "reason"])
+        for labels, number in sorted(self.engine.measures.partition_moves.items()):
+            moves.add_metric(labels, number)
+        yield moves
 
     def _measures(self) -> Iterator[core.Metric]:
         measures = self.engine.measures

@@ -22,6 +22,7 @@ from uring.api.rest.keyspace import KeyspaceRoutes
 from uring.api.rest.locks import LockRoutes
 from uring.api.rest.metrics import CONTENT_TYPE, ScheduleCollector, make_registry
 from uring.api.rest.parameters import parse_query
+from uring.api.rest.partitions import PartitionRoutes
 from uring.api.rest.ring import RingRoutes
 from uring.api.rest.routes import as_json, refuse, shielded, sized
 from uring.api.rest.server_sent_events import serve_events
@@ -79,7 +80,7 @@ def ready(status: dict[str, Any], disk_free: float) -> Checks:
 
 
 @define(eq=False, slots=False)
-class Rest(KeyspaceRoutes, LockRoutes, RingRoutes, ClusterRoutes, Dashboard):
+class Rest(KeyspaceRoutes, LockRoutes, RingRoutes, PartitionRoutes, ClusterRoutes, Dashboard):
     """All routes except those of single keys."""
 
     version: str

@@ -1,4 +1,4 @@
-"""The routes of the ring, of partitions and of schedules."""
+"""The routes of the ring and of schedules."""
 
 from __future__ import annotations
 
@@ -17,11 +17,7 @@ from uring.api.schema import ring, transfers
 from uring.api.schema.arguments import Outcome
 from uring.api.schema.decode import convert
 from uring.errors import NotFound
-from uring.keyspace.commands import Range
-from uring.keyspace.keys import after
 from uring.keyspace.records import KeyValue
-from uring.partitions import views as partition_views
-from uring.partitions.model import PREFIX
 from uring.recipes import schedule_views
 
 
@@ -32,13 +28,6 @@ class RingRoutes(Routes):
     def view(self, request: Request, view: ring.View) -> Deferred[Outcome]:
         is_stale = parse_query(request.uri, ReadParameters).is_stale()
         return shielded(Deferred.fromCoroutine(view.run(self.engine, is_stale)))
-
-    @app.route("/partitions", methods=["GET"])
-    async def partitions(self, request: Request) -> bytes:
-        keys = await self.query(request, Range(PREFIX, after(PREFIX)))
-        now = time.time()
-        found = await self.engine.compute(lambda: partition_views.view_all(keys.items, now))
-        return as_json(request, 200, found)
 
     @app.route("/schedules", methods=["GET"])
     async def schedules(self, request: Request) -> bytes:

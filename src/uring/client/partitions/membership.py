@@ -13,12 +13,13 @@ from attrs import define, field
 
 from uring.client.followed_keys import FollowedKeys
 from uring.client.key_calls import KeyCalls
-from uring.client.keyspace import Item, delete_op, put_op
+from uring.client.keyspace import Item, compare, delete_op, put_op
 from uring.client.lease import RENEWALS, HeldLease
 from uring.client.partitions.counting import key_of
+from uring.client.partitions.loads import LoadMeter
 from uring.client.partitions.partition import Partition
 from uring.client.partitions.reports import Report
-from uring.client.partitions.worker import Worker
+from uring.client.partitions.worker import State, Worker
 from uring.client.runtime.base import Cancellable, Condition, Runtime
 from uring.errors import NotFound, UringError
 
@@ -41,6 +42,8 @@ class Membership:
     """Whether the work continues until a node confirms that the lease has ended."""
     _on_part: Callable[[Partition], None]
     """Called with each partition that this worker gets."""
+    is_drained: bool = False
+    """Whether the worker gets no partitions, by its own wish or that of an operator."""
     parts: dict[int, Partition] = field(factory=dict, init=False)
     """The partitions whose work may be running."""
     _lease: HeldLease = field(init=False)
@@ -51,7 +54,9 @@ class Membership:
     has_ended: bool = field(default=False, init=False)
     _is_leaving: bool = field(default=False, init=False)
     _keeps_parts: bool = field(default=False, init=False)
-    """Whether the partitions wait for this worker to return."""
+    """Whether the partitions are not released, because they wait for this worker, or it fails."""
+    _drained_at: int = field(default=0, init=False)
+    """The revision from which ``is_drained`` is known."""
     _following: list[Cancellable] = field(factory=list, init=False)
     """The watches of the worker's partitions, and of its own key."""
     _renewing: Cancellable | None = field(default=None, init=False)
@@ -84,7 +89,8 @@ class Membership:
             await self._lease.begin()
             lease = self._lease.id
             self._report = Report(self._calls, self._runtime, self._key("reports", lease), lease)
-            joined = await self._store_worker(self._worker.weight, self._report.put_op())
+            state: State = "drained" if self.is_drained else "active"
+            joined = await self._store_worker(state, self._report.put_op())
         except UringError:
             with suppress(UringError):
                 await self._lease.end()  # a node may have stored the key
@@ -93,6 +99,8 @@ class Membership:
             self._lease.stop()
             self._runtime.spawn(self._revoke())
             raise
+        if self._worker.balance == "load":
+            self._report.report_loads()
         self._following = [
             self._runtime.spawn(self._or_finish(partial(watch, joined)))
             for watch in (self._follow, self._follow_own_key)
@@ -123,14 +131,15 @@ class Membership:
         If this worker has a name, its partitions first wait for its return: ``grace`` seconds from
         now, also if it is killed in the meantime.
         """
-        self._is_leaving, self._keeps_parts = True, bool(self._worker.name and grace)
+        self._is_leaving = True
+        self._keeps_parts = bool(self._worker.name and grace and not self.is_drained)
         if not self.has_ended:
             try:
                 if self._keeps_parts:
                     self._stop_all("the worker stops")
                     await self._store_stopped(grace)
                 else:
-                    await self._store_worker(0)  # each partition moves when its own work has ended
+                    await self._store_worker("leaving")  # each partition moves when its work ends
             except UringError as error:
                 self._runtime.log.info(
                     "partitions move only when all work has ended: {error}", error=error
@@ -139,6 +148,36 @@ class Membership:
                 self._stop_all("the worker stops")
         await self._until_idle(self._retire(grace))
         await self._lease.end()
+
+    async def fail(self) -> None:
+        """Stop all work, and end the lease as a crash does, so that the keeper counts this."""
+        self._keeps_parts = True
+        await self.stop_work()
+        await self._lease.end()
+
+    async def set_drained(self, is_drained: bool) -> None:
+        """Raises UringError."""
+        if self._is_leaving or self.has_ended:
+            self.is_drained = is_drained  # for the next lease
+            return
+        key = self._key("workers", self._lease.id)
+        put = put_op(key, self._worker.text("drained" if is_drained else "active"), self._lease.id)
+        done = await self._calls.txn([compare(key, "created", 0, ">")], [put], repeatable=True)
+        self._know_drained(is_drained, done.revision)
+
+    def _know_drained(self, is_drained: bool, revision: int) -> None:
+        if revision >= self._drained_at:
+            self.is_drained, self._drained_at = is_drained, revision
+            self._changed.notify()
+
+    async def until_drained(self, timeout: float | None) -> None:
+        """Wait until this worker has handed all partitions over, or is not drained any more."""
+        await self._changed.until(lambda: self.is_idle or not self.is_drained, timeout)
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether all work has ended, and is released."""
+        return not self.parts and not self._is_releasing
 
     async def stop_work(self) -> None:
         """Stop all work, and wait until it has ended."""
@@ -168,7 +207,7 @@ class Membership:
         while self._keeps_parts and not self.has_ended:
             await self._runtime.sleep(grace)
             try:
-                await self._store_worker(0)
+                await self._store_worker("leaving")
                 return
             except UringError as error:
                 self._runtime.log.info("partitions wait longer: {error}", error=error)
@@ -183,13 +222,13 @@ class Membership:
 
     # -- the lease -------------------------------------------------------------------------------
 
-    async def _store_worker(self, weight: int, *also: dict[str, Any]) -> int:
+    async def _store_worker(self, state: State, *also: dict[str, Any]) -> int:
         """Store the key of the worker, and return its create revision.
 
         A request that was repeated may have stored the key twice.  The worker may have got
         partitions in the meantime.
         """
-        key, text = self._key("workers", self._lease.id), self._worker.text(weight)
+        key, text = self._key("workers", self._lease.id), self._worker.text(state)
         put = put_op(key, text, self._lease.id)
         done = await self._calls.txn(then=[put, *also], repeatable=True)
         before = done.results[0]
@@ -255,6 +294,8 @@ class Membership:
             async for keys, _ in changes:
                 if key not in keys or keys[key].created != joined:
                     break
+                about = msgspec.json.decode(keys[key].value)
+                self._know_drained(bool(about.get("drained")), changes.revision)
         self._finish("the key of this worker is gone")
 
     async def _or_finish(self, work: Callable[[], Awaitable[None]]) -> None:
@@ -285,6 +326,9 @@ class Membership:
             part.stop(about["next"])
 
     def _add(self, number: int, item: Item, about: dict[str, Any]) -> None:
+        meter = None
+        if self._worker.balance == "load":
+            meter = LoadMeter(self._runtime.seconds(), about.get("load"))
         part = Partition(
             calls=self._calls,
             runtime=self._runtime,
@@ -298,6 +342,7 @@ class Membership:
             on_end=self._ended,
             on_failing=self._report.set_failing,
             was_offered=bool(about.get("failed_on")),
+            meter=meter,
         )
         part.next = about.get("next")
         self._report.received(part.token)
@@ -309,6 +354,8 @@ class Membership:
     def _begin(self, part: Partition) -> None:
         """Let the work on a partition begin, or release it if this worker cannot keep it."""
         self.parts[part.number] = part
+        if part._meter is not None:
+            self._report.meters[part.number] = part._meter
         if self._is_leaving or part.next or not part.is_held:
             part.stop(part.next, "the worker stops")
         else:
@@ -319,6 +366,7 @@ class Membership:
         if self.parts.get(part.number) is not part:
             return
         del self.parts[part.number]
+        self._report.meters.pop(part.number, None)
         self._report.set_failing(part.number, False)
         waits = self._keeps_parts and part.next is None
         if not waits and not self.has_ended:
@@ -364,6 +412,6 @@ class Membership:
         """Wait until all work has ended, and is released; then cancel ``meanwhile``."""
         running = self._runtime.spawn(meanwhile)
         try:
-            await self._changed.until(lambda: not self.parts and not self._is_releasing)
+            await self._changed.until(lambda: self.is_idle)
         finally:
             running.cancel()

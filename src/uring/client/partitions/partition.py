@@ -9,12 +9,15 @@ from typing import Any, TypeVar
 import msgspec
 from attrs import define, field
 
+from uring.client.errors import InvalidType, InvalidValue
 from uring.client.fencing import FencedKey
 from uring.client.key_calls import KeyCalls
 from uring.client.keyspace import put_op
+from uring.client.partitions.loads import LoadMeter
 from uring.client.runtime.base import Condition, Runtime
 
 T = TypeVar("T")
+LOAD_MAX = 1e100
 
 
 @define(eq=False)
@@ -44,6 +47,8 @@ class Partition(FencedKey):
     """Whether the previous owner gave the partition up because its work failed."""
     _on_failing: Callable[[int, bool], None] = lambda number, is_failing: None
     """Called with the number of the partition, and whether its work fails again and again."""
+    _meter: LoadMeter | None = None
+    """None unless the worker reports loads."""
     stop_within: float | None = field(default=None, init=False)
     """Seconds after which this process is killed if cancelled work has not ended."""
     next: str | None = field(default=None, init=False)
@@ -80,6 +85,20 @@ class Partition(FencedKey):
         finally:
             self._runs -= 1
             self._check_end()
+
+    def add_load(self, amount: float = 1) -> None:
+        """Count work that was done, in any unit that all workers use: jobs, bytes or seconds.
+
+        With ``balance="load"``, partitions are distributed by their load per second; otherwise,
+        this has no effect.  It sends no request, and works in any thread.  Raises ValueError or
+        TypeError unless ``amount`` is a finite number of at least 0.
+        """
+        if not hasattr(amount, "__float__"):
+            raise InvalidType(f"a load must be a number, not {amount!r}")
+        if not (amount == amount and 0 <= amount <= LOAD_MAX):  # a Decimal NaN has no order
+            raise InvalidValue(f"a load must be from 0 to {LOAD_MAX:g}, not {amount!r}")
+        if self._meter is not None:
+            self._meter.add(float(amount))
 
     def stop(self, next_: str | None, reason: str = "another worker gets it") -> None:
         """Cancel the work, so that the worker ``next_`` can get the partition."""

@@ -170,7 +170,10 @@ class Partitions:
         self.stop()
         self._joining.cancel()
         try:
-            await self._membership.leave(self.grace)
+            if self._exit is not None and (self._exit.code or not self._worker.name):
+                await self._membership.fail()  # the same work may end the next worker, too
+            else:
+                await self._membership.leave(self.grace)
         except UringError as error:
             log = self._runtime.log
             log.info("{name} moves when the lease ends: {error}", name=self.name, error=error)
@@ -199,6 +202,33 @@ class Partitions:
         """End the iteration.  :meth:`run` then stops all work, hands it over, and returns."""
         self._is_stopping = True
         self._changed.notify()
+
+    async def drain(self, timeout: float | None = None) -> bool:
+        """Hand all partitions of this worker over to others, and get none until :meth:`undrain`.
+
+        Wait until that is done, but for at most ``timeout`` seconds, and return whether it is.  The
+        work continues as long as no other worker can take it.  Work that calls this must not wait,
+        because it has to end first: pass ``timeout=0``.  Raises RuntimeError unless this worker is
+        running, and UringError.
+        """
+        timeout, membership = check_timeout("timeout", timeout), self._running()
+        await membership.set_drained(True)
+        await membership.until_drained(timeout)
+        return membership.is_drained and membership.is_idle
+
+    async def undrain(self) -> None:
+        """Get partitions again after :meth:`drain`, or after ``uring partitions drain``."""
+        await self._running().set_drained(False)
+
+    @property
+    def is_drained(self) -> bool:
+        """Whether this worker was told to hand its partitions over, by itself or by an operator."""
+        return self._membership is not None and self._membership.is_drained
+
+    def _running(self) -> Membership:
+        if self._membership is None or not self._is_member:
+            raise RuntimeError("only a worker can be drained: within `async with`, or during run()")
+        return self._membership
 
     async def run(
         self, work: Callable[[Partition], Awaitable[Any]], stop_within: float | None = None
@@ -269,9 +299,13 @@ class Partitions:
             self._worker,
             self.keep_on,
             self._add,
+            self.is_drained,
         )
         await membership.join()
-        self._membership = membership
+        before, self._membership = self._membership, membership
+        if before is not None and before.is_drained != membership.is_drained:
+            with suppress(UringError):  # the wish has changed during the request
+                await membership.set_drained(before.is_drained)
 
     async def _join_again(self) -> None:
         """Join again with a new lease whenever the present one, or its key, is gone."""

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Literal, TypeAlias
 
 import msgspec
 from attrs import frozen
 
 from uring.client.arguments import check_number, check_text, check_timeout, check_ttl
 from uring.client.errors import InvalidValue
+from uring.client.partitions.process import describe_process
 
 NAME_LENGTH_MAX = 200
 WEIGHT_MAX = 65_535
+State: TypeAlias = Literal["active", "drained", "leaving"]
 
 
 @frozen
@@ -25,6 +27,7 @@ class Worker:
     ttl: float
     silent_for: float | None
     on_stuck: Literal["kill"] | None
+    balance: Literal["count", "load"] = "count"
 
     def __attrs_post_init__(self) -> None:
         name = check_text("the name of a worker", self.name)
@@ -40,8 +43,17 @@ class Worker:
         check_timeout("silent_for", self.silent_for)
         if self.on_stuck not in (None, "kill"):
             raise InvalidValue(f'on_stuck must be "kill" or None, not {self.on_stuck!r}')
+        if self.balance not in ("count", "load"):
+            raise InvalidValue(f'balance must be "count" or "load", not {self.balance!r}')
 
-    def text(self, weight: int) -> str:
-        """Return the value of the worker's key, with ``weight`` instead of its own."""
-        about = {"name": self.name, "weight": weight, "zone": self.zone, "value": self.value}
-        return msgspec.json.encode(about).decode()
+    def text(self, state: State) -> str:
+        """Return the value of the worker's key."""
+        about = {
+            "name": self.name,
+            "weight": self.weight if state == "active" else 0,
+            "drained": self.weight if state == "drained" else 0,
+            "zone": self.zone,
+            "value": self.value,
+            "balance": self.balance,
+        }
+        return msgspec.json.encode(about | describe_process()).decode()

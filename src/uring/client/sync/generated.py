@@ -308,6 +308,15 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
         """The name of the worker that gets it next, if that is known."""
         return self._get("next")
 
+    def add_load(self, amount: float = 1) -> None:
+        """Count work that was done, in any unit that all workers use: jobs, bytes or seconds.
+
+        With ``balance="load"``, partitions are distributed by their load per second; otherwise,
+        this has no effect.  It sends no request, and works in any thread.  Raises ValueError or
+        TypeError unless ``amount`` is a finite number of at least 0.
+        """
+        self._call("add_load", amount)
+
     def give_up(self) -> None:
         """Offer the partition to another worker, because the work fails here."""
         self._call("give_up")
@@ -376,6 +385,25 @@ class Partitions(Facade, core="uring.client.partitions.shared.Partitions"):
     def stop(self) -> None:
         """End the iteration.  :meth:`run` then stops all work, hands it over, and returns."""
         self._call("stop")
+
+    def drain(self, timeout: float | None = None) -> bool:
+        """Hand all partitions of this worker over to others, and get none until :meth:`undrain`.
+
+        Wait until that is done, but for at most ``timeout`` seconds, and return whether it is.  The
+        work continues as long as no other worker can take it.  Work that calls this must not wait,
+        because it has to end first: pass ``timeout=0``.  Raises RuntimeError unless this worker is
+        running, and UringError.
+        """
+        return self._wait("drain", timeout)
+
+    def undrain(self) -> None:
+        """Get partitions again after :meth:`drain`, or after ``uring partitions drain``."""
+        self._wait("undrain")
+
+    @property
+    def is_drained(self) -> bool:
+        """Whether this worker was told to hand its partitions over, by itself or by an operator."""
+        return self._get("is_drained")
 
     def run(self, work: Callable[[Partition], Any], stop_within: float | None = None) -> None:
         """Run ``work(partition)`` for each partition that this worker owns, until SIGTERM.
@@ -1044,12 +1072,14 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         keep_on: bool = False,
         silent_for: float | None = None,
         on_stuck: Literal["kill"] | None = None,
+        balance: Literal["count", "load"] = "count",
     ) -> Partitions:
         """Return the partitions of work with the name ``partitions``, which workers share.
 
         The first worker determines their ``count``.  After a planned stop, the partitions of a
         worker with a ``name`` wait ``grace`` seconds for its return.  If its machine fails, others
         get them after ``ttl`` seconds.  The share of a worker is in proportion to its ``weight``.
+        With ``balance="load"``, this is its share of what :meth:`Partition.add_load` counts.
         :meth:`Partitions.owner` returns ``value`` and ``zone`` to other clients.  With
         ``keep_on``, work continues while no node can be reached.  docs/PARTITIONS.md describes
         ``silent_for`` and ``on_stuck``.  Raises ValueError or TypeError for an invalid argument.
@@ -1067,4 +1097,5 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
             keep_on=keep_on,
             silent_for=silent_for,
             on_stuck=on_stuck,
+            balance=balance,
         )

@@ -1,0 +1,74 @@
+"""Measures and smooths the load of a partition."""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from itertools import islice
+from statistics import fmean
+
+from attrs import define, field
+
+SAMPLE_SECONDS = 4.0
+SAMPLES, ERRATIC_SAMPLES = 20, 75
+"""The number of samples in the mean, and that for a load that comes in rare bursts."""
+RECENT_SAMPLES = 4
+STEP = 1.35
+"""The factor between recent and older samples by which a load has changed, and not only varied."""
+INHERITED_SAMPLES = 4
+"""The number of samples for which the load at the previous owner counts."""
+
+
+@define(eq=False)
+class LoadMeter:
+    """The load of one partition per second: the mean since its last clear change.
+
+    A long mean keeps partitions at rest, but would be slow to follow a change.  So older samples
+    are dropped when all recent ones lie clearly beyond them.
+    """
+
+    _sampled_at: float
+    _inherited: float | None = None
+    """The load that the previous owner has measured."""
+    _sum: float = field(default=0.0, init=False)
+    _lock: threading.Lock = field(factory=threading.Lock, init=False)
+    _samples: deque[float] = field(factory=lambda: deque(maxlen=ERRATIC_SAMPLES), init=False)
+    """The newest first."""
+
+    def add(self, amount: float) -> None:
+        """Count load, in any thread."""
+        with self._lock:
+            self._sum += amount
+
+    def sample(self, now: float) -> None:
+        """Take a sample.  Call this every SAMPLE_SECONDS."""
+        seconds, samples = now - self._sampled_at, self._samples
+        if seconds < SAMPLE_SECONDS / 2:
+            return
+        with self._lock:
+            rate, self._sum, self._sampled_at = self._sum / seconds, 0.0, now
+        if not samples and self._inherited is not None:
+            samples.extend([self._inherited] * INHERITED_SAMPLES)
+        # The event loop may have been blocked for the time of several samples.
+        samples.extendleft([rate] * min(SAMPLES, max(1, round(seconds / SAMPLE_SECONDS))))
+        recent = list(islice(samples, RECENT_SAMPLES))
+        older = list(islice(samples, RECENT_SAMPLES, SAMPLES))
+        if older and (_is_above(recent, older) or _is_above(older, recent)):
+            samples.clear()
+            samples.extend(recent)
+
+    def load(self) -> float | None:
+        """Return the load with three significant digits; None before the first sample."""
+        if not self._samples:
+            return None
+        mean = fmean(self._samples)
+        if min(self._samples) > 0 or max(self._samples) < 3 * mean:
+            mean = fmean(list(islice(self._samples, SAMPLES)))
+        return float(f"{mean:.3g}")
+
+
+def _is_above(high: list[float], low: list[float]) -> bool:
+    """Tell whether samples are clearly above others; one may have been taken during the change."""
+    if sum(high) * len(low) <= STEP * sum(low) * len(high):
+        return False
+    return min(high) > max(low) or (len(low) > RECENT_SAMPLES and min(high) > max(low[1:]))
