@@ -25,25 +25,30 @@ from uring.keyspace.limits import (
     RANGE_BYTES_MAX,
     TXN_PARTS_MAX,
 )
+from uring.keyspace.paging import Cursors, is_page
 from uring.keyspace.state import Readable
 
 
-def answer(state: Readable, queries: Sequence[Query]) -> list[Any]:
+def answer(state: Readable, queries: Sequence[Query], cursors: Cursors | None = None) -> list[Any]:
     """Return the answers to the queries of one request; all are Refused if they need too much."""
     try:
         if len(queries) == 1 and type(queries[0]) is Range:
             # It reads each key at most once, and limits its result by itself.
-            return [_Request(state).read(queries[0])]
+            return [_Request(state, cursors).read(queries[0])]
         return answer_within(state, queries, Budget(QUERY_KEYS_MAX, QUERY_BYTES_MAX))
     except OverBudget as excess:
         return [Refused("too_large", str(excess))] * len(queries)
 
 
 def answer_within(
-    state: Readable, queries: Sequence[Query], budget: Budget, charges_values: bool = False
+    state: Readable,
+    queries: Sequence[Query],
+    budget: Budget,
+    charges_values: bool = False,
+    cursors: Cursors | None = None,
 ) -> list[Any]:
     """Return the answers to the queries of one request.  Raises OverBudget; see Metered."""
-    request = _Request(Metered(state, budget, charges_values=charges_values))
+    request = _Request(Metered(state, budget, charges_values=charges_values), cursors)
     return [request.answer(query) for query in queries]
 
 
@@ -54,6 +59,7 @@ class _Unreadable(Exception):
 @define
 class _Request:
     state: Readable
+    cursors: Cursors | None
     _size: int = 0
     """The size of all keys and values in the results."""
 
@@ -69,10 +75,15 @@ class _Request:
 
     def read(self, query: Range) -> RangeResult | Refused:
         revision = history.present(self.state)[0]
-        if query.revision in (0, revision):
+        is_present = query.revision in (0, revision)
+        if not is_present and (refusal := history.refusal(self.state, query.revision, revision)):
+            return refusal
+        if self.cursors is not None and is_page(query):
+            return self.cursors.read(self.state, query, revision)
+        if is_present:
             return keys.read(self.state, query, revision)
-        refusal = history.refusal(self.state, query.revision, revision)
-        return refusal or keys.read(history.at(self.state, query), query, query.revision)
+        old = history.OldState(self.state, history.undo(self.state, query))
+        return keys.read(old, query, query.revision)
 
     def _counted(self, result: RangeResult | Refused) -> RangeResult | Refused:
         if isinstance(result, RangeResult):

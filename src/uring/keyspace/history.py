@@ -34,6 +34,7 @@ RECORD_BYTES = 256 << 10
 """A record is read as a whole, so larger ones are split, but never within a revision."""
 KEPT_SHARE = 7 / 8
 """The share of the limits that a compaction keeps, so that one is not needed at every change."""
+UNDONE_OVERHEAD = 128
 SNAPSHOT_BYTES = 64 << 20
 PARTIAL_SNAPSHOTS_VERSION = 3
 """The size of the records in a snapshot, and the first cluster version in which it is limited."""
@@ -225,14 +226,24 @@ def excess(state: Readable, revisions_max: int, bytes_max: int) -> int:
 
 
 @frozen
+class Undone:
+    """The keys that were changed after an old revision."""
+
+    records: dict[bytes, bytes | None]
+    """Their old records."""
+    names: list[bytes]
+    """The same keys in ascending order."""
+    revision: int
+    """The last revision whose changes are undone."""
+    size: int
+    """The estimated memory in bytes."""
+
+
 class OldState:
     """The keys of a range at an old revision: the present keys with all later changes undone."""
 
-    _present: Readable
-    _undone: dict[bytes, bytes | None]
-    """Keys that were changed later, with their old records."""
-    _names: list[bytes]
-    """The same keys in ascending order."""
+    def __init__(self, present: Readable, undone: Undone) -> None:
+        self._present, self._undone, self._names = present, undone.records, undone.names
 
     def get(self, key: bytes) -> bytes | None:
         return self._undone[key] if key in self._undone else self._present.get(key)
@@ -260,12 +271,25 @@ class OldState:
                 yield name, record
 
 
-def at(state: Readable, query: Range) -> OldState:
-    """Return the keys that ``query`` reads as they were at its revision; see :func:`refusal`."""
-    undone: dict[bytes, bytes | None] = {}
-    end = query.end or query.key + b"\0"
-    for _, record in state.iterate(_RECORD, _key(query.revision + 1)):
-        for change in decode(record[_U64_BYTES:]):
-            if change.revision > query.revision and query.key <= change.name < end:
-                undone.setdefault(change.name, change.old or None)
-    return OldState(state, undone, sorted_in_parts(list(undone)))
+def changes_after(state: Readable, revision: int) -> Iterator[Change]:
+    for _, record in state.iterate(_RECORD, _key(revision + 1)):
+        changes = decode(record[_U64_BYTES:])
+        yield from changes[bisect_right(changes, revision, key=attrgetter("revision")) :]
+
+
+def undo(state: Readable, query: Range, known: Undone | None = None) -> Undone:
+    """Undo the changes in the range of ``query`` that follow its revision; see :func:`refusal`.
+
+    ``known`` is an earlier result for the same revision, and for a range that includes this one.
+    """
+    known = known or Undone({}, [], query.revision, 0)
+    start, end, added = query.key, query.end or query.key + b"\0", dict[bytes, bytes | None]()
+    size, newest = known.size, max(known.revision, present(state)[0])
+    for change in changes_after(state, known.revision):
+        name = change.name
+        if start <= name < end and name not in added and name not in known.records:
+            added[name] = change.old or None
+            size += len(name) + len(change.old) + UNDONE_OVERHEAD
+    if not added:
+        return Undone(known.records, known.names, newest, size)
+    return Undone(known.records | added, sorted_in_parts([*known.names, *added]), newest, size)

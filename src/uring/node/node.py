@@ -110,6 +110,7 @@ class Node(Components):
             directory.state.cache.clear()
             directory.log.forget_recent()
             self.hub.history.release_memory()
+            self.queries.cursors.clear()
             self.compaction.flush()
 
         if self.context.runner.is_running and not directory.failed:

@@ -30,6 +30,7 @@ from uring.errors import Overloaded, Unavailable
 from uring.keyspace.answers import answer, answer_within
 from uring.keyspace.budget import Budget, OverBudget
 from uring.keyspace.commands import Op, Query, Range, RangeResult, Txn, TxnResult
+from uring.keyspace.paging import Cursors
 from uring.keyspace.validation import count_parts
 from uring.node.context import Context
 from uring.node.interfaces import Thread
@@ -151,6 +152,7 @@ def _groups(reads: Sequence[WaitingRead]) -> Iterator[list[WaitingRead]]:
 @define(eq=False)
 class QueryRunner:
     context: Context
+    cursors: Cursors = field(factory=Cursors, init=False)
     _answered: int = field(default=0, init=False)
     """The size of the answers since the reactor was last given a pause."""
     _later: deque[WaitingRead] = field(factory=deque, init=False)
@@ -238,7 +240,7 @@ class QueryRunner:
     def _read_in_thread(self, queries: Sequence[Query], done: Done) -> None:
         def work(view: StateView) -> list[Any] | None:
             try:
-                return answer_within(view, queries, READER_BUDGET)
+                return answer_within(view, queries, READER_BUDGET, cursors=self.cursors)
             except OverBudget:
                 return None
 
@@ -256,7 +258,7 @@ class QueryRunner:
             self._scans -= 1
             _finish(queries, done, result)
 
-        context, work = self.context, partial(answer, queries=queries)
+        context, work = self.context, partial(answer, queries=queries, cursors=self.cursors)
         if self._scans >= SCANS_MAX:
             problem = Overloaded("too many long reads are waiting on this node; try again later")
             call_back(done, [problem] * len(queries))
