@@ -13,7 +13,7 @@ from uring.api.schema import events
 from uring.keyspace import history as records
 from uring.keyspace import idempotency, sessions, state_machine
 from uring.keyspace.budget import Budget
-from uring.node import applier, snapshot_transfer
+from uring.node import applier, outbox, snapshot_transfer
 from uring.node.requests import proposals, queries
 from uring.node.upkeep import lease_expiry
 from uring.node.upkeep import log_compaction as compaction
@@ -43,6 +43,7 @@ LIMITS: tuple[tuple[str, tuple[ModuleType, ...], tuple[object, ...]], ...] = (
     ("PAGE_MAX", (events,), (1, 2)),
     ("MOVED_MAX", (handoffs,), (0, 3)),
     ("WRITE_BYTES", (value_log,), (1, 500)),
+    ("BATCH_SECONDS", (outbox,), (0.2,)),  # the simulated clients are slow, so this is larger
     ("REPLAY_STEPS", (compaction,), (50, 500)),
     ("VISITED_EACH_TICK", (lease_expiry,), (2,)),
     ("SMALL_BUDGET", (queries,), (Budget(0, 0), Budget(2, 1000))),
