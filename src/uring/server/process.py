@@ -105,7 +105,8 @@ class Process(ApiService):
         """Let the process exit with code 0 on SIGTERM, and read certificates again on SIGHUP."""
         call = self.reactor.callFromThread
         signal.signal(signal.SIGTERM, lambda *arguments: call(self._stop_reactor))
-        if self.security.has_files:  # otherwise, closing the terminal ends the process
+        # Otherwise, closing the terminal ends the process.  `systemctl reload` must never do that.
+        if self.security.has_files or "NOTIFY_SOCKET" in os.environ:
             signal.signal(signal.SIGHUP, lambda *arguments: call(self.reload_certificates))
 
     def _limit_stop(self) -> None:
