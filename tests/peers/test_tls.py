@@ -392,7 +392,7 @@ class FileTests(SynchronousTestCase):
         self.assertIn("node-1.pem: No such file", self.problem())
         self.path = self.authority.issue("node-1", "node-1.uring")
         shutil.copy(self.authority.directory / "ca.key", self.path.with_suffix(".key"))
-        self.assertIn("node-1.key: is not the key of", self.problem())
+        self.assertIn("node-1.key: cannot be used", self.problem())
 
 
 class Tap(Factory):

@@ -92,7 +92,7 @@ class FileTests(TestCase):
 
     def series(self) -> set[str]:
         text = generate_latest(make_registry(FakeEngine(), lambda: (0, 0), {})).decode()
-        return set(re.findall(r"^([a-z_]+)", text, re.MULTILINE)) | {"up"}
+        return set(re.findall(r"^(?:# TYPE )?([a-z_]+)", text, re.MULTILINE)) | {"up"}
 
     def used(self, text: str) -> set[str]:
         return set(re.findall(r"\b((?:uring|process)_[a-z_]+)", text))

@@ -21,6 +21,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 import re
+import secrets
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Literal, TypeAlias, get_args
@@ -49,6 +50,8 @@ NO_SECRET = b""
 """The digest of a token for a certificate."""
 TEXT_BYTES_MAX = 256
 """Longer tokens are rejected without hashing them; valid ones have 60 bytes."""
+INITIAL = "initial"
+"""The name of the token of --initial-token."""
 RECOVERED = "recovered"
 """The name of a token that was added by a command on a node's machine."""
 DAMAGED = "the stored tokens are damaged; run `uring recover --admin-token` on a node's machine"
@@ -156,6 +159,17 @@ def recover(found: RangeResult, token: Token) -> Txn:
     return _store(found, (*others, replace(token, created=found.revision)))
 
 
+def add_initial(found: RangeResult, token: Token, beside_others: bool) -> Txn:
+    """Return the transaction that stores the token that :meth:`Access.presume` was given.
+
+    Without ``beside_others``, it changes nothing if the cluster has ever had a token.
+    """
+    tokens = load(found)
+    if any(each.id == token.id for each in tokens) or (found.items and not beside_others):
+        return Txn((), (QUERY,))
+    return _store(found, (token, *tokens))
+
+
 def remove(found: RangeResult, name: str) -> Txn:
     """Return the transaction that removes a token, unless the others would have no admin."""
     tokens = load(found)
@@ -168,6 +182,11 @@ def remove(found: RangeResult, name: str) -> Txn:
             "another admin token"
         )
     return _store(found, rest)
+
+
+def new_id_and_secret() -> tuple[str, str]:
+    """Return the two parts of a new token."""
+    return secrets.token_hex(8), secrets.token_urlsafe(32)
 
 
 def is_id(text: str) -> bool:
@@ -263,6 +282,11 @@ class Access:
         self._certificates = {each.name: each for each in tokens or () if each.is_certificate}
         for call in self.on_change:
             call()
+
+    def presume(self, token: Token) -> None:
+        """Require ``token`` as long as the cluster has never stored a token."""
+        if not self.revision:
+            self._tokens = {token.id: token}
 
     def repair(self) -> Txn:
         """Return the transaction that replaces a damaged value by the tokens that are valid."""

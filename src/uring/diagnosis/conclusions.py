@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from statistics import median
 from typing import Any
 
+from uring.diagnosis.certificates import check_certificates
 from uring.diagnosis.cluster_view import ClusterView, Outcome, ProbeResult, plain
 from uring.diagnosis.findings import Finding, Kind, ordered, port_taken, start_again
 from uring.diagnosis.members import check_member, check_quorum
@@ -30,6 +31,7 @@ def diagnose(view: ClusterView) -> list[Finding]:
     found: list[Finding | None] = [*_check_addresses(view), *refused.findings]
     found.append(_several_clusters(view, refused.founders))
     found += check_work(view.results)
+    found += check_certificates(view)
     for cluster in view.named:
         wiped = refused.wiped.get(cluster.id, set())
         found.append(check_quorum(cluster, wiped))
@@ -148,6 +150,10 @@ def _tls_advice(result: ProbeResult) -> str:
         return f"uring -e https://{where} --ca FILE doctor"
     if result.code == "tls_not_spoken":
         return f"uring -e {where} doctor  # it does not speak TLS"
+    if result.code == "certificate_refused":
+        return f"uring -e https://{where} --ca FILE --cert FILE --key FILE doctor"
+    if "has expired" in result.detail:
+        return "uring init --renew  # or renew the certificate of the node at your authority"
     if result.code == "wrong_certificate":
         shown = "openssl x509 -noout -ext subjectAltName"
         return f"openssl s_client -connect {where} </dev/null | {shown}"

@@ -43,6 +43,7 @@ class Kind(StrEnum):
     LAGGING = "lagging member"
     MEMBER_DOWN = "member down"
     NOT_RUNNING = "not running"
+    CERTIFICATE = "certificate expires"
     CLOCK = "clock far off"
     TLS = "tls"
     UNAUTHORIZED = "no token"

@@ -100,5 +100,7 @@ class Measures:
     unserved_vnodes: int = 0
     """Vnodes of the ring whose owner has ended; only on the leader."""
     messages: int = 0
+    certificates: dict[str, float] = field(factory=dict)
+    """When the files of certificates that are in use expire, in seconds since 1970."""
     backups: int = 0
     backup_failures: int = 0

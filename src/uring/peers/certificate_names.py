@@ -8,6 +8,11 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 
+def node_name(node_id: int) -> str:
+    """Return the DNS name by which a certificate proves the ID of a node."""
+    return f"node-{node_id}.uring"
+
+
 def host_names(certificate: x509.Certificate) -> list[str]:
     """Return the DNS names, in lower case, and the IP addresses that a certificate is valid for."""
     return [name.lower() for name in _alternative_names(certificate, x509.DNSName, x509.IPAddress)]

@@ -7,6 +7,7 @@ the certificate of its node id.  Files can be reloaded; after an error, the old 
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from functools import cached_property
@@ -25,8 +26,8 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from uring.inputs.files import read_pem
-from uring.peers.certificate_names import client_name, host_names
+from uring.inputs.files import expand, read_pem
+from uring.peers.certificate_names import client_name, host_names, node_name
 
 EXPIRES_SOON = timedelta(days=14)
 """Warn about certificates that expire within this time."""
@@ -43,11 +44,6 @@ _PROBLEMS = {
 """Descriptions of OpenSSL's X509_V_ERR_* codes."""
 
 _log = Logger(namespace="uring.tls")
-
-
-def node_name(node_id: int) -> str:
-    """Return the DNS name in the certificate of a node."""
-    return f"node-{node_id}.uring"
 
 
 @frozen
@@ -70,15 +66,15 @@ class Files:
         context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
         context.set_options(SSL.OP_NO_TICKET | SSL.OP_NO_RENEGOTIATION | SSL.OP_NO_COMPRESSION)
         context.set_session_id(b"uring")  # without it, an attempt to resume fails the handshake
-        own, *chain = _read(self.certificate, _certificates)
-        if self.chain is not None:
-            chain += _read(self.chain, _certificates)
+        own, *chain = self.certificates()
         _read(self.certificate, lambda pem: context.use_certificate(own))
         for extra in chain:
             context.add_extra_chain_cert(extra)
         key = _read(self.key, _private_key)
         if key.public_key() != own.public_key():
-            raise ValueError(f"{self.key}: is not the key of {self.certificate}")
+            raise ValueError(
+                f"{self.key}: cannot be used (it is not the key of {self.certificate})"
+            )
         _read(self.key, lambda pem: context.use_privatekey(key))
         store = context.get_cert_store()
         assert store is not None
@@ -89,6 +85,22 @@ class Files:
     @property
     def paths(self) -> list[str]:
         return list(filter(None, (self.certificate, self.key, self.chain, self.authorities)))
+
+    def certificates(self) -> list[x509.Certificate]:
+        """Return the certificate, and then its intermediate ones.  Raises ValueError."""
+        files = filter(None, (self.certificate, self.chain))
+        return [each for file in files for each in _read(file, _certificates)]
+
+    def expiries(self) -> dict[str, float]:
+        """Return when each file stops working, in seconds since 1970.  Raises ValueError."""
+        chain, trusted = self.certificates(), self.trusted()
+        ends = {self.certificate: min(each.not_valid_after_utc for each in chain)}
+        if self.authorities is not None:
+            # The file may keep an authority that is no longer used.
+            issuers = {each.issuer for each in chain}
+            used = [each for each in trusted if each.subject in issuers] or trusted
+            ends[self.authorities] = max(each.not_valid_after_utc for each in used)
+        return {os.path.abspath(expand(file)): end.timestamp() for file, end in ends.items()}
 
     def trusted(self) -> list[x509.Certificate]:
         """Return the certificates of the authorities.  Raises ValueError."""
@@ -155,6 +167,8 @@ class PeerTls:
     files: Files
     is_checked: bool = True
     """Whether the node's own certificate must be valid; tests also use invalid ones."""
+    expiries: dict[str, float] = field(init=False)
+    """See :meth:`Files.expiries`."""
     _context: SSL.Context = field(init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -165,7 +179,7 @@ class PeerTls:
         context = self.files.load()
         if self.is_checked:
             self._check(context)
-        self._context = context
+        self.expiries, self._context = self.files.expiries(), context
 
     def _check(self, context: SSL.Context) -> None:
         """Raise ValueError for a certificate that other nodes would reject."""
@@ -262,6 +276,8 @@ class ClientTls:
     """Whether a client without any certificate passes the handshake."""
     names: frozenset[str] = field(init=False)
     """The host names in the certificate."""
+    expiries: dict[str, float] = field(init=False)
+    """See :meth:`Files.expiries`."""
     _context: SSL.Context = field(init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -277,7 +293,7 @@ class ClientTls:
             for authority in self.files.trusted():  # browsers choose their certificate by these
                 context.add_client_ca(authority)
         context.set_alpn_select_callback(self._select_protocol)
-        self._context = context
+        self.expiries, self._context = self.files.expiries(), context
 
     def serverConnectionForTLS(self, protocol: Any) -> SSL.Connection:
         return _ClientConnection(self._context, None)

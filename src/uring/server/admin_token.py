@@ -9,7 +9,6 @@ anyway (docs/SECURITY.md).  All other tokens remain, and the cluster stays prote
 from __future__ import annotations
 
 import os
-import secrets
 import stat
 from contextlib import suppress
 from functools import partial
@@ -35,7 +34,6 @@ FILE = "admin-token"
 """The name of the file in the data directory."""
 RETRY_SECONDS = 1.0
 FILE_BYTES_MAX = 4096
-ID_BYTES, SECRET_BYTES = 8, 32
 
 
 class TokenFileError(ValueError):
@@ -54,7 +52,7 @@ def create(data_dir: Path) -> str:
     """
     if not has_data(data_dir):
         raise TokenFileError(f"{data_dir}: no data directory of a node; add --data-dir DIR")
-    name, secret = secrets.token_hex(ID_BYTES), secrets.token_urlsafe(SECRET_BYTES)
+    name, secret = tokens.new_id_and_secret()
     path, partial = data_dir / FILE, data_dir / f"{FILE}.new"
     partial.unlink(missing_ok=True)
     descriptor = os.open(partial, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600)

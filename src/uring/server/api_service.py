@@ -22,6 +22,7 @@ from uring.errors import UringError
 from uring.net.fair_share import FairShare
 from uring.peers.address import advertised
 from uring.ring.rings import Rings
+from uring.server.certificate_checks import objections
 from uring.server.file_descriptors import fit_limits, present_limit
 from uring.server.log_observers import RecentWarnings
 from uring.server.options import Settings
@@ -94,11 +95,14 @@ class ApiService(MultiService):
         """Read the certificates."""
         self.security = secure(self.settings, self.reactor)
         self._address = advertised(self.settings.advertise or self.settings.endpoint)
+        for objection in objections(self.settings, self.security):
+            self.log.warn("{text}", text=objection.text)
 
     def reload_certificates(self, only_changed: bool = False) -> None:
         """Read the certificates again, and let clients use the new names in them."""
         self.security.reload(only_changed)
         self._site.allowed_hosts |= self.security.names()
+        self.engine.measures.certificates = self.security.expiries()
 
     def _create(self) -> None:
         """Create the components, and add them in the order in which they start."""
@@ -119,6 +123,7 @@ class ApiService(MultiService):
 
     def _create_site(self, engine: Engine) -> UringSite:
         settings, self.engine = self.settings, engine
+        engine.measures.certificates = self.security.expiries()
         own_host = self._address.rpartition(":")[0].strip("[]").lower()
         self._site = make_site(
             engine=engine,

@@ -49,7 +49,11 @@ class Options(of_a_node.Options):
             warning = backup_problem(self.settings)
             if warning is not None:
                 print(f"uring: warning: no backups can be made: {warning}", file=sys.stderr)
-            found = problems(self.settings, reactor)
+            found = problems(
+                self.settings,
+                reactor,
+                lambda text: print(f"uring: warning: {text}", file=sys.stderr),
+            )
             for problem in found:
                 print(f"uring: {one_line(problem)}", file=sys.stderr)
             raise SystemExit(1 if found else 0)

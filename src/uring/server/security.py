@@ -73,6 +73,10 @@ class Security:
         access.on_change.append(check)
         check()
 
+    def expiries(self) -> dict[str, float]:
+        """Return when each file of certificates that is in use expires, in seconds since 1970."""
+        return {file: end for tls in self.all_tls for file, end in tls.expiries.items()}
+
     def names(self) -> frozenset[str]:
         """Return the host names in the certificates for clients."""
         return frozenset().union(*(tls.names for tls in self.https.values()))
@@ -132,7 +136,7 @@ def _secret(settings: Settings) -> Secret | None:
         raise ValueError(f"--peer-secret-file={name}: has more than {SECRET_BYTES_MAX} bytes")
     if mode & 0o007:
         raise ValueError(f"--peer-secret-file={name}: everybody may read it; chmod 600 {name}")
-    return Secret(text.strip())
+    return Secret.in_file(text)
 
 
 def _check_exposure(settings: Settings, security: Security) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -20,6 +21,7 @@ from uring.node.backup.directory import Archive, ArchiveError
 from uring.node.members.cluster_version import VERSION, require_support
 from uring.peers.address import advertised, listener, listening
 from uring.server import admin_token
+from uring.server.certificate_checks import objections
 from uring.server.new_cluster import require_finished
 from uring.server.options import Settings
 from uring.server.run_as_owner import as_owner, reachable
@@ -90,8 +92,12 @@ def listen(reactor: Any, endpoint: str, factory: Factory) -> IListeningPort:
     return result
 
 
-def problems(settings: Settings, reactor: Any) -> list[str]:
-    """Return the reasons, one line each, why a node with these settings would not start.
+def problems(
+    settings: Settings, reactor: Any, warn: Callable[[str], object] = lambda text: None
+) -> list[str]:
+    """Return the reasons, one line each, why a node with these settings would not work.
+
+    ``warn`` gets what may be a problem, depending on the clients.
 
     A running node with the same settings is not a problem.  Root checks everything as the owner of
     the data directory, because the node runs as this user.
@@ -100,8 +106,8 @@ def problems(settings: Settings, reactor: Any) -> list[str]:
     existing = _existing(path)
     with as_owner(existing) as place:
         path = place / path.relative_to(existing)
-        checks = _Checks(evolve(settings, data_dir=str(path)), reactor)
-        checks.attempt(lambda: secure(settings, reactor))
+        checks = _Checks(evolve(settings, data_dir=str(path)), reactor, warn)
+        checks.attempt(checks.certificates)
         checks.attempt(lambda: advertised(settings.advertise or settings.endpoint))
         if settings.engine is None:
             checks.attempt(lambda: checks.open_data(path, place))
@@ -136,6 +142,7 @@ def _existing(path: Path) -> Path:
 class _Checks:
     settings: Settings
     reactor: Any
+    warn: Callable[[str], object]
     problems: list[str] = field(factory=list, init=False)
     _machine: Machine = field(factory=Machine, init=False)
     _running: Process | None = field(default=None, init=False)
@@ -151,6 +158,12 @@ class _Checks:
             self.problems.append(
                 f"{problem.filename}: {problem.strerror}; check as root, or as the node's own user"
             )
+
+    def certificates(self) -> None:
+        security = secure(self.settings, self.reactor)
+        with suppress(ValueError):  # an address that cannot be advertised is reported once
+            for objection in objections(self.settings, security):
+                (self.problems.append if objection.is_certain else self.warn)(objection.text)
 
     def open_data(self, path: Path, existing: Path) -> None:
         """Open the data directory, or create a temporary one in the same place."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Callable
 from typing import Any
 
@@ -26,8 +25,6 @@ from uring.engine.interface import BackupSource
 from uring.engine.requests import update
 from uring.errors import NotFound, UringError
 from uring.keyspace.commands import RangeResult, Txn
-
-TOKEN_ID_BYTES, TOKEN_SECRET_BYTES = 8, 32
 
 _log = Logger(namespace="uring.rest")
 
@@ -137,9 +134,9 @@ class ClusterRoutes(Routes):
     async def add_token(self, request: Request) -> bytes:
         """Create a token.  Only this response contains its secret; a certificate needs none."""
         given = body(request, TokenBody)
-        secret = secrets.token_urlsafe(TOKEN_SECRET_BYTES)
+        token_id, secret = tokens.new_id_and_secret()
         token = tokens.Token(
-            secrets.token_hex(TOKEN_ID_BYTES),
+            token_id,
             tokens.NO_SECRET if given.certificate else tokens.digest(secret),
             given.role,
             tuple(dict.fromkeys(given.prefixes)),

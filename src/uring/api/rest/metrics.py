@@ -88,6 +88,8 @@ class NodeCollector(Collector):
         yield _gauge("has_leader", "Whether the node knows a leader", status["leader"] is not None)
         yield _gauge("faults", "Faults that /status lists", len(status["faults"]))
         yield _labelled("limit", "Bounds, by name", "name", self.bounds)
+        text, ends = "When a file of certificates expires", self.engine.measures.certificates
+        yield _labelled("certificate_expiry_timestamp_seconds", text, "file", ends)
         yield from self._measures()
         yield from self._peers()
         yield from self._partitions()

@@ -12,13 +12,16 @@ from typing import Self
 
 from attrs import frozen
 from cryptography import x509
+from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from uring.peers.certificate_names import host_names
+
 AUTHORITY_LIFETIME = timedelta(days=7300)
-CLIENT = (ExtendedKeyUsageOID.CLIENT_AUTH,)
-NODE = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
+NODE_LIFETIME = timedelta(days=365)
+_USAGES = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
 """A node is also a client of the other nodes."""
 _CLOCK_DIFFERENCE = timedelta(days=1)
 """A new certificate is also valid on a machine whose clock is behind by this much."""
@@ -65,39 +68,59 @@ def new_key() -> ec.EllipticCurvePrivateKey:
 def new_authority(name: str, issuer: KeyPair | None = None) -> KeyPair:
     """Return an authority that signs itself, or an intermediate one below ``issuer``."""
     key = new_key()
-    builder = _builder(name, key, issuer, AUTHORITY_LIFETIME, is_authority=True)
+    builder = _builder(
+        _subject(name), key.public_key(), issuer, AUTHORITY_LIFETIME, is_authority=True
+    )
     return KeyPair(builder.sign(issuer.key if issuer else key, hashes.SHA256()), key)
 
 
-def issue(
+def issue(authority: KeyPair, name: str, hosts: Sequence[str], lifetime: timedelta) -> KeyPair:
+    """Return a certificate with the common name ``name``, for these host names and addresses."""
+    key = new_key()
+    return KeyPair(_sign(authority, _subject(name), key.public_key(), hosts, lifetime), key)
+
+
+def renewed(
+    authority: KeyPair, pem: bytes, more_hosts: Sequence[str], lifetime: timedelta
+) -> x509.Certificate:
+    """Return a new certificate for the key and the names of an old one.  Raises ValueError."""
+    try:
+        old = x509.load_pem_x509_certificate(pem)
+        old.verify_directly_issued_by(authority.certificate)
+    except (ValueError, TypeError, InvalidSignature):
+        raise ValueError("it is no certificate of the authority of this cluster") from None
+    key = old.public_key()
+    if not isinstance(key, ec.EllipticCurvePublicKey):
+        raise ValueError("it was not created by uring")
+    return _sign(authority, old.subject, key, [*host_names(old), *more_hosts], lifetime)
+
+
+def _subject(name: str) -> x509.Name:
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
+
+
+def _sign(
     authority: KeyPair,
-    name: str,
+    subject: x509.Name,
+    key: ec.EllipticCurvePublicKey,
     hosts: Sequence[str],
     lifetime: timedelta,
-    usages: Sequence[x509.ObjectIdentifier] = NODE,
-    key: ec.EllipticCurvePrivateKey | None = None,
-) -> KeyPair:
-    """Return a certificate with the common name ``name``, for these host names and IP addresses.
-
-    It gets a new key unless one is given.
-    """
-    key = key or new_key()
-    builder = _builder(name, key, authority, lifetime, is_authority=False)
-    builder = builder.add_extension(x509.ExtendedKeyUsage(usages), critical=False)
+) -> x509.Certificate:
+    builder = _builder(subject, key, authority, lifetime, is_authority=False)
+    builder = builder.add_extension(x509.ExtendedKeyUsage(_USAGES), critical=False)
     if hosts:
         names = x509.SubjectAlternativeName(map(_general_name, dict.fromkeys(hosts)))
         builder = builder.add_extension(names, critical=False)
-    return KeyPair(builder.sign(authority.key, hashes.SHA256()), key)
+    return builder.sign(authority.key, hashes.SHA256())
 
 
 def _builder(
-    name: str,
-    key: ec.EllipticCurvePrivateKey,
+    subject: x509.Name,
+    key: ec.EllipticCurvePublicKey,
     issuer: KeyPair | None,
     lifetime: timedelta,
     is_authority: bool,
 ) -> x509.CertificateBuilder:
-    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
     now = datetime.now(UTC)
     end = now + lifetime
     if issuer is not None:
@@ -113,18 +136,18 @@ def _builder(
         encipher_only=False,
         decipher_only=False,
     )
-    signer = (issuer.key if issuer else key).public_key()
+    signer = issuer.key.public_key() if issuer else key
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer.certificate.subject if issuer else subject)
-        .public_key(key.public_key())
+        .public_key(key)
         .serial_number(x509.random_serial_number())
         .not_valid_before(min(now, end) - _CLOCK_DIFFERENCE)
         .not_valid_after(end)
         .add_extension(x509.BasicConstraints(is_authority, None), critical=True)
         .add_extension(usage, critical=True)
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer), critical=False)
     )
 

@@ -45,6 +45,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has less than 1 GB left; below the reserve it refuses writes"
+      - alert: UringCertificateExpiresSoon
+        expr: uring_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.file }} of {{ $labels.instance }} expires within 14 days; renew it"
+      - alert: UringCertificateExpires
+        expr: uring_certificate_expiry_timestamp_seconds - time() < 2 * 86400
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.file }} of {{ $labels.instance }} expires within 2 days; then nobody can connect"
       - alert: UringBackupFails
         expr: increase(uring_backup_failures_total[1h]) > 0 and changes(uring_backup_last_timestamp_seconds[1h]) == 0
         labels: {severity: warning}

@@ -1,0 +1,96 @@
+"""Checks whether clients and other nodes would accept the certificates of a node."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from ipaddress import ip_address
+
+from attrs import frozen
+from cryptography import x509
+from cryptography.x509.oid import ExtendedKeyUsageOID
+from service_identity import CertificateError, VerificationError
+from service_identity.cryptography import verify_certificate_hostname, verify_certificate_ip_address
+
+from uring.peers.address import advertised, parse
+from uring.peers.certificate_names import host_names, node_name
+from uring.peers.tls import Files
+from uring.server.options import Settings
+from uring.server.security import Security
+
+_SERVER = {"serverAuth": ExtendedKeyUsageOID.SERVER_AUTH}
+_PEER = {**_SERVER, "clientAuth": ExtendedKeyUsageOID.CLIENT_AUTH}
+
+
+@frozen
+class Objection:
+    text: str
+    is_certain: bool
+    """False if clients may use other names for the node, which it cannot know."""
+
+
+def objections(settings: Settings, security: Security) -> list[Objection]:
+    """Return why certificates would be refused.  Raises ValueError if one cannot be read."""
+    found: list[Objection] = []
+    if security.peer_tls is not None:
+        found += _usages(security.peer_tls.files, _PEER, "other nodes")
+    for endpoint, tls in security.https.items():
+        found += _usages(tls.files, _SERVER, "clients")
+        found += _names(tls.files, _hosts(settings, endpoint), settings.node_id)
+    return list(dict.fromkeys(found))
+
+
+def _hosts(settings: Settings, endpoint: str) -> list[str]:
+    """Return the names by which clients are told, or allowed, to reach an endpoint."""
+    host = parse(advertised(settings.advertise or settings.endpoint))[0]
+    if endpoint != settings.endpoint:
+        with suppress(ValueError):  # it listens at all addresses
+            host = parse(advertised(endpoint))[0]
+    return list(dict.fromkeys([host, *settings.allow_hosts]))
+
+
+def _names(files: Files, hosts: list[str], node_id: int) -> Iterator[Objection]:
+    certificate = files.certificates()[0]
+    missing = [host for host in hosts if not _is_for(certificate, host)]
+    if missing:
+        names = host_names(certificate)
+        wanted = ",".join(f"{'IP' if _is_ip(host) else 'DNS'}:{host}" for host in missing)
+        yield Objection(
+            f"{files.certificate}: clients that connect to {' or '.join(missing)} will refuse it, "
+            f"because it is for {', '.join(names) or 'no name'}; add {wanted} to its "
+            "subjectAltName",
+            is_certain=missing == hosts and set(names) <= {node_name(node_id)},
+        )
+
+
+def _is_ip(host: str) -> bool:
+    try:
+        ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+def _is_for(certificate: x509.Certificate, host: str) -> bool:
+    verify = verify_certificate_ip_address if _is_ip(host) else verify_certificate_hostname
+    try:
+        verify(certificate, host)
+    except (CertificateError, VerificationError, ValueError):
+        return False
+    return True
+
+
+def _usages(
+    files: Files, needed: dict[str, x509.ObjectIdentifier], who: str
+) -> Iterator[Objection]:
+    extensions = files.certificates()[0].extensions
+    try:
+        usages = extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
+    except x509.ExtensionNotFound:
+        return  # it is valid for all uses
+    if missing := [name for name, usage in needed.items() if usage not in usages]:
+        yield Objection(
+            f"{files.certificate}: {who} will refuse it; add {' and '.join(missing)} to its "
+            "extendedKeyUsage",
+            is_certain=True,
+        )

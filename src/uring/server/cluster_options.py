@@ -1,0 +1,67 @@
+"""The options with which nodes form a secure cluster by themselves; see ``uring init``."""
+
+from __future__ import annotations
+
+import re
+
+from uring.peers.address import WILDCARDS, parse
+
+_MEMBER = re.compile(r"([1-9][0-9]{0,17})=(.+)")
+_TOKEN_DIGEST = re.compile(r"([0-9a-f]{16}):([0-9a-f]{64})")
+
+
+def initial_members(text: str) -> dict[int, str]:
+    """Return the addresses in the value of --initial-cluster, by ID.  Raises ValueError."""
+    members: dict[int, str] = {}
+    for entry in map(str.strip, text.split(",")):
+        found = _MEMBER.fullmatch(entry)
+        if found is None or not _is_address(found[2]):
+            raise ValueError(
+                f"--initial-cluster: {entry!r} is no member; write 1=HOST:PORT,2=HOST:PORT,..."
+            )
+        if int(found[1]) in members or found[2] in members.values():
+            raise ValueError(f"--initial-cluster: the ID or the address of {entry!r} occurs twice")
+        members[int(found[1])] = found[2]
+    return members
+
+
+def _is_address(text: str) -> bool:
+    try:
+        host, port = parse(text)
+    except ValueError:
+        return False
+    return bool(port) and host not in WILDCARDS
+
+
+def initial_peers(text: str, node_id: int, bootstrap: bool) -> list[str]:
+    """Return the addresses of the other members in --initial-cluster.  Raises ValueError."""
+    members = initial_members(text)
+    if bootstrap:
+        raise ValueError("--initial-cluster chooses the first node itself; leave --bootstrap out")
+    if node_id not in members:
+        raise ValueError(
+            f"--initial-cluster has no member with --id={node_id}; for a node that is added later, "
+            "write --peer instead"
+        )
+    return [address for each, address in members.items() if each != node_id]
+
+
+def token_digest(text: str) -> tuple[str, bytes]:
+    """Return the ID and the digest in the value of --initial-token.  Raises ValueError."""
+    found = _TOKEN_DIGEST.fullmatch(text)
+    if found is None:  # the value is not shown, because it may be the token itself
+        raise ValueError(
+            "--initial-token takes ID:DIGEST, never the token itself: the 16 hexadecimal digits "
+            "before its dot, and the SHA-256 of the text after it"
+        )
+    return found[1], bytes.fromhex(found[2])
+
+
+def with_certificate(endpoint: str | None, certificate: str | None, key: str | None) -> str | None:
+    """Return ``endpoint`` with these files if it is for TLS, and names no files of its own."""
+    if endpoint is None or certificate is None or key is None:
+        return endpoint
+    if not endpoint.startswith("ssl:") or re.search(r":(certKey|privateKey)=", endpoint):
+        return endpoint
+    key, certificate = key.replace(":", r"\:"), certificate.replace(":", r"\:")
+    return f"{endpoint}:privateKey={key}:certKey={certificate}"
