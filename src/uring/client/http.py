@@ -11,6 +11,8 @@ from twisted.internet import error as network
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import deferLater
 from twisted.web.client import Agent, HTTPConnectionPool
+from twisted.web.iweb import IBodyProducer
+from zope.interface import implementer
 
 from uring.client.endpoints import SECURE
 from uring.client.errors import unreachable
@@ -18,6 +20,23 @@ from uring.client.reactor import AddressRotation, cancellable, monotonic_clock
 from uring.client.tls import TlsTrust, tls_failure
 from uring.client.transport import CONNECT_SECONDS, Answer, Limits, Request, Transport
 from uring.errors import Unavailable
+
+
+@implementer(IBodyProducer)
+class _Body:
+    """The producer that treq makes of bytes would need the global reactor to run."""
+
+    def __init__(self, data: bytes) -> None:
+        self._data, self.length = data, len(data)
+
+    def startProducing(self, consumer: Any) -> Deferred[None]:
+        consumer.write(self._data)
+        return defer.succeed(None)
+
+    def pauseProducing(self) -> None:
+        """Do nothing, because all is written at once."""
+
+    resumeProducing = stopProducing = pauseProducing
 
 
 class TreqClient:
@@ -32,6 +51,7 @@ class TreqClient:
         self.pool.retryAutomatically = False
         agent = Agent(addresses, trust, connectTimeout=CONNECT_SECONDS, pool=self.pool)
         self.http: Any = http or treq.client.HTTPClient(agent)
+        self._producer: Callable[[bytes], Any] = _Body if http is None else bytes  # for StubTreq
 
     def close_idle(self) -> Deferred[Any]:
         return self.pool.closeCachedConnections()
@@ -100,7 +120,8 @@ class TreqClient:
         scheme = "" if endpoint.startswith(SECURE) else "http://"
         url = f"{scheme}{endpoint}{request.path}".encode("ascii")
         headers = {**headers, **request.headers}
-        options = {"headers": headers, "data": request.body, "unbuffered": True}
+        body = request.body and self._producer(request.body)
+        options = {"headers": headers, "data": body, "unbuffered": True}
         try:
             response = await cancellable(self.http.request(request.method, url, **options))
             etag = response.headers.getRawHeaders("ETag", [""])[0]
