@@ -11,7 +11,7 @@ import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 from prometheus_client.parser import text_string_to_metric_families
 
@@ -45,6 +45,17 @@ def fetch(port: int, method: str, path: str, body: Any = None, timeout: float = 
         connection.close()
 
 
+class Process(Protocol):
+    """The process of a node."""
+
+    @property
+    def pid(self) -> int | None:
+        """None after the end of the process."""
+
+    def kill(self) -> None:
+        """End it by SIGKILL, and wait until it is gone."""
+
+
 class Cluster:
     """A running cluster with its default settings.  The first node is number 0."""
 
@@ -63,10 +74,10 @@ class Cluster:
         self._disk = disk
         # One port for clients and one for peers of each node, and of one that may be added.
         self.ports = free_ports(2 * (NODES + 1))
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        self.processes: dict[int, Process] = {}
 
-    def command(self, node: int) -> list[str]:
-        """Return the command that starts a node in its directory."""
+    def _spawn(self, node: int) -> Process:
+        """Start the process of a node."""
         raise NotImplementedError
 
     def leader_of(self, node: int) -> int | None:
@@ -76,9 +87,6 @@ class Cluster:
     def term(self, node: int) -> int:
         """Return the Raft term of a node.  Raises OSError."""
         raise NotImplementedError
-
-    def form(self) -> None:
-        """Join the started nodes."""
 
     def add_learner(self) -> None:
         """Add another node, and start it."""
@@ -92,28 +100,29 @@ class Cluster:
         """Start all nodes with empty file systems, and wait for a leader."""
         for node in range(NODES):
             self.launch(node)
-        self.form()
         self.leader()
 
-    def launch(self, node: int) -> None:
-        """Start a node for the first time, or again."""
+    def place(self, node: int) -> Path:
+        """Return the file system of a node, which is created at the first call."""
         place = self.directory / f"node-{node}"
         if not place.exists():
             self._disk(place, megabytes=DISK_MEGABYTES)
-        with open(self.directory / f"{node}.log", "ab") as output:
-            self.processes[node] = subprocess.Popen(
-                self.command(node), stdout=output, stderr=output, env=self.environment(), cwd=place
-            )
+        return place
+
+    def log_file(self, node: int) -> Path:
+        return self.directory / f"{node}.log"
+
+    def launch(self, node: int) -> None:
+        """Start a node for the first time, or again."""
+        self.processes[node] = self._spawn(node)
 
     def environment(self) -> dict[str, str]:
-        """Return the environment of the nodes."""
+        """Return the environment of the Python clients."""
         return dict(os.environ)
 
     def kill(self, node: int) -> None:
         """End a node by SIGKILL."""
-        process = self.processes.pop(node)
-        process.kill()
-        process.wait()
+        self.processes.pop(node).kill()
 
     def stop(self) -> None:
         """End all nodes by SIGKILL."""
@@ -131,8 +140,8 @@ class Cluster:
             except (OSError, http.client.HTTPException, ValueError, KeyError) as error:
                 problem = str(error)
             for node, process in self.processes.items():
-                if process.poll() is not None:
-                    said = (self.directory / f"{node}.log").read_text(errors="replace")[-500:]
+                if process.pid is None:
+                    said = self.log_file(node).read_text(errors="replace")[-500:]
                     raise ClusterFailed(f"{self.name}: node {node} has ended: {said}")
             time.sleep(0.02)
         raise ClusterFailed(f"{self.name}: {what} took more than {seconds:g} s: {problem}")
@@ -188,7 +197,7 @@ class Cluster:
         """
         if self._disk is not Ext4:
             return 0
-        device = os.stat(self.directory / f"node-{node}").st_dev
+        device = os.stat(self.place(node)).st_dev
         stat = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text()
         return int(stat.split()[6]) * 512
 

@@ -10,7 +10,8 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
-from bench.cluster import NODES, Cluster, fetch
+from bench.cluster import NODES, fetch
+from bench.programs import ProgramCluster
 from contrib.disks import Folder
 
 
@@ -22,7 +23,7 @@ def program() -> str | None:
     return shutil.which("etcd")
 
 
-class Etcd(Cluster):
+class Etcd(ProgramCluster):
     """A cluster of etcd."""
 
     name = "etcd"

@@ -11,15 +11,15 @@ from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 
-from bench.cluster import NODES, Cluster, fetch
+from bench.cluster import NODES, Cluster, ClusterFailed, fetch
 from contrib import ROOT
+from contrib.blocking_cluster import BlockingCluster, BlockingNode
 from contrib.disks import Folder
-
-_TWISTD = "from twisted.scripts.twistd import run; run()"
+from uring.cli.local.server import NodeStopped
 
 
 class Uring(Cluster):
-    """A cluster of the checkout ``root``, which only needs the command line, REST and WebSocket."""
+    """A cluster of the checkout ``root``; the libraries in its folder ``.venv`` are used, too."""
 
     protocol = "websocket"
     http = "rest"
@@ -29,37 +29,46 @@ class Uring(Cluster):
         super().__init__(directory, disk)
         self._root = root
         self.name = "uring" if root == ROOT else "baseline"
+        self._cluster = BlockingCluster(directory, self.ports[:NODES])
 
     def version(self) -> str:
         """Return the commit of the checkout."""
         command = ["git", "-C", str(self._root), "describe", "--always", "--dirty"]
         return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
 
-    def command(self, node: int) -> list[str]:
+    def start(self) -> None:
         """See Cluster."""
-        python = self._root / ".venv" / "bin" / "python"
-        words = [str(python) if python.exists() else sys.executable, "-c", _TWISTD, "-n"]
-        words += [
-            "--pidfile=",
-            "uring",
-            "-i",
-            str(node + 1),
-            "-d",
-            "data",
-            "-e",
-            self._address(node),
-        ]
-        for other in range(NODES):
-            if other != node:
-                words += ["-p", self._address(other)]
-        return [*words, "-b"] if node == 0 else words
+        self.processes.update({node: self._prepared(node) for node in range(NODES)})
+        try:
+            self._cluster.start()
+        except (NodeStopped, TimeoutError) as problem:
+            raise ClusterFailed(f"{self.name}: {problem}") from None
+        self.leader()
+
+    def stop(self) -> None:
+        """See Cluster."""
+        self.processes.clear()
+        self._cluster.stop()
+
+    def _prepared(self, node: int) -> BlockingNode:
+        found = self._cluster.nodes[node]
+        found.server.data_dir = self.place(node) / "data"
+        found.server.log_file = self.log_file(node)
+        found.server.environment = self.environment()
+        return found
+
+    def _spawn(self, node: int) -> BlockingNode:
+        found = self._prepared(node)
+        found.start()
+        return found
 
     def environment(self) -> dict[str, str]:
         """See Cluster."""
-        return {**os.environ, "PYTHONPATH": str(self._root / "src")}
-
-    def _address(self, node: int) -> str:
-        return f"127.0.0.1:{self.ports[node]}"
+        paths = [self._root / "src"]
+        if self._root != ROOT:
+            python = f"python{sys.version_info.major}.{sys.version_info.minor}"
+            paths += self._root.glob(f".venv/lib/{python}/site-packages")
+        return {**os.environ, "PYTHONPATH": os.pathsep.join(map(str, paths))}
 
     def _status(self, node: int) -> dict[str, Any]:
         status: dict[str, Any] = json.loads(fetch(self.ports[node], "GET", "/status"))
@@ -74,25 +83,20 @@ class Uring(Cluster):
         """See Cluster."""
         return int(self._status(node)["term"])
 
-    def form(self) -> None:
+    def add_learner(self) -> None:
         """See Cluster."""
-        for node in range(1, NODES):
-            self.wait_for("a new member", partial(self._add, node, 0))
+        address = self._cluster.add_node(self.ports[NODES]).server.address
+        self.launch(NODES)
+        self.wait_for("a new member", partial(self._add, address, self.leader()))
 
-    def _add(self, node: int, leader: int) -> bool:
-        body = {"address": self._address(node)}
+    def _add(self, address: str, leader: int) -> bool:
         try:
-            fetch(self.ports[leader], "POST", f"/node/{node + 1}", body)
+            fetch(self.ports[leader], "POST", f"/node/{NODES + 1}", {"address": address})
         except (OSError, HTTPException) as problem:
             # A large state takes longer than a request may take; the node is added nevertheless.
             if "504" not in str(problem):
                 raise
         return True
-
-    def add_learner(self) -> None:
-        """See Cluster."""
-        self.launch(NODES)
-        self.wait_for("a new member", partial(self._add, NODES, self.leader()))
 
     def has_caught_up(self) -> bool:
         """See Cluster: the node has become a voter."""

@@ -8,7 +8,8 @@ import socket
 import subprocess
 from pathlib import Path
 
-from bench.cluster import NODES, Cluster
+from bench.cluster import NODES
+from bench.programs import ProgramCluster
 from contrib.cluster import free_ports
 from contrib.disks import Folder
 
@@ -26,7 +27,7 @@ def class_path() -> str | None:
     return str(_DEBIAN_JAR) if _DEBIAN_JAR.exists() else None
 
 
-class ZooKeeper(Cluster):
+class ZooKeeper(ProgramCluster):
     """An ensemble of ZooKeeper.  Only its Python client is measured."""
 
     name = "zookeeper"
