@@ -142,7 +142,7 @@ def restart(cluster: Cluster, settings: Settings) -> Figures:
     node = cluster.follower()
     cluster.kill(node)
     cluster.launch(node)
-    request = PROTOCOLS[cluster.http].request(key_name(0, 256), None)
+    _, request = PROTOCOLS[cluster.http].request(key_name(0, 256), None)
     return {"seconds": asyncio.run(first_success([cluster.ports[node]], request))}
 
 
@@ -152,7 +152,7 @@ def failover(cluster: Cluster, settings: Settings) -> Figures:
     time.sleep(0.5 + settings.seed % 7 / 10)  # independent of the phase of timers
     cluster.kill(leader)
     others = [port for node, port in enumerate(cluster.ports[:NODES]) if node != leader]
-    request = PROTOCOLS[cluster.http].request(key_name(0, 1), "v")
+    _, request = PROTOCOLS[cluster.http].request(key_name(0, 1), "v")
     seconds = asyncio.run(first_success(others, request))
     cluster.launch(leader)
     cluster.leader()

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-import socket
 import struct
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
-from bench.protocols.base import Connection, LoadFailed, Sample
+from uring.cli.load.connection import Connection, Kind, Request, Sample
+from uring.client.errors import ProtocolError
+from uring.client.network import Network
+from uring.client.runtime.base import Runtime
 
 _DATA, _HEADERS, _RESET, _SETTINGS, _PING, _GOAWAY, _WINDOW_UPDATE = 0, 1, 3, 4, 6, 7, 8
 _END_STREAM, _END_HEADERS, _ACK = 1, 4, 1
@@ -37,49 +39,52 @@ class Grpc(Connection):
     implemented: the server extends its window of 64 KiB after each quarter.
     """
 
-    def __init__(self, sock: socket.socket, requests: Sequence[bytes]) -> None:
-        super().__init__(sock, [cut(request) for request in requests])
-        hello = http2_frame(_SETTINGS, 0, 0, b"")
-        window = http2_frame(_WINDOW_UPDATE, 0, 0, _STREAM.pack(_WINDOW_MAX - 65535))
-        sock.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + hello + window)
-        authority = "{}:{}".format(*sock.getpeername()[:2]).encode()
+    def __init__(self, runtime: Runtime, endpoint: str) -> None:
+        super().__init__(runtime, endpoint)
         self._table = b"".join(
             (
-                _literal(b"\x01", authority),
+                _literal(b"\x01", endpoint.encode()),
                 _literal(b"\x1f", b"application/grpc"),
                 _literal(b"\x00\x02te", b"trailers"),
             )
         )
-        self._sent: dict[int, float] = {}
-        """The time at which each unanswered call was sent, by its stream."""
+        self._sent: dict[int, tuple[Kind, float]] = {}
+        """The kind of each unanswered call and the time at which it was sent, by its stream."""
         self._stream = 1
         self._answered = 0
         self._buffer = b""
 
+    async def open(self, network: Network, headers: Mapping[str, str], timeout: float) -> None:
+        """See Connection."""
+        await super().open(network, headers, timeout)
+        hello = http2_frame(_SETTINGS, 0, 0, b"")
+        window = http2_frame(_WINDOW_UPDATE, 0, 0, _STREAM.pack(_WINDOW_MAX - 65535))
+        self.stream.write(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + hello + window)
+
     @staticmethod
-    def request(key: str, value: str | None) -> bytes:
-        """Return the frames HEADERS and DATA of a call on stream 0."""
+    def request(key: str, value: str | None) -> Request:
+        """Return the frames HEADERS and DATA of a call, without the number of its stream."""
         path = _RANGE if value is None else _PUT
         headers = _BEGIN + b"\x04" + bytes((len(path),)) + path + _KNOWN
         message = protobuf(key.encode(), *([] if value is None else [value.encode()]))
         data = b"\x00" + _STREAM.pack(len(message)) + message
-        return http2_frame(_HEADERS, _END_HEADERS, 0, headers) + http2_frame(
-            _DATA, _END_STREAM, 0, data
-        )
+        first = http2_frame(_HEADERS, _END_HEADERS, 0, headers)
+        second = http2_frame(_DATA, _END_STREAM, 0, data)
+        return "read" if value is None else "write", (first[:5], headers, second[:5], data)
 
-    def send(self, count: int, now: float) -> None:
+    def send(self, requests: Sequence[Request], now: float) -> None:
         """See Connection."""
         pieces: list[bytes] = []
-        for head, headers, start, message in self._take(count):
+        for kind, (head, headers, start, message) in requests:
             number = _STREAM.pack(self._stream)
             if self._stream > 1:
                 pieces += (head, number, headers, start, number, message)
             else:
                 full = http2_frame(_HEADERS, _END_HEADERS, 1, headers.replace(_KNOWN, self._table))
                 pieces += (full, start, number, message)
-            self._sent[self._stream] = now
+            self._sent[self._stream] = kind, now
             self._stream += 2
-        self.sock.sendall(b"".join(pieces))
+        self.stream.write(b"".join(pieces))
 
     def receive(self, data: bytes, now: float) -> list[Sample]:
         """See Connection."""
@@ -99,29 +104,23 @@ class Grpc(Connection):
                     stream = int.from_bytes(data[position + 5 : position + 9])
                     began = sent.pop(stream, None)
                     if began is None:
-                        raise LoadFailed(f"a response for the unknown call {stream}")
-                    samples.append((now - began, 1))
+                        raise ProtocolError(f"a response for the unknown call {stream}")
+                    samples.append((began[0], now - began[1], 1))
                     self._answered -= 1
             else:
                 self._control(kind, flags, data[position + 9 : after])
             position = after
         if self._answered < 0:
-            raise LoadFailed(f"the server responded with an error: {data[-200:]!r}")
+            raise ProtocolError(f"the server responded with an error: {data[-200:]!r}")
         self._buffer = data[position:]
         return samples
 
     def _control(self, kind: int, flags: int, payload: bytes) -> None:
         if kind in (_RESET, _GOAWAY):
-            raise LoadFailed(f"the server ended a call: {payload!r}")
+            raise ProtocolError(f"the server ended a call: {payload!r}")
         if kind in (_SETTINGS, _PING) and not flags & _ACK:
             answer = b"" if kind == _SETTINGS else payload
-            self.sock.sendall(http2_frame(kind, _ACK, 0, answer))
-
-
-def cut(made: bytes) -> tuple[bytes, bytes, bytes, bytes]:
-    """Return the two frames of a call, each split at the number of its stream."""
-    end = 9 + int.from_bytes(made[:3])
-    return made[:5], made[9:end], made[end : end + 5], made[end + 9 :]
+            self.stream.write(http2_frame(kind, _ACK, 0, answer))
 
 
 def _varint(number: int) -> bytes:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import base64
 import re
-import socket
 from collections.abc import Sequence
 
-from bench.protocols.base import Connection, LoadFailed, Sample
+from uring.cli.load.connection import Connection, Kind, Request, Sample
+from uring.client.errors import ProtocolError
+from uring.client.runtime.base import Runtime
 
 
 class Http(Connection):
@@ -15,15 +16,16 @@ class Http(Connection):
 
     _LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)", re.IGNORECASE)
 
-    def __init__(self, sock: socket.socket, requests: Sequence[bytes]) -> None:
-        super().__init__(sock, requests)
+    def __init__(self, runtime: Runtime, endpoint: str) -> None:
+        super().__init__(runtime, endpoint)
+        self._kind: Kind = "read"
         self._sent = 0.0
         self._buffer = b""
 
-    def send(self, count: int, now: float) -> None:
+    def send(self, requests: Sequence[Request], now: float) -> None:
         """See Connection."""
-        self._sent = now
-        self.sock.sendall(self._take(1)[0])
+        ((self._kind, data),), self._sent = requests, now
+        self.stream.write(data)
 
     def receive(self, data: bytes, now: float) -> list[Sample]:
         """See Connection."""
@@ -33,35 +35,35 @@ class Http(Connection):
             return []
         length = self._LENGTH.search(head)
         if head[9:10] != b"2" or length is None:
-            raise LoadFailed(f"unexpected response {self._buffer[:300]!r}")
+            raise ProtocolError(f"unexpected response {self._buffer[:300]!r}")
         if len(body) < int(length[1]):
             return []
         self._buffer = b""
-        return [(now - self._sent, 1)]
+        return [(self._kind, now - self._sent, 1)]
 
 
 class Rest(Http):
     """The REST API of uring."""
 
     @staticmethod
-    def request(key: str, value: str | None) -> bytes:
+    def request(key: str, value: str | None) -> Request:
         """See Connection."""
         if value is None:
-            return f"GET /kv/{key} HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n".encode()
-        return _post(f"/kv/{key}", f'{{"value":"{value}"}}')
+            return "read", f"GET /kv/{key} HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n".encode()
+        return "write", _post(f"/kv/{key}", f'{{"value":"{value}"}}')
 
 
 class Gateway(Http):
     """The JSON gateway of etcd."""
 
     @staticmethod
-    def request(key: str, value: str | None) -> bytes:
+    def request(key: str, value: str | None) -> Request:
         """See Connection."""
         name = base64.b64encode(key.encode()).decode()
         if value is None:
-            return _post("/v3/kv/range", f'{{"key":"{name}"}}')
+            return "read", _post("/v3/kv/range", f'{{"key":"{name}"}}')
         content = base64.b64encode(value.encode()).decode()
-        return _post("/v3/kv/put", f'{{"key":"{name}","value":"{content}"}}')
+        return "write", _post("/v3/kv/put", f'{{"key":"{name}","value":"{content}"}}')
 
 
 def _post(path: str, body: str) -> bytes:

@@ -22,6 +22,9 @@ class Server(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Handler)
         self.paths: Counter[str] = Counter()
 
+    def handle_error(self, *_: Any) -> None:
+        """Print nothing: a load that fails closes its other connections at once."""
+
 
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"

@@ -2,21 +2,9 @@
 
 from __future__ import annotations
 
-from collections import Counter
-
 from twisted.trial.unittest import SynchronousTestCase
 
-from bench.load import percentile
 from bench.report import report, spread
-
-
-class PercentileTests(SynchronousTestCase):
-    def test_nearest_rank(self) -> None:
-        """A percentile is a measured value, and values count as often as they occurred."""
-        times = Counter({5.0: 1, 1.0: 98, 2.0: 1})
-        found = [percentile(times, percent) for percent in (1, 98, 99, 100)]
-        self.assertEqual(found, [1.0, 1.0, 2.0, 5.0])
-        self.assertEqual(percentile(Counter(), 50), 0.0)
 
 
 class ReportTests(SynchronousTestCase):

@@ -2,18 +2,28 @@
 
 from __future__ import annotations
 
+import math
 import os
-from typing import Any
+import signal
+from collections.abc import Iterator, Sequence
+from itertools import cycle
+from random import random, randrange
 
 import click
 
 from uring.cli import exit_codes
-from uring.cli.bench_load import PERCENTILES, PROGRESS_STEPS, Load
 from uring.cli.keys import remove_all
+from uring.cli.load.connection import Connection, Request
+from uring.cli.load.generator import PROGRESS_STEPS, Connect, Load
+from uring.cli.load.latencies import PERCENTILES
+from uring.cli.load.websocket import WebSocketConnection
 from uring.cli.parameters import Duration, Size
 from uring.cli.progress import progress_bar
-from uring.cli.run import Settings, Stop, fields, in_reactor, show_json, show_table
-from uring.client import Client
+from uring.cli.run import Settings, Stop, show_json, show_table, with_blocking_client
+from uring.client.rest import RestClient
+from uring.client.runtime import threaded
+from uring.client.runtime.base import Runtime
+from uring.client.transport import authorization
 from uring.errors import UringError
 
 PREFIX = "uring-bench/"
@@ -41,45 +51,74 @@ PREFIX = "uring-bench/"
     help="Keys begin with this and a name that nobody has used.",
 )  # fmt: skip
 @click.option("--clean", is_flag=True, help="Only remove what a run has left there.")
-@click.pass_obj
-def bench(settings: Settings, /, clients: int, prefix: str, clean: bool, **load: Any) -> None:
+@with_blocking_client
+async def bench(
+    client: RestClient,
+    settings: Settings,
+    /,
+    clients: int,
+    window: int,
+    size: int,
+    reads: int,
+    keys: int,
+    count: int | None,
+    seconds: float | None,
+    prefix: str,
+    clean: bool,
+) -> None:
     """Put a load on the cluster, over WebSockets, and show how quick it is.
 
     Its keys are removed afterwards, also after Ctrl-C.  The clients share all endpoints.
     """
     if not prefix:
         raise click.UsageError("--prefix is empty: that would be every key")
-
-    async def remove(reactor: Any) -> None:
-        async with settings.client() as client:
-            click.echo(f"{await remove_all(client, prefix)} keys removed")
-
-    async def measure(reactor: Any) -> None:
-        options = {**load, "reads": load["reads"] / 100, "patience": settings.timeout}
-        if load["count"] is None and load["seconds"] is None:
-            options["seconds"] = 10.0
-        own_prefix = f"{prefix}{os.urandom(6).hex()}/"
-        measured = Load(reactor, own_prefix, **options)
-        nodes = settings.nodes
-        starts = [number % len(nodes) for number in range(clients)]
-        everybody = [settings.client(*nodes[start:], *nodes[:start]) for start in starts]
-        try:
-            with progress_bar("measuring", PROGRESS_STEPS) as measured.advance:
-                await measured.run(everybody)
-        finally:
-            try:
-                await _remove(everybody[0], own_prefix)
-            finally:
-                for each in everybody:
-                    await each.close()
-        _show(settings, measured, clients)
-        if not measured.reading.count + measured.writing.count:
-            raise Stop(exit_codes.FAILED, "no request succeeded")
-
-    in_reactor(remove if clean else measure)
+    if clean:
+        click.echo(f"{await remove_all(client, prefix)} keys removed")
+        return
+    prefix += f"{os.urandom(6).hex()}/"
+    load = Load(
+        threaded.ThreadedRuntime(),
+        _requests(prefix, keys, "x" * size, reads / 100),
+        window,
+        count or math.inf,
+        seconds or (math.inf if count else 10.0),
+        settings.timeout,
+    )
+    nodes = settings.nodes
+    starts = [number % len(nodes) for number in range(clients)]
+    everybody = [_client(load.runtime, settings, nodes[at:] + nodes[:at]) for at in starts]
+    if signal.getsignal(signal.SIGHUP) == signal.SIG_DFL:  # otherwise, nohup has started us
+        signal.signal(signal.SIGHUP, signal.default_int_handler)
+    try:
+        with progress_bar("measuring", PROGRESS_STEPS) as load.advance:
+            threaded.run(load.run(everybody))
+    finally:
+        await _remove(client, prefix)
+    _show(settings, load, clients, size)
+    if not load.answered:
+        raise Stop(exit_codes.FAILED, "no request succeeded")
 
 
-async def _remove(client: Client, prefix: str) -> None:
+def _requests(prefix: str, keys: int, value: str, reads: float) -> Iterator[Request]:
+    while True:
+        key = f"{prefix}{randrange(keys)}"
+        yield WebSocketConnection.request(key, None if random() < reads else value)
+
+
+def _client(runtime: Runtime, settings: Settings, nodes: Sequence[str]) -> Connect:
+    network = runtime.network(settings.ca, None, settings.certificate)
+    headers = authorization(settings.token)
+    endpoints = cycle(nodes)
+
+    async def connect(timeout: float) -> Connection:
+        connection = WebSocketConnection(runtime, next(endpoints))
+        await connection.open(network, headers, timeout)
+        return connection
+
+    return connect
+
+
+async def _remove(client: RestClient, prefix: str) -> None:
     try:
         await remove_all(client, prefix)
     except UringError:
@@ -87,15 +126,15 @@ async def _remove(client: Client, prefix: str) -> None:
         raise
 
 
-def _show(settings: Settings, load: Load, clients: int) -> None:
-    answered = load.reading.count + load.writing.count
-    rate = answered / load.took if load.took else 0.0
-    reading, writing = load.reading.json(), load.writing.json()
+def _show(settings: Settings, load: Load, clients: int, size: int) -> None:
+    answered, rate = load.answered, load.rate
+    reading, writing = load.latencies["read"].json(), load.latencies["write"].json()
     if settings.json:
         show_json(
             {
                 "clients": clients,
-                **fields(load, "window", "size"),
+                "window": load.window,
+                "size": size,
                 "seconds": round(load.took, 3),
                 "requests": answered,
                 "per_second": round(rate, 1),

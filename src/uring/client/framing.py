@@ -18,7 +18,7 @@ from uring.client.endpoints import SECURE
 from uring.client.network import Network, Stream
 from uring.client.runtime.base import Cancellable, Condition, Runtime
 from uring.client.transport import CONNECT_SECONDS, Answer
-from uring.errors import Unavailable
+from uring.errors import Unavailable, UringError
 
 MESSAGE_BYTES_MAX = 64 * 2**20
 HEAD_BYTES_MAX = 1 << 16
@@ -39,6 +39,11 @@ class NoWebSocket(Unavailable):
     answer: Answer | None = None
     """The response to the handshake, if there was one."""
     is_silent = False
+
+    def refusal(self) -> UringError:
+        """Return the server's own error, if it has answered with one."""
+        error = self.answer.exception() if self.answer and self.answer.code >= 400 else self
+        return error if error.definite else Unavailable(str(error))
 
 
 def frame(payload: bytes, opcode: int = _TEXT) -> bytes:

@@ -235,6 +235,5 @@ async def connect(runtime: Runtime, transport: SharedTransport, timeout: float) 
     except Unreachable as error:
         raise none_reachable([error]) from error
     except NoWebSocket as error:
-        refusal = error.answer.exception() if error.answer and error.answer.code >= 400 else error
-        raise refusal if refusal.definite else Unavailable(str(refusal)) from None
+        raise error.refusal() from None
     return session

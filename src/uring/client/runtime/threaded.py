@@ -152,7 +152,7 @@ class ThreadedRuntime(Runtime):
     Cancelled = _Cancelled
     log = StandardLog()
 
-    def __init__(self, present: Callable[[Any], Any]) -> None:
+    def __init__(self, present: Callable[[Any], Any] = lambda each: each) -> None:
         self._present = present
 
     def call_later(self, seconds: float, function: Callable[[], object]) -> Cancellable:

@@ -1,0 +1,91 @@
+"""The connections of a load, without their protocol."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Literal, TypeAlias
+
+from uring.client.errors import ProtocolError
+from uring.client.network import Network, Stream
+from uring.client.runtime.base import Runtime
+from uring.errors import OutcomeUnknown, UringError
+
+Kind: TypeAlias = Literal["read", "write"]
+Request: TypeAlias = tuple[Kind, Any]
+"""The kind of a request, and its encoding."""
+Sample: TypeAlias = tuple[Kind | UringError, float, int]
+"""The kind of some requests or the reason of their refusal, their latency, and their number."""
+
+
+class Connection(ABC):
+    """A connection to one server.  ``on_samples`` and ``on_lost`` get what happens on it.
+
+    It parses responses only as far as needed to count them, because it may share the processors
+    with the servers.
+    """
+
+    stream: Stream
+
+    def __init__(self, runtime: Runtime, endpoint: str) -> None:
+        self.runtime, self.endpoint = runtime, endpoint
+        self.on_samples: Callable[[list[Sample]], None] = lambda samples: None
+        self.on_lost: Callable[[UringError], None] = lambda error: None
+
+    @staticmethod
+    @abstractmethod
+    def request(key: str, value: str | None) -> Request:
+        """Return a request that puts ``value``, or gets the key if the value is None."""
+
+    @abstractmethod
+    def send(self, requests: Sequence[Request], now: float) -> None:
+        """Send requests with one write."""
+
+    @abstractmethod
+    def receive(self, data: bytes, now: float) -> list[Sample]:
+        """Return the samples of the responses in ``data``.  Raises UringError."""
+
+    async def open(self, network: Network, headers: Mapping[str, str], timeout: float) -> None:
+        """Connect.  Raises UringError."""
+        self.stream = await network.connect(self.endpoint, self, timeout)
+
+    def close(self) -> None:
+        self.stream.abort()
+
+    def data_received(self, data: bytes) -> None:
+        try:
+            samples = self.receive(data, self.runtime.seconds())
+        except UringError as error:
+            self.on_lost(error)
+        else:
+            self.on_samples(samples)
+
+    def connection_lost(self, reason: object) -> None:
+        why = reason or "it was closed"
+        self.on_lost(OutcomeUnknown(f"the connection to {self.endpoint} was lost ({why})"))
+
+
+class SendTimes:
+    """The times at which requests were sent whose responses arrive in the same order."""
+
+    def __init__(self) -> None:
+        self._sent: deque[tuple[float, int]] = deque()
+
+    def sent(self, count: int, now: float) -> None:
+        if count:
+            self._sent.append((now, count))
+
+    def answered(self, outcome: Kind | UringError, count: int, now: float) -> list[Sample]:
+        """Remove the oldest ``count`` requests, and return their samples."""
+        samples: list[Sample] = []
+        while count:
+            if not self._sent:
+                raise ProtocolError("more responses arrived than requests were sent")
+            then, waiting = self._sent.popleft()
+            taken = min(count, waiting)
+            if taken < waiting:
+                self._sent.appendleft((then, waiting - taken))
+            samples.append((outcome, now - then, taken))
+            count -= taken
+        return samples
