@@ -13,11 +13,19 @@ import stat
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any, NamedTuple
 
 from uring.client.endpoints import DEFAULT_ENDPOINT
 from uring.client.json_text import decode, encode
 
 DIRECTORY = Path(f"/tmp/uring-{os.getuid()}")
+
+
+class Access(NamedTuple):
+    """The files that clients of a cluster need; None if it has no TLS or no tokens."""
+
+    ca: str | None = None
+    token_file: str | None = None
 
 
 def _is_safe() -> bool:
@@ -44,13 +52,14 @@ def lock_ports() -> int:
 
 
 @contextmanager
-def announced(endpoints: Sequence[str], data: Path) -> Iterator[None]:
+def announced(endpoints: Sequence[str], data: Path, access: Access | None = None) -> Iterator[None]:
     """Let :func:`running` find a cluster while the context lasts.  Raises OSError."""
     _create_directory()
     path = DIRECTORY / f"{os.getpid()}.json"
     with path.with_suffix(".new").open("wb") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
-        file.write(encode({"endpoints": list(endpoints), "data": str(data)}))
+        files = list(access or Access())
+        file.write(encode({"endpoints": list(endpoints), "data": str(data), "access": files}))
         file.flush()
         os.rename(file.name, path)  # the file appears with its lock
         try:
@@ -65,7 +74,24 @@ def running(data: Path | None = None) -> tuple[str, ...]:
     Of several clusters, the one that was started in this folder is preferred, then the newest one.
     With ``data``, only a cluster with this data directory counts.
     """
-    found = []
+    found = [
+        (os.path.dirname(cluster["data"]) == os.getcwd(), started, tuple(cluster["endpoints"]))
+        for started, cluster in _announcements()
+        if data is None or str(data) == cluster["data"]
+    ]
+    return max(found)[2] if found else ()
+
+
+def access_to(endpoints: Sequence[str]) -> Access:
+    """Return the files for these endpoints, if they belong to ``uring up --secure``."""
+    for _, cluster in _announcements():
+        if list(endpoints) == cluster["endpoints"]:
+            return Access(*cluster.get("access", ()))
+    return Access()
+
+
+def _announcements() -> Iterator[tuple[float, dict[str, Any]]]:
+    """Yield the time and the content of the file of each running cluster."""
     for path in DIRECTORY.glob("*.json") if _is_safe() else ():
         try:
             with path.open("rb") as file:
@@ -75,12 +101,10 @@ def running(data: Path | None = None) -> tuple[str, ...]:
                     continue
                 except BlockingIOError:
                     cluster = decode(file.read())
-            if data is None or str(data) == cluster["data"]:
-                is_here = os.path.dirname(cluster["data"]) == os.getcwd()
-                found.append((is_here, path.stat().st_mtime, tuple(cluster["endpoints"])))
-        except (OSError, ValueError, KeyError):
+            if "data" in cluster and "endpoints" in cluster:
+                yield path.stat().st_mtime, cluster
+        except (OSError, ValueError):
             continue  # the file has just been removed
-    return max(found)[2] if found else ()
 
 
 def find() -> tuple[str, ...]:
