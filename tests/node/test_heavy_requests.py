@@ -10,7 +10,7 @@ from uring.api.guard import Guard
 from uring.auth import tokens
 from uring.auth.tokens import Token
 from uring.errors import Conflict, OutcomeUnknown, TooLarge
-from uring.keyspace import state_machine, txn
+from uring.keyspace import idempotency, omitted_values, state_machine, txn
 from uring.keyspace.budget import Budget
 from uring.keyspace.commands import (
     Compact,
@@ -110,6 +110,50 @@ class PostponedTests(LeaderTestCase):
             self.bench.disk.run_one()
             self.bench.clock.rightNow += 2
         self.assertEqual([len(each.previous) for each in answers], [1] * 6)
+
+
+class LargeResultTests(LeaderTestCase):
+    """The values that a transaction with changes has read are read again in a thread."""
+
+    def setUp(self):
+        super().setUp()
+        self.patch(omitted_values, "ONCE_RESULT_BYTES_MAX", 1000)
+        self.patch(idempotency, "ONCE_RESULT_BYTES_MAX", 1000)
+        self.do(*(put(key, key * 600) for key in "abcde"))
+        self.scanner = self.bench.node.context.scanner = StallableDisk()
+        self.txn = Txn((), (put("e", "E" * 600), ALL, put("c", "later")))
+
+    def values(self, answers):
+        return [item.value for item in answers[0].results[1].items]
+
+    def test_as_they_were(self):
+        """Neither its own later changes nor those of others are in the result."""
+        self.patch(state_machine, "ENTRY_BYTES", 1 << 20)
+        answers, others = [], []
+        self.engine.submit([self.txn], answers.extend)
+        self.engine.submit([delete("d")], others.extend)
+        self.bench.settle()
+        self.assertEqual((answers, len(others)), ([], 1))
+        self.scanner.run_all()
+        self.assertEqual(self.values(answers), [each.encode() * 600 for each in "abcdE"])
+
+    def test_postponed(self):
+        """The result is complete if later commands of the request need another entry."""
+        self.patch(state_machine, "ENTRY_BYTES", 1000)
+        answers = self.do(self.txn, delete("d"))
+        self.scanner.run_all()
+        self.assertEqual(self.values(answers), [each.encode() * 600 for each in "abcdE"])
+
+    def test_repeated(self):
+        """A result without its values is never stored for an idempotency key."""
+        self.do(Once("key", self.txn))
+        self.assertEqual(self.do(Once("key", self.txn))[0].code, "outcome_unknown")
+
+    def test_unreadable(self):
+        self.patch(omitted_values.history, "changes_after", lambda *arguments: iter(()))
+        answers = self.do(self.txn)
+        self.scanner.run_all()
+        self.assertIsInstance(answers[0], OutcomeUnknown)
 
 
 class SliceTests(LeaderTestCase):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from operator import attrgetter
 
 from attrs import define, field
@@ -38,6 +38,8 @@ from uring.keyspace.records import (
 from uring.keyspace.sorting import sorted_in_parts
 from uring.keyspace.state import Readable, Transaction
 
+Keep = Callable[[bytes, bytes], KeyValue]
+
 AUTH = SYSTEM + b"auth"
 """The key whose value contains all tokens."""
 AUTH_REVISION = b"v"
@@ -66,6 +68,8 @@ class Batch:
     ending: dict[int, list[bytes]] = field(factory=dict, init=False)
     """The keys of leases that the next commands end, as far as they were read in advance."""
     auth_changed: bool = field(default=False, init=False)
+    has_omitted: bool = field(default=False, init=False)
+    """Whether results lack values (see omitted_values.py)."""
     floor: int = field(default=0, init=False)
     """The oldest revision that can be read, if a command has changed it."""
 
@@ -174,8 +178,13 @@ def _count(state: Readable, name: bytes, end: bytes) -> int:
     return sum(1 for _ in state.iterate_keys(name[:1], name, end)) if name < end else 0
 
 
-def read(state: Readable, query: Range, revision: int, size_max: int = 0) -> RangeResult:
-    """Return the keys that ``query`` asks for; ``revision`` is that of the state."""
+def read(
+    state: Readable, query: Range, revision: int, size_max: int = 0, keep: Keep = KeyValue
+) -> RangeResult:
+    """Return the keys that ``query`` asks for; ``revision`` is that of the state.
+
+    ``keep`` makes the items of a range that is neither sorted nor filtered.
+    """
     record = None if query.end else state.get(query.key)
     if not query.end:
         if record is None:
@@ -189,17 +198,24 @@ def read(state: Readable, query: Range, revision: int, size_max: int = 0) -> Ran
     if query.count_only:
         return RangeResult(revision, (), _count(state, query.key, query.end) if query.end else 1)
     keys = iter([(query.key, record)]) if record else iterate(state, query.key, query.end)
-    return _read_page(keys, state, query, revision, size)
+    return _read_page(keys, state, query, revision, size, keep)
 
 
 def _read_page(
-    keys: Iterator[tuple[bytes, bytes]], state: Readable, query: Range, revision: int, left: int
+    keys: Iterator[tuple[bytes, bytes]],
+    state: Readable,
+    query: Range,
+    revision: int,
+    left: int,
+    keep: Keep,
 ) -> RangeResult:
     """Read ``keys`` until the limit of ``query`` is reached, or they have ``left`` bytes."""
     found: list[KeyValue] = []
     limit = query.limit
     needs_all = bool(query.sort or any(query.create) or any(query.mod))
     needs_values = not query.keys_only or query.sort == "value"
+    if needs_all:
+        keep = KeyValue
     for count, (name, record) in enumerate(keys):
         if not needs_values:
             record = record[: value_start(record)]
@@ -208,7 +224,7 @@ def _read_page(
             if query.count_all:
                 count += 1 + _count(state, name + b"\0", query.end)
             return RangeResult(revision, () if needs_all else tuple(found), count, True)
-        found.append(KeyValue(name, record))
+        found.append(keep(name, record))
     items = _selected(found, query)
     more = bool(limit) and len(items) > limit
     kept = items[:limit] if more else items

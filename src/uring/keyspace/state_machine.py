@@ -87,6 +87,8 @@ class Applied(Struct, frozen=True):
     is_postponed: bool = False
     """Whether the commands without a result must be proposed again, because this entry or an
     earlier one of the same proposer has used up its budget."""
+    has_omitted: bool = False
+    """Whether results lack values, which :func:`uring.keyspace.omitted_values.complete` reads."""
 
 
 @frozen
@@ -132,6 +134,7 @@ class StateMachine:
             records,
             outcome.floor,
             is_postponed,
+            outcome.has_omitted,
         )
 
     def excess(self, transaction: Transaction, command: Txn) -> Refused | None:

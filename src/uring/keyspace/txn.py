@@ -36,6 +36,7 @@ from uring.keyspace.limits import (
     TXN_KEYS_MAX,
     TXN_PARTS_MAX,
 )
+from uring.keyspace.omitted_values import Omitter
 from uring.keyspace.records import KeyValue
 from uring.keyspace.state import Transaction
 
@@ -107,6 +108,7 @@ class Run:
     """The same transaction, for reading."""
     batch: Batch
     label: str
+    _omitter: Omitter | None = field(default=None, init=False)
     _changes: int = field(default=0, init=False)
     _deleted: int = field(default=0, init=False)
     _replaced: int = field(default=0, init=False)
@@ -133,7 +135,12 @@ class Run:
         return TxnResult(batch.revision + (len(batch.events) > before), succeeded, tuple(results))
 
     def read(self, op: Range, revision: int) -> RangeResult:
-        return keys.read(self.state, op, revision)
+        if not op.end:
+            return keys.read(self.state, op, revision)
+        omitter = self._omitter = self._omitter or Omitter(self.batch.revision)
+        result = keys.read(self.state, op, revision, keep=omitter)
+        self.batch.has_omitted |= omitter.has_omitted
+        return result
 
     def put(self, op: Put) -> PutResult:
         self._count_change()

@@ -46,6 +46,7 @@ class Components:
         now = clock.seconds()
         self.context = context
         life = directory.identity.life
+        self.queries = QueryRunner(context)
         self.proposals = Proposals(
             settings,
             life,
@@ -54,6 +55,7 @@ class Components:
             version=lambda: min(state.cluster_version, RULES),
             has_room=lambda: state.has_room,
             count_keys=self._count_keys,
+            complete=self.queries.complete,
         )
         self.reads = LinearizableReads(settings, life)
         self._load_tokens()
@@ -63,7 +65,6 @@ class Components:
         self.membership = MembershipChanges(
             context, self.admission, self.cluster_version, self.serving
         )
-        self.queries = QueryRunner(context)
         self.hub = Hub(
             clock=clock,
             history=History(context.state_machine.revision(state), history.oldest(state)),

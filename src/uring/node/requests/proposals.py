@@ -17,6 +17,7 @@ import math
 from bisect import insort
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from operator import attrgetter
 from typing import Any
 
@@ -96,6 +97,8 @@ class Proposals:
     has_room: Callable[[], bool] = lambda: True
     """Tells whether the store has written the earlier changes."""
     count_keys: Callable[[int], int] = lambda lease: 0
+    complete: Callable[[Done, Sequence[Any]], None] = call_back
+    """Answers a request after it has read the values that its results lack."""
     is_light_call: bool = field(default=False, init=False)
     """Whether the waiting commands are a single call that is certainly applied quickly."""
     _queue: deque[QueuedCommands] = field(factory=deque, init=False)
@@ -280,6 +283,8 @@ class Proposals:
         for each in batch.requests:
             found: list[Any] = results[place : place + each.count]
             place += each.count
+            if applied.has_omitted:
+                each.done = partial(self.complete, each.done)
             if not found:
                 self._repeat(each)
                 continue

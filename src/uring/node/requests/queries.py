@@ -26,10 +26,11 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.python.failure import Failure
 
 from uring.engine.callbacks import Check, Done, call_back
-from uring.errors import Overloaded, Unavailable
+from uring.errors import OutcomeUnknown, Overloaded, Unavailable
 from uring.keyspace.answers import answer, answer_within
 from uring.keyspace.budget import Budget, OverBudget
 from uring.keyspace.commands import Op, Query, Range, RangeResult, Txn, TxnResult
+from uring.keyspace.omitted_values import complete, is_incomplete
 from uring.keyspace.paging import Cursors
 from uring.keyspace.validation import count_parts
 from uring.node.context import Context
@@ -266,6 +267,22 @@ class QueryRunner:
             self._scans += 1
         else:
             call_back(done, _unreadable(queries, REPLACED))
+
+    def complete(self, done: Done, results: Sequence[Any]) -> None:
+        """Answer with the results of commands, after reading the values that they lack."""
+        unknown = OutcomeUnknown("the transaction was carried out, but its result was lost")
+        instead = [unknown if is_incomplete(each) else each for each in results]
+
+        def work(view: StateView) -> list[Any]:
+            return [complete(view, each) for each in results]
+
+        def finished(found: list[Any] | Failure) -> None:
+            call_back(done, instead if isinstance(found, Failure) else found)
+
+        context = self.context
+        is_needed = unknown in instead and context.runner.is_running
+        if not (is_needed and self.read(work, finished, context.scanner)):
+            call_back(done, instead)
 
     def read(
         self,
