@@ -65,6 +65,8 @@ class Health(Struct, frozen=True):
     data_dir: str = ""
     command: str = ""
     """The shell command that starts the node again."""
+    certificates: dict[str, float] = {}
+    """When its files of certificates expire, in seconds since 1970."""
 
 
 _ENCODER = msgspec.msgpack.Encoder()
@@ -170,6 +172,7 @@ class HealthReports:
             host=node.settings.host,
             data_dir=node.settings.data_dir,
             command=node.settings.command,
+            certificates=measures.certificates,
             **node.facts(),  # type: ignore[arg-type]
         )
 
