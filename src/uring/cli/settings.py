@@ -110,6 +110,15 @@ class Settings:
         return found
 
     @property
+    def _access(self) -> tuple[str | None, str | None]:
+        """The authority and the token file of ``uring up --secure``, if that cluster is used."""
+        if self.endpoints:
+            return None, None
+        from uring.client import discovery
+
+        return discovery.access_to(discovery.running())
+
+    @property
     def json(self) -> bool:
         """Whether to print JSON instead of text."""
         return self.output == "json" if self.output else not sys.stdout.isatty()
@@ -128,6 +137,9 @@ class Settings:
             if self.token_file is not None:
                 source = self.sources.get("token_file", "--token-file")
                 token = read_secret(self.token_file, source).strip()
+            elif token is None and (file := self._access[1]):
+                source = file
+                token = read_secret(file, source)
             authorization(token)
         except InputError as problem:
             raise click.BadParameter(problem.cause, param_hint=source) from None
@@ -159,7 +171,7 @@ class Settings:
                     timeout=self.timeout,
                     patience=self.patience,
                     repeat=True,
-                    ca=self.ca,
+                    ca=self.ca or self._access[0],
                     token=self.token,
                     **files,
                 )
@@ -168,7 +180,7 @@ class Settings:
             timeout=min(self.timeout, timeout),
             retry=retry,
             wait_for_ready=False,
-            ca=self.ca,
+            ca=self.ca or self._access[0],
             token=self.token,
             **files,
         )
@@ -184,7 +196,8 @@ class Settings:
         limits = Limits(self.timeout, None, retry, wait_for_ready=False)
         if self.patience is not None and retry:
             limits = patient_limits(self.timeout, self.patience, True, len(nodes))
-        transport = BlockingTransport(nodes, limits, self.ca, self.token, self.certificate)
+        ca = self.ca or self._access[0]
+        transport = BlockingTransport(nodes, limits, ca, self.token, self.certificate)
         if sys.stderr.isatty():
             transport.on_wait = lambda: click.echo(
                 f"No node can answer.  Trying again for {self.patience or self.timeout:g} s ...",

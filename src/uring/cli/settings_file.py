@@ -1,4 +1,4 @@
-"""The file ``~/.config/uring/config.toml``, with defaults for the options of all commands."""
+"""The file with defaults for the options of all commands.  URING_SETTINGS can name it."""
 
 from __future__ import annotations
 
@@ -13,11 +13,16 @@ class Default(NamedTuple):
     """The file, the line and the key, for messages."""
 
 
+def default_path() -> str:
+    home = os.environ.get("XDG_CONFIG_HOME") or "~/.config"
+    return os.path.expanduser(os.path.join(home, "uring", "config.toml"))
+
+
 def read(options: Mapping[str, str]) -> dict[str, Default]:
     """Return the defaults by parameter; ``options`` has that of each key.  Raises InputError."""
-    home = os.environ.get("XDG_CONFIG_HOME") or "~/.config"
-    path = os.path.expanduser(os.path.join(home, "uring", "config.toml"))
-    if not os.path.exists(path):
+    named = os.environ.get("URING_SETTINGS")
+    path = named or default_path()
+    if not named and not os.path.exists(path):
         return {}
     from uring.inputs.names import quoted, suggestion
     from uring.inputs.toml_file import TomlFile

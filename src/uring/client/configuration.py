@@ -45,7 +45,9 @@ def configure(
     key: Any = None,
 ) -> Configuration:
     """Check the arguments of a client.  Raises ValueError or TypeError."""
-    nodes, etcd = _addresses(endpoints or _variable("URING_ENDPOINTS"))
+    named = endpoints or _variable("URING_ENDPOINTS")
+    nodes, etcd = _addresses(named)
+    local_ca, local_token_file = (None, None) if named else _access_to(nodes)
     timeout = _timeout(timeout)
     if attempt_timeout is not None:
         check_seconds("attempt_timeout", attempt_timeout, _TIMEOUT_SECONDS_MIN)
@@ -56,13 +58,15 @@ def configure(
         text = "patience and repeat are deprecated; use timeout, attempt_timeout and retry"
         warnings.warn(text, DeprecationWarning, stacklevel=3)
         limits = patient_limits(timeout, patience or 0.0, bool(repeat), len(nodes))
-    ca = os.fspath(ca) if ca is not None else os.environ.get("URING_CA") or None
+    ca = os.fspath(ca) if ca is not None else os.environ.get("URING_CA") or local_ca
     if ca is not None:
         from uring.client.authorities import authorities
 
         authorities(ca)
         ca = os.path.abspath(ca)  # it is read again for connections, perhaps after a chdir
     token = _token() if token is None else token
+    if token is None and local_token_file is not None:
+        token = read_secret(local_token_file, local_token_file)
     authorization(token)
     return Configuration(nodes, etcd, timeout, limits, ca, token, _certificate(cert, key))
 
@@ -114,6 +118,15 @@ def _running() -> tuple[str, ...]:
     from uring.client import discovery
 
     return discovery.running()
+
+
+def _access_to(nodes: tuple[str, ...]) -> tuple[str | None, str | None]:
+    """Return the authority and the token file, if these are the nodes of ``uring up --secure``."""
+    if nodes == (DEFAULT_ENDPOINT,):
+        return None, None
+    from uring.client import discovery
+
+    return discovery.access_to(nodes)
 
 
 def _timeout(given: float | None) -> float:

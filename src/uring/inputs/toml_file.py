@@ -7,9 +7,11 @@ import re
 import tomllib
 from typing import Any
 
-from uring.inputs.files import InputError, PathName, place_after, read_text
+from uring.inputs.files import InputError, PathName, expand, place_after, read_text
 
 TOML_BYTES_MAX = 1 << 20
+FOLDER = "${config_dir}"
+"""At the beginning of a path, this is the folder of the file, which can therefore be moved."""
 _PLACE = re.compile(r"(?s)(.*) \(at (?:line (\d+), column (\d+)|end of document)\)")
 _HINTS = (
     (re.compile("[\u2018\u2019\u201c-\u201e]"), 'use straight quotes, such as "text"'),
@@ -39,6 +41,10 @@ class TomlFile:
         except ValueError:
             line = self._find(r".*[0-9A-Fa-f_]{1000}")
             raise InputError(self.name, "a number has too many digits", line) from None
+        folder = os.path.dirname(os.path.abspath(expand(path)))
+        for key, value in self.content.items():
+            if isinstance(value, str) and value.partition("/")[0] == FOLDER:
+                self.content[key] = folder + value.removeprefix(FOLDER)
 
     def line_of(self, key: str) -> int:
         """Return the first line that sets ``key``, or begins a table of this name; 0 if none."""

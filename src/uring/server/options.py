@@ -19,6 +19,7 @@ from uring.inputs.files import InputError
 from uring.inputs.names import quoted, unknown_variables
 from uring.ring.model import SIZE_MAX
 from uring.server import option_values as values
+from uring.server.cluster_options import initial_peers, token_digest, with_certificate
 from uring.server.config_file import Argument, Kind, arguments
 from uring.server.limit_options import AllLimits
 from uring.server.start_command import start_command
@@ -33,7 +34,14 @@ _HOST = re.compile(r"\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._-]+")
 _ORIGIN = re.compile(r"https?://(?:\[[0-9a-f:]+\]|[a-z0-9._-]+)(?::[0-9]{1,5})?")
 _TCP_CLIENT = re.compile(r"tcp:(?:host=)?([^:=]+):(?:port=)?([0-9]+)")
 """Twisted's form of host:port, which the first release accepted for peers."""
-_FOR_NODES = ("bootstrap", "backup-dir", "peer-ca", "peer-secret-file")
+_FOR_NODES = (
+    "bootstrap",
+    "initial-cluster",
+    "initial-token",
+    "backup-dir",
+    "peer-ca",
+    "peer-secret-file",
+)
 """Options that a process with --engine does not have."""
 _PEER_FILES = ("peer-ca", "peer-cert", "peer-key")
 _PATHS = (*_PEER_FILES, "client-ca", "peer-secret-file", "data-dir", "backup-dir")
@@ -60,6 +68,10 @@ class Settings:
     bootstrap: bool = _option(
         False, "Found a new cluster with this node as its first member", short="b"
     )
+    initial_cluster: str | None = _option(
+        None, "Nodes that form a new cluster by themselves: 1=HOST:PORT,2=HOST:PORT,..."
+    )
+    initial_token: str | None = _option(None, "First admin token of a new cluster, as ID:SHA256")
     ring_size: int | None = _number(
         None, 1, SIZE_MAX, "Vnodes of the ring, with --bootstrap", short="r"
     )
@@ -301,6 +313,7 @@ class Options(usage.Options):
             self._check_engine(self["engine"])
         self._check_numbers()
         self._check_files()
+        self._complete_cluster()
         self["cluster-name"] = values.cluster_name(self["cluster-name"])
         try:
             limits = AllLimits.of({"connections": str(self["max-connections"]), **self["limits"]})
@@ -319,6 +332,19 @@ class Options(usage.Options):
             limits=limits,
             command=start_command(self.words),
         )
+
+    def _complete_cluster(self) -> None:
+        """Add the initial members to the peers, and the node's certificate to its endpoints."""
+        for name in ("endpoint", "http", "etcd"):
+            self[name] = with_certificate(self[name], self["peer-cert"], self["peer-key"])
+        try:
+            if self["initial-token"] is not None:
+                token_digest(self["initial-token"])
+            if self["initial-cluster"] is not None:
+                others = initial_peers(self["initial-cluster"], self["id"], self["bootstrap"])
+                self["peers"] = list(dict.fromkeys([*self["peers"], *others]))
+        except ValueError as problem:
+            raise usage.UsageError(str(problem)) from None
 
     def _check_engine(self, address: str) -> None:
         from uring.etcd_engine.address import parse as parse_engine
