@@ -430,6 +430,14 @@ class SnapshotTests(HubTestCase):
         self.pass_time(1)
         self.assertEqual(self.sink.snapshots, [3])
 
+    def test_next_one_begins_at_once(self) -> None:
+        """Those that wait for their snapshots do not wait for a sweep."""
+        sinks = [Recorder() for _ in range(3 * SNAPSHOTS_MAX)]
+        for sink in sinks:
+            self.replica.subscribe(sink, begins_with_snapshot=True)
+        self.replica.settle()
+        self.assertEqual([sink.snapshots for sink in sinks], [[1]] * len(sinks))
+
     def test_closed_while_it_is_read(self) -> None:
         """A subscriber that goes while its snapshot is read leaves room for others."""
         self.puts(2, 3)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from itertools import islice
 from typing import Any
 
 from attrs import define, field
@@ -74,6 +75,8 @@ class Hub:
     _work_done: float = field(default=0.0, init=False)
     _working: Any = field(default=None, init=False)
     _snapshots: int = field(default=0, init=False)
+    _snapshots_wanted: dict[Subscription, None] = field(factory=dict, init=False)
+    """The subscriptions that wait for the end of another snapshot."""
     _swept: float = field(default=0.0, init=False)
 
     # -- interface of the API ----------------------------------------------------------------------
@@ -362,7 +365,11 @@ class Hub:
 
     def _begin_snapshot(self, subscription: Subscription) -> None:
         watch = subscription.watch
-        view = self.open_view() if self._snapshots < SNAPSHOTS_MAX else None
+        if self._snapshots >= SNAPSHOTS_MAX:
+            self._snapshots_wanted[subscription] = None
+            return
+        self._snapshots_wanted.pop(subscription, None)
+        view = self.open_view()
         if view is None or watch.read_snapshot is None:
             return  # the next sweep tries again
         self._snapshots += 1
@@ -409,6 +416,8 @@ class Hub:
     def _close_snapshot(self, snapshot: Snapshot) -> None:
         self._snapshots -= 1
         snapshot.view.close()
+        for subscription in islice(self._snapshots_wanted, SNAPSHOTS_MAX - self._snapshots):
+            self._enqueue(subscription)
 
     # -- the end -----------------------------------------------------------------------------------
 
@@ -447,7 +456,7 @@ class Hub:
         if subscription.mode is Mode.LIVE and subscription.watch.prefix:
             self._live.remove(subscription)
         subscription.mode = Mode.ENDED
-        for group in (self._all, self._waiting, self._local):
+        for group in (self._all, self._waiting, self._local, self._snapshots_wanted):
             group.pop(subscription, None)
         snapshot, subscription.snapshot = subscription.snapshot, None
         if snapshot is not None and not subscription.is_reading:
