@@ -146,7 +146,7 @@ class ApiService(MultiService):
         served: list[tuple[str | None, Any, Any]] = [
             (settings.endpoint, peers, site),
             (settings.http, None, ProbesFactory(site) if settings.client_ca else site),
-            (settings.etcd, None, EtcdFactory(site)),
+            (settings.etcd, None, EtcdFactory(site, settings.etcd_progress_ms / 1000)),
         ]
         for endpoint, others, clients in served:
             if endpoint is not None:
