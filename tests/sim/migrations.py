@@ -29,6 +29,7 @@ from uring.cli.copy import Copy
 from uring.cli.import_export import Export
 from uring.cli.importing import Import
 from uring.cli.records import read_records
+from uring.cli.settings import Stop
 from uring.client.keyspace import delete_op
 from uring.engine.callbacks import single
 from uring.errors import UringError
@@ -229,7 +230,7 @@ class Migrations:
 
         async def ask():
             while not results:
-                with suppress(UringError):
+                with suppress(UringError, Stop):  # a command ends with Stop
                     results.append(await call(process.client))
 
         self._start(ask())
