@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any, TypeVar
 
 from attrs import define
-from klein import Klein
 from twisted.internet.defer import Deferred
 from twisted.web.http import Request
 
 from uring.api.client_limits import Limits
 from uring.api.rest.parameters import ReadParameters, parse_query
+from uring.api.rest.route_table import RouteTable
 from uring.api.schema import replies
 from uring.api.schema.arguments import Outcome, Read, Task, Write
 from uring.api.schema.decode import decode
@@ -23,20 +23,13 @@ from uring.keyspace.commands import Query
 T = TypeVar("T")
 
 
-def _app() -> Klein:
-    app = Klein()
-    # Keys may hold slashes, also two in a row.
-    app.url_map.merge_slashes = False
-    return app
-
-
 @define(eq=False, slots=False)
 class Routes:
     """The base of the classes that add routes to the one app."""
 
     engine: Engine
     limits: Limits
-    app = _app()
+    app = RouteTable()
 
     async def run(self, request: Request, arguments: Write | Read | Task, status: int = 0) -> bytes:
         """Run a request, and respond; ``status`` replaces that of a success."""
