@@ -8,6 +8,7 @@ from typing import Any
 
 from uring.diagnosis.certificates import check_certificates
 from uring.diagnosis.cluster_view import ClusterView, Outcome, ProbeResult, plain
+from uring.diagnosis.etcd import check_etcd, check_etcd_without_token
 from uring.diagnosis.findings import Finding, Kind, ordered, port_taken, start_again
 from uring.diagnosis.members import check_member, check_quorum
 from uring.diagnosis.refused_nodes import RefusedNodes
@@ -32,6 +33,7 @@ def diagnose(view: ClusterView) -> list[Finding]:
     found.append(_several_clusters(view, refused.founders))
     found += check_work(view.results)
     found += check_certificates(view)
+    found += check_etcd(view.results)
     for cluster in view.named:
         wiped = refused.wiped.get(cluster.id, set())
         found.append(check_quorum(cluster, wiped))
@@ -126,6 +128,9 @@ def _without_token(result: ProbeResult) -> Iterator[Finding]:
     """Report the checks of GET /readyz, which needs no token."""
     where = plain(result.address)
     failed = {line.partition(" ")[0]: line for line in result.checks}
+    if any("etcd" in line for line in result.checks):
+        yield from check_etcd_without_token(failed)
+        return
     if "leader" in failed:
         yield Finding(
             Kind.NO_QUORUM,

@@ -26,6 +26,7 @@ class Kind(StrEnum):
     ID_TAKEN = "id taken"
     NOT_A_MEMBER = "not a member"
     REFUSED = "peers refused"
+    ALARM = "alarm"
     SLOW_DISK = "slow disk"
     DISK_FULL = "disk nearly full"
     UNSERVED = "unserved work"

@@ -41,9 +41,9 @@ DISK_FREE_BYTES_MIN = 64 * 2**20
 BEHIND_MAX = 10_000
 """The number of committed entries that may wait to be applied."""
 
-TOLERATED = "disk"
-"""A check that does not make a node unready: with a nearly full disk, it still serves reads and
-deletes, and the disks of all nodes may fill up at the same time."""
+TOLERATED = ("disk", "alarms")
+"""Checks that do not make a node unready: with a nearly full disk, it still serves reads and
+deletes, and the disks of all nodes may fill up at the same time.  The same holds for etcd."""
 
 Checks: TypeAlias = Mapping[str, tuple[bool, str]]
 """For each check whether it succeeded, and details."""
@@ -64,12 +64,13 @@ def ready(status: dict[str, Any], disk_free: float) -> Checks:
     behind = status["commit_index"] - status["applied_index"]
     is_member, unavailable = status["role"] != "NonMember", status["unavailable"]
     is_full = 0 <= disk_free < DISK_FREE_BYTES_MIN or "space" in status["fault_codes"]
-    is_faulty = any(code != "space" for code in status["fault_codes"])
+    is_faulty = any(code not in ("space", "alarm") for code in status["fault_codes"])
     # Clients without a token can see here whether this is the right cluster.
     member = f"node {status['id']} of cluster {status['cluster']}" if is_member else unavailable
     faults = f"{', '.join(status['fault_codes'])}: {'; '.join(status['faults'])}"
-    space = "; ".join([f"{int(disk_free)} bytes left", *status["faults"]])
-    return {
+    left = [f"{int(disk_free)} bytes left"] if disk_free >= 0 else []
+    space = "; ".join([*left, *status["faults"]])
+    checks = {
         "member": (is_member, member),
         "leader": (status["leader"] is not None, "" if status["leader"] else "none known"),
         "caught-up": (unavailable is None, (is_member and unavailable) or ""),
@@ -77,6 +78,10 @@ def ready(status: dict[str, Any], disk_free: float) -> Checks:
         "faults": (not is_faulty, faults if is_faulty else ""),
         "disk": (not is_full, space if is_full else ""),
     }
+    if status.get("engine"):
+        alarm = dict(zip(status["fault_codes"], status["faults"], strict=True)).get("alarm", "")
+        checks["alarms"] = (not alarm, alarm)
+    return checks
 
 
 @define(eq=False, slots=False)
@@ -164,7 +169,7 @@ class Rest(KeyspaceRoutes, LockRoutes, RingRoutes, PartitionRoutes, ClusterRoute
         """Respond with a line for each failed check, or for each one if the client wants that."""
         flags = request.uri.partition(b"?")[2].split(b"&")
         verbose = any(flag.partition(b"=")[0] == b"verbose" for flag in flags)
-        is_ready = all(is_ok or name == TOLERATED for name, (is_ok, _) in checks.items())
+        is_ready = all(is_ok or name in TOLERATED for name, (is_ok, _) in checks.items())
         lines = []
         for name, (is_ok, detail) in checks.items():
             if verbose or not (is_ok or is_ready):
