@@ -42,8 +42,9 @@ PACKAGES: dict[str, str] = {
         ring watch""",
     "server": """api auth diagnosis engine errors etcd_engine format1 inputs keyspace net node
         partitions peers raft recipes ring store""",
-    "cli": """client diagnosis errors etcd_engine.address inputs keyspace.limits node.backup
-        node.monitoring.disk_probe peers.address recipes server store""",
+    "cli": """client diagnosis errors etcd_engine.address etcd_engine.grpc etcd_protocol inputs
+        keyspace.limits node.backup node.monitoring.disk_probe peers.address recipes server
+        store""",
     "testing": "engine errors server",
     "pytest_plugin": "client errors testing",
     "service": "server",
@@ -53,7 +54,7 @@ PACKAGES: dict[str, str] = {
 }
 """Packages and modules of ``uring``, from the lowest up, each with its permitted imports."""
 
-EXCEPTION = (("uring.client.client", "uring.client.etcd_process"), ("uring.etcd_engine",))
+EXCEPTION = (("uring.client.etcd",), ("uring.etcd_engine",))
 """The only import from a higher layer: a client loads the engine for an ``etcd://`` address.
 
 It does so by name and when it is needed, because the small wheel does not have that package.

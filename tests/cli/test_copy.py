@@ -16,6 +16,7 @@ from tests.api.etcd.base import b64
 from uring.cli import exit_codes
 from uring.cli.copy import Copy
 from uring.errors import BadRequest
+from uring.etcd_protocol.messages import KeyValue
 from uring.testing import TestingNode, start_node
 
 ALL = {"key": "AA==", "range_end": "AA=="}
@@ -28,7 +29,7 @@ class InterruptedSource:
 
     def pages(self, prefix: bytes) -> Iterator[list[Any]]:
         if not self.is_interrupted:
-            yield [{"key": b"a", "value": "", "mod_revision": "5"}]
+            yield [KeyValue(b"a", mod_revision=5)]
             self.is_interrupted = True
             raise KeyboardInterrupt
         yield []
@@ -38,9 +39,11 @@ class Target:
     def __init__(self) -> None:
         self.keys: set[bytes] = set()
 
-    def change(self, kind: str, prefix: bytes, items: Any) -> None:
-        names = {each["key"] for each in items}
-        self.keys = self.keys | names if kind == "request_put" else self.keys - names
+    def put(self, prefix: bytes, items: Any) -> None:
+        self.keys |= {each.key for each in items}
+
+    def delete(self, prefix: bytes, keys: Any) -> None:
+        self.keys -= set(keys)
 
 
 class RepeatedCopyTests(SynchronousTestCase):
@@ -59,14 +62,13 @@ class RepeatedCopyTests(SynchronousTestCase):
 
         class Source:
             def pages(self, prefix):
-                yield [{"key": key, "mod_revision": "5"} for key in (b"a", b"large", b"z")]
+                yield [KeyValue(key, mod_revision=5) for key in (b"a", b"large", b"z")]
 
         class SmallTarget(Target):
-            def change(self, kind, prefix, items):
-                items = list(items)
-                if any(each["key"] == b"large" for each in items):
+            def put(self, prefix, items):
+                if any(each.key == b"large" for each in items):
                     raise BadRequest("too large")
-                super().change(kind, prefix, items)
+                super().put(prefix, items)
 
         target = SmallTarget()
         copy = Copy(Source(), target, b"", b"")

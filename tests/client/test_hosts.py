@@ -45,8 +45,10 @@ EVERYTHING = """
         async with uring.client.asyncio.Client(address, timeout=60) as client:
             async with client.lock("jobs"):
                 assert await client.get("part") == "done"
+            assert (await client.status())["leader"]
     asyncio.run(main())
-    assert "twisted" not in sys.modules
+    assert not {"twisted.internet.reactor", "autobahn"} & sys.modules.keys()
+    assert "twisted" not in sys.modules or address.startswith("etcd://")
 """
 
 

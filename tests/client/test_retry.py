@@ -123,12 +123,21 @@ class RetryTests(SynchronousTestCase):
         self.assertGreaterEqual(self.failed(self.client.get("k"), Unavailable, 503), 5)
 
     def test_etcd(self) -> None:
-        """If the nodes have no idempotency keys, only harmless writes are repeated."""
+        """If etcd has no room for the marker of a write, only a harmless one is repeated."""
         self.sent.append(("", "", ""))  # the first answer is not lost
         self.then = 501, {"code": "not_supported", "detail": ""}
         putting = Deferred.fromCoroutine(self.client.put("k", "v"))
         self.failureResultOf(putting, NotSupported)
         self.assertEqual([bool(key) for _, _, key in self.sent], [False, True, False])
+        self.sent.clear()
+        answer = self.request
+
+        def without_room(method: str, url: bytes, **options: Any) -> Deferred[Any]:
+            if "Idempotency-Key" in options.get("headers", {}):
+                return succeed(Response(501, b'{"code": "not_supported", "detail": ""}'))
+            return answer(method, url, **options)
+
+        self.request = without_room
         self.assertEqual(self.failed(self.client.put("k", "v"), OutcomeUnknown, 201), 1)
         result = {"succeeded": True, "revision": 2, "results": []}
         self.done(self.client.txn(then=[put_op("k", "v")], repeatable=True), 200, result)

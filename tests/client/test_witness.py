@@ -84,7 +84,6 @@ class WatcherTests(TestCase):
             "endpoints": self.endpoints,
             "headers": {"Authorization": "Bearer ID.SECRET"},
             "ca": self.ca,
-            "is_etcd": False,
             "certificate": None,
         }
         self.channel, other = socket.socketpair()
@@ -143,14 +142,6 @@ class WatcherTests(TestCase):
         worker = self.watch(on_stuck="kill")
         while worker.poll() is None:
             await deferLater(self.reactor, 0.01)
-
-    async def test_etcd(self) -> None:
-        """A lease of etcd is renewed and revoked by etcd's API."""
-        worker = self.watch(is_etcd=True)
-        await self.until_requested('POST /v3/lease/keepalive {"ID":"7"}')
-        worker.kill()
-        self.channel.close()
-        await self.until_requested('POST /v3/lease/revoke {"ID":"7"}')
 
     async def test_relative_path(self) -> None:
         """The witness finds the file of the authority, although it has another directory."""

@@ -1,82 +1,119 @@
-"""The engine on etcd: tokens of other processes, members that fail, and errors."""
+"""The engine on etcd: tokens of other processes, leases, members that fail, and errors."""
 
 from __future__ import annotations
 
-import os
-import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 from twisted.internet.defer import Deferred
-from twisted.internet.task import Clock
-from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import SynchronousTestCase
 
-from contrib.certificates import Authority
-from tests.engine.contract import EventRecorder, until
-from tests.engine.test_engines import EtcdTestCase, make_engine
-from tests.etcd_clients.servers import Server, cluster, locate
-from tests.integration.base import free_ports
+from tests.engine.contract import EventRecorder, turn, until
+from tests.engine.secured import COMPACT
+from tests.engine.test_engines import EtcdTestCase
+from tests.etcd_clients.servers import cluster, locate
+from tests.selection import slow
 from uring.auth import tokens
-from uring.client import Client
-from uring.client.transport import Answer, Request
 from uring.engine.requests import read, update, write
 from uring.errors import (
     Forbidden,
     NotSupported,
     OutcomeUnknown,
     Overloaded,
+    TooLarge,
     Unavailable,
     UringError,
 )
 from uring.etcd_engine import engine as engines
-from uring.etcd_engine.address import parse
+from uring.etcd_engine.cluster import Cluster
+from uring.etcd_engine.grpc import methods
+from uring.etcd_engine.leases import Leases
+from uring.etcd_engine.reads import Reads
+from uring.etcd_engine.translation import Translation
 from uring.etcd_protocol import messages as m
-from uring.keyspace.commands import Once, Put, Range
+from uring.keyspace.commands import (
+    DeleteRange,
+    GetLease,
+    GetLeases,
+    Grant,
+    KeepAlive,
+    Once,
+    Put,
+    Range,
+    Revoke,
+)
 from uring.watch import Watch
 
 
-class AddressTests(SynchronousTestCase):
-    def test_parse(self) -> None:
-        """An address has one or more endpoints, and perhaps a prefix."""
-        found = parse("etcd://a:2379,b:2379")
-        self.assertEqual((found.endpoints, found.prefix), (("a:2379", "b:2379"), b"/uring/"))
-        found = parse("etcds://a:2379/teams/x")
-        self.assertEqual((found.endpoints, found.prefix), (("https://a:2379",), b"/teams/x/"))
-        found = parse("etcds://a:2379?ca=x.pem&cert=c.pem&key=c.key")
-        self.assertEqual((found.ca, found.certificate), ("x.pem", ("c.pem", "c.key")))
-        for wrong in ("etcd://a:1?ca=x", "etcds://a:1?cert=x", "etcds://a:1?x=y"):
-            self.assertRaises(ValueError, parse, wrong)
-        for wrong in ("a:2379", "etcd://", "etcd://a", "etcd://a:1,", "http://a:2379"):
-            self.assertRaises(ValueError, parse, wrong)
-
-
-class SlowTransport:
+class ScriptedChannel:
     """Answers when the test does."""
 
-    def __init__(self) -> None:
-        self.answers: list[Deferred[Answer]] = []
+    endpoints = ("a:1",)
 
-    async def ask(self, request: Request) -> Answer:
-        self.answers.append(Deferred())
-        return await self.answers[-1]
+    def __init__(self):
+        self.calls = []
+
+    async def call(self, method, request, **options):
+        self.calls.append((method, request, Deferred()))
+        return await self.calls[-1][2]
+
+    def answer(self, method, revision=1, term=1, **fields):
+        """Answer the oldest call, and return its request."""
+        called, request, answer = self.calls.pop(0)
+        assert called is method, called
+        answer.callback(method.response(m.ResponseHeader(1, 1, revision, term), **fields))
+        return request
 
 
-class CatchUpTests(SynchronousTestCase):
-    def test_newest_tokens(self) -> None:
+class ScriptedTests(SynchronousTestCase):
+    def setUp(self):
+        self.channel = ScriptedChannel()
+        self.cluster = Cluster(self.channel, Translation(b"/uring/"), lambda: 0.0)
+
+    def test_newest_tokens(self):
         """Each caller gets the tokens of a read that began after its call, or an error at once."""
-        transport: Any = SlowTransport()
-        engine = engines.EtcdEngine(parse("etcd://a:1"), Clock(), transport)
-        first, *others = (engine.catch_up() for _ in range(3))
-        transport.answers[0].callback(Answer.of(200, b"{}"))
+        first, *others = (self.cluster.catch_up() for _ in range(3))
+        self.channel.answer(methods.RANGE)
         self.successResultOf(first)
         self.assertNoResult(others[0])
-        others.append(engine.catch_up())
-        transport.answers[1].errback(Unavailable("no endpoint can serve"))
+        others.append(self.cluster.catch_up())
+        self.channel.calls.pop()[2].errback(Unavailable("no endpoint can serve"))
         for each in others:
             self.failureResultOf(each, Unavailable)
-        self.assertEqual(len(transport.answers), 2)
+        self.assertEqual(self.channel.calls, [])
+
+    def test_member_is_behind(self):
+        """A stale read is not older than what the process has seen at another member."""
+        self.cluster.note(m.Response(m.ResponseHeader(revision=9)))
+        reading = Deferred.fromCoroutine(Reads(self.cluster, None).range(Range(b"ka"), None, True))
+        self.assertTrue(self.channel.answer(methods.RANGE, revision=8).serializable)
+        self.assertFalse(self.channel.answer(methods.RANGE, revision=9).serializable)
+        self.assertEqual(self.successResultOf(reading).revision, 9)
+
+    def renew(self):
+        leases = Leases(self.cluster, None)
+        Deferred.fromCoroutine(leases.grant(Grant(5000, 7)))
+        self.channel.answer(methods.GRANT, TTL=5)
+        return Deferred.fromCoroutine(leases.keep_alive(7))
+
+    def test_former_leader(self):
+        """A renewal by a member that has lost the leadership does not count."""
+        renewal = self.renew()
+        self.channel.answer(methods.KEEP_ALIVE, term=1, TTL=5)
+        self.channel.answer(methods.RANGE, term=2)
+        for _ in range(2):
+            self.channel.answer(methods.KEEP_ALIVE, term=2)
+            self.channel.answer(methods.RANGE, term=2)
+        self.assertFalse(self.successResultOf(renewal).alive)
+
+    def test_leader_is_behind(self):
+        """A lease is not given up because the leader has not applied its grant yet."""
+        renewal = self.renew()
+        for ttl in (0, 5):
+            self.channel.answer(methods.KEEP_ALIVE, TTL=ttl)
+            self.channel.answer(methods.RANGE)
+        self.assertTrue(self.successResultOf(renewal).alive)
 
 
 class SharedEtcdTests(EtcdTestCase):
@@ -96,7 +133,8 @@ class SharedEtcdTests(EtcdTestCase):
             (engine.query, Range(b"ka")),
         ]
         for ask, request in requests:
-            engine.access.revision = 0  # as if this engine had not seen the token yet
+            # As if this engine had not seen the token yet.
+            engine.access.revision = engine.etcd.tokens_valid_at = 0
             answers: Deferred[Sequence[Any]] = Deferred()
             ask([request], answers.callback, check=check)
             (result,) = await answers
@@ -110,7 +148,7 @@ class SharedEtcdTests(EtcdTestCase):
         engine = await self.start_engine()
         first, *_, last = await write(engine, *(Put(b"ka", b"%d" % n) for n in range(5)))
         request = m.CompactionRequest(last.revision, physical=True)
-        await engine.calls.call("kv/compaction", request, m.Response)
+        await engine.channel.call(COMPACT, request)
         recorder, other = EventRecorder(), EventRecorder()
         watch = Watch(
             prefix=b"ka", start=first.revision, read_snapshot=lambda view: iter([([1], True)])
@@ -150,56 +188,86 @@ class SharedEtcdTests(EtcdTestCase):
             await self.assertFailure(each, Unavailable)
 
     async def test_not_supported(self) -> None:
-        """Idempotency keys, members and backups are refused with an error of their own."""
+        """Members and backups are refused with an error of their own."""
         engine = await self.start_engine()
-        once = Once("a", Put(b"ka", b"x"))
-        await self.assertFailure(Deferred.fromCoroutine(write(engine, once)), NotSupported)  # type: ignore[arg-type]
         await self.assertFailure(engine.add_member(1, None), NotSupported)
         self.assertRaises(NotSupported, engine.begin_backup)
 
+    async def test_compacted_revision(self):
+        """A watch from exactly that revision says so: etcd has lost deletions and old values."""
+        engine = await self.start_engine()
+        for change in (Put(b"ka", b"2"), DeleteRange(b"ka")):
+            await write(engine, Put(b"ka", b"1"))
+            unaware = await self.start_engine()
+            (done,) = await write(engine, change)
+            await engine.channel.call(COMPACT, m.CompactionRequest(done.revision, physical=True))
+            for each in (unaware, engine):
+                recorder = EventRecorder()
+                each.watch(Watch(prefix=b"ka", start=done.revision), recorder)
+                await until(lambda recorder=recorder: recorder.error)
+                self.assertEqual(recorder.events, [])
 
-class TlsTests(EtcdTestCase):
-    def setUp(self) -> None:
-        if (program := locate("etcd")) is None:
-            super().setUp()  # which skips the test
-        directory = Path(self.mktemp()).absolute()
-        authority = Authority.create(directory)
-        self.files = (
-            authority.path,
-            *(authority.issue("node", "127.0.0.1").with_suffix(it) for it in (".pem", ".key")),
-        )
-        port, peer = free_ports(2)
-        self.url = f"https://127.0.0.1:{port}"
-        options = {
-            "data-dir": directory / "data",
-            "listen-client-urls": self.url,
-            "advertise-client-urls": self.url,
-            "listen-peer-urls": f"http://127.0.0.1:{peer}",
-            "client-cert-auth": "true",
-            "trusted-ca-file": self.files[0],
-            "cert-file": self.files[1],
-            "key-file": self.files[2],
-        }
-        words = [f"--{name}={value}" for name, value in options.items()]
-        server = Server([str(program), *words], directory / "log", port)
-        server.start()
-        self.addCleanup(server.kill)
+    @slow
+    async def test_quiet_watch(self):
+        """Progress follows the changes of other keys, so that the watch outlives a compaction."""
+        engine, recorder = await self.start_engine(), EventRecorder()
+        engine.watch(Watch(prefix=b"kquiet", progress=0.5), recorder)
+        await until(lambda: recorder.begun > 0)
+        (done,) = await write(engine, Put(b"kother", b""))
+        await until(lambda: recorder.marks and recorder.marks[-1] >= done.revision)
 
-    async def test_certificates(self) -> None:
-        """Engine, client and `uring copy` show the certificate that etcd requires."""
-        ca, cert, key = self.files
-        address = f"{self.url.replace('https', 'etcds')}?ca={ca}&cert={cert}&key={key}"
-        engine = make_engine(address)
-        self.addCleanup(engine.stop)
-        engine.start()
-        await until(engine.is_current)
-        await write(engine, Put(b"ka", b"x"))
-        async with Client(address) as client, client.lock("jobs", witness=True) as lock:
-            self.assertEqual(await client.get("a"), "x")
-            self.assertTrue(lock.is_held)
-        words = [sys.executable, "-m", "uring", "copy", address, address, "a"]
-        done = await getProcessOutputAndValue(words[0], words[1:], env=os.environ)
-        self.assertEqual(done[2], 0, done)
+    async def test_large_messages(self):
+        """Requests and events can be larger than frames and windows, also for a slow client."""
+        engine, recorder = await self.start_engine(), EventRecorder(full=True)
+        done = await write(engine, *(Put(b"ka", bytes([n]) * 1_000_000) for n in range(6)))
+        subscription = engine.watch(Watch(prefix=b"ka", start=done[0].revision), recorder)
+        await until(lambda: recorder.events)
+        await write(engine, Put(b"ka", b"last"))
+        await turn(0.05)
+        self.assertEqual(len(recorder.events), 6)
+        recorder.full = False
+        subscription.resume()
+        await until(lambda: len(recorder.events) == 7)
+        for size in (1_600_000, 2_200_000):  # beyond the limits of etcd, and of its gRPC
+            writing = Deferred.fromCoroutine(write(engine, Put(b"ka", bytes(size))))
+            await self.assertFailure(writing, TooLarge)
+
+    async def test_lease_of_another_program(self):
+        """It can be neither read, renewed nor revoked."""
+        engine = await self.start_engine()
+        lease = (await engine.channel.call(methods.GRANT, m.LeaseGrantRequest(60))).ID
+        put = m.PutRequest(engine.address.prefix + b"other/kv/a", b"", lease)
+        await engine.channel.call(methods.TXN, m.TxnRequest((), (m.RequestOp(request_put=put),)))
+        ((found, _),) = await read(engine, GetLease(lease))
+        results = await write(engine, KeepAlive(lease), Revoke(lease))
+        self.assertEqual([each.ttl_ms for each in (found, *results)], [0, 0, 0])
+        self.assertTrue((await engine.channel.call(methods.RANGE, m.RangeRequest(put.key))).kvs)
+
+    @slow
+    async def test_last_second(self):
+        """A lease exists until its end, and its ID is exact in JavaScript."""
+        engine = await self.start_engine()
+        (lease,) = await write(engine, Grant(2000))
+        self.assertLess(lease.id, 2**53)
+        request = m.LeaseTimeToLiveRequest(lease.id)
+        while (await engine.channel.call(methods.TIME_TO_LIVE, request)).TTL > 0:
+            await turn(0.02)
+        self.assertTrue((await read(engine, GetLease(lease.id)))[0][0].alive)
+
+    async def test_leases_of_markers(self):
+        """They are not listed."""
+        engine = await self.start_engine()
+        await write(engine, Once("a", Put(b"ka", b"")))
+        (found,) = await read(engine, GetLeases(0x7572 << 48, 10))
+        self.assertEqual([it for it in found.items if it.lease.id >> 48 == 0x7572], [])
+
+    async def test_refusal_in_a_batch(self):
+        """The refusal of one change does not concern those that were sent with it."""
+        engine, answers = await self.start_engine(), Deferred()
+        changes = [Once("same", Put(b"ka", b"")), Once("same", Put(b"kb", b""))]
+        engine.submit([*changes, Once("other", Put(b"kc", b""))], answers.callback)
+        kinds = [type(each).__name__ for each in await answers]
+        self.assertEqual(kinds, ["PutResult", "IdempotencyKeyReused", "PutResult"])
 
 
 class MemberFailureTests(EtcdTestCase):
@@ -220,12 +288,12 @@ class MemberFailureTests(EtcdTestCase):
         written = []
         for number in range(40):
             if number == 20:
-                used = engine.transport.endpoint
+                used = engine.channel.endpoint
                 next(each for each in self.servers if each.endpoint == used).kill()
             try:
                 await write(engine, Put(b"k%02d" % number, b"x"))
                 written.append(b"k%02d" % number)
-            except OutcomeUnknown:
+            except (OutcomeUnknown, Unavailable):
                 pass
         (found,) = await read(engine, Range(b"k", b"l"))
         self.assertLessEqual({*written}, {item.name for item in found.items})

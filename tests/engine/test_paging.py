@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from uring.client.blocking import run
-from uring.etcd_engine.paging import FIRST_KEYS, PAGE_BYTES, PAGE_KEYS, read_all
+from uring.etcd_engine.paging import FIRST_KEYS, PAGE_BYTES, PAGE_KEYS, read
 from uring.keyspace.commands import Range, RangeResult
 from uring.keyspace.records import KeyValue, make_record
 
@@ -23,7 +23,8 @@ class PagingTests(SynchronousTestCase):
             more = len(found) > part.limit
             return RangeResult(1, tuple(found[: part.limit]), 0, more)
 
-        self.assertEqual(run(read_all(Range(b"k", b"l"), read_part)), (1, items))
+        found = run(read(Range(b"k", b"l", size=1 << 62), read_part))
+        self.assertEqual((found.revision, found.items), (1, items))
         return counts
 
     def test_counts(self) -> None:

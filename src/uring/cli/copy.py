@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+import sys
 import time
-from collections.abc import Iterator
-from http import HTTPStatus
-from typing import Any, BinaryIO
+from collections.abc import Callable, Iterator
 
 import click
 from attrs import define, field
 
 from uring.cli import exit_codes
 from uring.cli.etcd_client import PAGE_KEYS, EtcdClient
+from uring.cli.progress import progress_bar
 from uring.cli.run import Settings, Stop, errors_as_exits, show
-from uring.errors import UringError
-from uring.recipes.running_keys import is_worker_key
+from uring.errors import BadRequest, Forbidden
+from uring.etcd_engine.address import Login
+from uring.etcd_protocol.messages import KeyValue
+from uring.inputs.files import InputError, read_secret
+from uring.recipes.running_keys import is_keeper_key, is_worker_key
 
 FOLLOW_SECONDS = 1.0
 RAISE_SECONDS = 10.0
@@ -35,7 +38,7 @@ class Copy:
     _target: bytes
     _prefix: bytes = b""
     """The part of that beginning that clients see."""
-    _known: dict[bytes, str] = field(factory=dict, init=False)
+    _known: dict[bytes, int] = field(factory=dict, init=False)
     """The keys that were copied, with the revisions of their last changes."""
     changed: int = field(default=0, init=False)
     leased: int = field(default=0, init=False)
@@ -44,41 +47,47 @@ class Copy:
     refused: dict[bytes, str] = field(factory=dict, init=False)
     """The keys that the target cannot store, with the reasons."""
 
-    def run(self) -> None:
-        present: dict[bytes, str] = {}
+    def run(self, advance: Callable[[int], object] = lambda keys: None) -> None:
+        """Copy what has changed; ``advance`` gets the number of keys in each page."""
+        present: dict[bytes, int] = {}
         self.leased = self.owners = 0
         for page in self._reader.pages(self._source):
-            lasting = [each for each in page if "lease" not in each]
-            items = [each for each in lasting if not is_worker_key(self._prefix + each["key"])]
+            lasting = [each for each in page if not each.lease]
+            items = [each for each in lasting if not _assigns_work(self._prefix + each.key)]
             self.leased += len(page) - len(lasting)
             self.owners += len(lasting) - len(items)
-            present |= {each["key"]: each["mod_revision"] for each in items}
-            changed = [
-                each for each in items if self._known.get(each["key"]) != each["mod_revision"]
-            ]
+            present |= {each.key: each.mod_revision for each in items}
+            changed = [each for each in items if self._known.get(each.key) != each.mod_revision]
             for batch in _batches(changed):
                 # If this pass is interrupted, the next one must copy or delete these keys.
-                self._known |= dict.fromkeys((each["key"] for each in batch), "")
+                self._known |= dict.fromkeys((each.key for each in batch), 0)
                 self._store(batch)
+            advance(len(page))
         gone = sorted(self._known.keys() - present.keys())
+        for start in range(0, len(gone), PAGE_KEYS):
+            self._delete(gone[start : start + PAGE_KEYS])
         for key in gone:
             self.refused.pop(self._prefix + key, None)
-        for start in range(0, len(gone), PAGE_KEYS):
-            keys = ({"key": key} for key in gone[start : start + PAGE_KEYS])
-            self._writer.change("request_delete_range", self._target, keys)
         self.changed += len(gone)
         self._known = present
 
-    def _store(self, batch: list[Any]) -> None:
+    def _delete(self, keys: list[bytes]) -> None:
+        try:
+            self._writer.delete(self._target, keys)
+        except BadRequest:  # etcd may have a lower limit for the operations of a transaction
+            if len(keys) > 1:
+                for key in keys:
+                    self._delete([key])
+            elif self._prefix + keys[0] not in self.refused:  # the key itself may be too long
+                raise
+
+    def _store(self, batch: list[KeyValue]) -> None:
         """Store keys, and note those that exceed a limit of the target."""
         try:
-            puts = ({"key": each["key"], "value": each["value"]} for each in batch)
-            self._writer.change("request_put", self._target, puts)
-        except UringError as error:
-            if error.status not in (HTTPStatus.BAD_REQUEST, HTTPStatus.REQUEST_ENTITY_TOO_LARGE):
-                raise
+            self._writer.put(self._target, batch)
+        except BadRequest as error:
             if len(batch) == 1:
-                key = self._prefix + batch[0]["key"]
+                key = self._prefix + batch[0].key
                 self.refused[key] = str(error)
             else:
                 for each in batch:
@@ -86,14 +95,18 @@ class Copy:
         else:
             self.changed += len(batch)
             for each in batch:
-                self.refused.pop(self._prefix + each["key"], None)
+                self.refused.pop(self._prefix + each.key, None)
 
 
-def _batches(items: list[Any]) -> Iterator[list[Any]]:
+def _assigns_work(key: bytes) -> bool:
+    return is_worker_key(key) or is_keeper_key(key)
+
+
+def _batches(items: list[KeyValue]) -> Iterator[list[KeyValue]]:
     """Yield the keys of a page in parts that fit into a request."""
-    batch, size = list[Any](), 0
+    batch, size = list[KeyValue](), 0
     for item in items:
-        added = len(item["key"]) + len(item.setdefault("value", ""))
+        added = len(item.key) + len(item.value)
         if batch and size + added > PUT_BYTES_MAX:
             yield batch
             batch, size = [], 0
@@ -101,6 +114,19 @@ def _batches(items: list[Any]) -> Iterator[list[Any]]:
         size += added
     if batch:
         yield batch
+
+
+def _login(file: str | None, option: str) -> Login | None:
+    if file is None:
+        return None
+    try:
+        text = sys.stdin.read() if file == "-" else read_secret(file, option)
+    except InputError as problem:
+        raise Stop(exit_codes.BAD_USE, str(problem)) from None
+    name, _, password = text.strip().partition(":")
+    if not password:
+        raise Stop(exit_codes.BAD_USE, f"the file of {option} must contain NAME:PASSWORD")
+    return Login(name, password)
 
 
 def _copies(reader: EtcdClient, writer: EtcdClient, prefix: bytes) -> list[Copy]:
@@ -116,7 +142,7 @@ def _require_data_of_uring(reader: EtcdClient) -> None:
         return
     try:
         has_others = reader.has_keys(b"") and not reader.has_keys(reader.keys.removesuffix(b"kv/"))
-    except UringError:  # this user may read only the prefix
+    except Forbidden:  # this user may read only the prefix
         return
     if has_others:
         raise Stop(
@@ -132,8 +158,8 @@ def _require_data_of_uring(reader: EtcdClient) -> None:
 @click.argument("target", metavar="TO")
 @click.argument("prefix", default="")
 @click.option("--follow", is_flag=True, help="Copy changes, too, until Ctrl-C.")
-@click.option("--from-login", type=click.File("rb"), help="File with NAME:PASSWORD for FROM.")
-@click.option("--to-login", type=click.File("rb"), help="File with NAME:PASSWORD for TO.")
+@click.option("--from-login", metavar="FILE", help="File with NAME:PASSWORD for FROM.")
+@click.option("--to-login", metavar="FILE", help="File with NAME:PASSWORD for TO.")
 @click.pass_obj
 def copy(
     settings: Settings,
@@ -141,8 +167,8 @@ def copy(
     target: str,
     prefix: str,
     follow: bool,
-    from_login: BinaryIO | None,
-    to_login: BinaryIO | None,
+    from_login: str | None,
+    to_login: str | None,
 ) -> None:
     """Copy the keys that begin with PREFIX, or all keys, between etcd and uring.
 
@@ -159,13 +185,14 @@ def copy(
     not possible, the command says so.
     """
     with errors_as_exits():
-        reader = EtcdClient(settings, source, from_login)
-        writer = EtcdClient(settings, target, to_login)
+        reader = EtcdClient(settings, source, _login(from_login, "--from-login"))
+        writer = EtcdClient(settings, target, _login(to_login, "--to-login"))
         _require_data_of_uring(reader)
         copies = _copies(reader, writer, prefix.encode())
         try:
-            for each in copies:
-                each.run()
+            with progress_bar("copying", None, "keys") as advance:
+                for each in copies:
+                    each.run(advance)
             if follow:
                 click.echo(
                     "all keys are copied; press Ctrl-C when nothing changes them now", err=True

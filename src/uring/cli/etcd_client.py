@@ -1,4 +1,4 @@
-"""A client of etcd's JSON API, which both etcd and uring serve, for ``uring copy``.
+"""A blocking client of etcd's API, which both etcd and uring serve, for ``uring copy``.
 
 Where etcd stores the data of uring, all keys have a prefix.  Rings are separate from the keys of
 clients, both there and at the port of a node, so each address stands for two beginnings of keys.
@@ -7,22 +7,24 @@ clients, both there and at the port of a node, so each address stands for two be
 from __future__ import annotations
 
 import time
-from base64 import b64decode, b64encode
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from typing import Any, BinaryIO
 
-import msgspec
+from attrs import evolve
+from msgspec.structs import replace
 
 from uring.cli import exit_codes
 from uring.cli.run import Settings, Stop
-from uring.client import blocking
-from uring.client.blocking import BlockingTransport
-from uring.client.endpoints import SECURE, endpoint
-from uring.client.errors import parsing
-from uring.client.transport import Limits, Request
+from uring.client.endpoints import SECURE
+from uring.client.runtime import threaded
 from uring.errors import Unauthorized, UringError
-from uring.etcd_engine.address import SCHEMES, EtcdAddress, parse
+from uring.etcd_engine.address import SCHEMES, EtcdAddress, Login, parse
+from uring.etcd_engine.grpc import methods
+from uring.etcd_engine.grpc.channel import Channel
+from uring.etcd_engine.grpc.errors import LoginFailed, Refusal
+from uring.etcd_engine.grpc.methods import Method, R
+from uring.etcd_protocol import messages as m
+from uring.etcd_protocol.encoding import Message
 
 PAGE_KEYS = 100
 """The number of keys that are read together, fewer than the operations of a transaction."""
@@ -36,69 +38,64 @@ class EtcdClient:
     revision = 0
     """That of the last response."""
 
-    def __init__(self, settings: Settings, address: str, login: BinaryIO | None) -> None:
+    def __init__(self, settings: Settings, address: str, login: Login | None) -> None:
         self.is_engine = address.startswith(tuple(SCHEMES))
-        limits = Limits(settings.timeout, None, retry=True, wait_for_ready=False)
+        self._attempt_seconds = settings.timeout / 2
+        runtime = threaded.ThreadedRuntime(lambda each: each)
         try:
             found = parse(address) if self.is_engine else _parse_plain(address)
-            self._transport = BlockingTransport(
-                list(found.endpoints), limits, found.ca or settings.ca, None, found.certificate
-            )
+            found = found.with_defaults(settings.ca, settings.certificate)
+            found = evolve(found, login=login or found.login)
+            network = runtime.network(None)
+            self._channel = Channel(found, runtime, network, settings.timeout, wait_for_ready=False)
         except ValueError as problem:
             raise Stop(exit_codes.BAD_USE, str(problem)) from None
         if self.is_engine:
             self.keys, self.rings = found.prefix + b"kv/", found.prefix + b"system/ring/"
-        self._headers: dict[str, str] = {}
-        self._login = None if login is None else login.read().decode().strip()
-        self._log_in()
 
-    def _log_in(self) -> None:
-        if self._login is not None:
-            name, _, password = self._login.partition(":")
-            self._headers = {}
-            found = self._send("auth/authenticate", name=name, password=password)
-            self._headers = {"Authorization": found["token"]}
-
-    def call(self, path: str, **fields: Any) -> Any:
+    def call(self, method: Method[R], request: Message) -> R:
         """Return the response to a request that may be repeated.  Raises UringError."""
+        calling = self._channel.call(
+            method, request, repeatable=True, attempt_seconds=self._attempt_seconds
+        )
         try:
-            return self._send(path, **fields)
-        except Unauthorized:
-            if self._login is None:
-                raise
-        self._log_in()  # etcd forgets a token that was not used for five minutes
-        return self._send(path, **fields)
-
-    def _send(self, path: str, **fields: Any) -> Any:
-        body = msgspec.json.encode(fields)
-        # etcd answers unknown paths with a plain 404, which other members would do as well.
-        request = Request("POST", f"/v3/{path}", body, self._headers, repeatable=True, accepts=404)
-        answer = blocking.run(self._transport.ask(request)).expect(200)
-        with parsing(answer.data, "a response of etcd's API"):
-            self.revision = int(answer.data["header"].get("revision", 0))
-        return answer.data
+            response = threaded.run(calling)
+        except Refusal as refusal:
+            raise refusal.to_error() from None
+        except LoginFailed as error:
+            raise Unauthorized(str(error)) from None
+        self.revision = response.header.revision if response.header else 0
+        return response
 
     def has_keys(self, prefix: bytes) -> bool:
-        key, end = _encode(prefix or b"\0"), _encode(_after(prefix))
-        return "kvs" in self.call("kv/range", key=key, range_end=end, limit=1, keys_only=True)
+        request = m.RangeRequest(prefix or b"\0", _after(prefix), limit=1, keys_only=True)
+        return bool(self.call(methods.RANGE, request).kvs)
 
-    def pages(self, prefix: bytes) -> Iterator[list[Any]]:
-        """Yield the keys with a prefix, which is cut off."""
+    def pages(self, prefix: bytes) -> Iterator[list[m.KeyValue]]:
+        """Yield the keys with a prefix, which is cut off.
+
+        The pages are of the present revision each: etcd may compact an earlier one at any time.
+        """
         key, end = prefix or b"\0", _after(prefix)
         while True:
-            page = self.call("kv/range", key=_encode(key), range_end=_encode(end), limit=PAGE_KEYS)
-            found = page.get("kvs", [])
-            key = b64decode(found[-1]["key"]) + b"\0" if found else b""
-            for each in found:
-                each["key"] = b64decode(each["key"])[len(prefix) :]
-            yield found
-            if not page.get("more"):
+            page = self.call(methods.RANGE, m.RangeRequest(key, end, PAGE_KEYS))
+            yield [replace(each, key=each.key[len(prefix) :]) for each in page.kvs]
+            if not page.more:
                 return
+            key = page.kvs[-1].key + b"\0"
 
-    def change(self, kind: str, prefix: bytes, items: Iterable[dict[str, Any]]) -> None:
-        """Store or delete keys in one transaction."""
-        ops = [{kind: {**each, "key": _encode(prefix + each["key"])}} for each in items]
-        self.call("kv/txn", success=ops)
+    def put(self, prefix: bytes, items: Iterable[m.KeyValue]) -> None:
+        """Store keys in one transaction."""
+        puts = (m.PutRequest(prefix + each.key, each.value) for each in items)
+        self._transact(m.RequestOp(request_put=each) for each in puts)
+
+    def delete(self, prefix: bytes, keys: Iterable[bytes]) -> None:
+        """Delete keys in one transaction."""
+        deletes = (m.DeleteRangeRequest(prefix + key) for key in keys)
+        self._transact(m.RequestOp(request_delete_range=each) for each in deletes)
+
+    def _transact(self, ops: Iterable[m.RequestOp]) -> None:
+        self.call(methods.TXN, m.TxnRequest(success=tuple(ops)))
 
     def raise_revision(self, other: EtcdClient, seconds: float) -> str:
         """Let the revision reach that of ``other``; return why it has not, or nothing.
@@ -108,17 +105,17 @@ class EtcdClient:
         programs that use etcd without uring, which would see the key that is changed.
         """
         try:
-            self.call("maintenance/raise-revision", revision=other.revision)
+            self.call(methods.RAISE_REVISION, m.RaiseRevisionRequest(other.revision))
             return ""
         except UringError as error:
             reason = f"the role admin and nodes of uring are needed to raise it ({error})"
         with suppress(UringError):  # the last known revision is good enough for a warning
-            self.call("kv/txn")
+            self._transact(())
         if self.revision < other.revision and (self.is_engine or other.is_engine):
-            key, deadline = _encode(self.keys + MARKER), time.monotonic() + seconds
+            deadline = time.monotonic() + seconds
             while self.revision < other.revision and time.monotonic() < deadline:
-                self.call("kv/put", key=key)
-            self.call("kv/deleterange", key=key)
+                self.put(self.keys, [m.KeyValue(MARKER)])
+            self.delete(self.keys, [MARKER])
             reason = "--follow raises it for as long as it runs"
         if self.revision >= other.revision:
             return ""
@@ -126,17 +123,18 @@ class EtcdClient:
 
 
 def _parse_plain(address: str) -> EtcdAddress:
-    """Return an address for etcd's clients, which may have the query of ``etcds://``."""
-    place, _, query = address.partition("?")
-    endpoints = tuple(map(endpoint, place.split(",")))
-    if query and not all(each.startswith(SECURE) for each in endpoints):
-        raise ValueError(f"{query!r}: the files for TLS need an address with https://")
-    files = parse(f"etcds://{endpoints[0].removeprefix(SECURE)}?{query}")
-    return EtcdAddress(endpoints, b"", files.ca, files.certificate)
-
-
-def _encode(data: bytes) -> str:
-    return b64encode(data).decode()
+    """Return an address for etcd's clients, which may have the login and files of ``etcds://``."""
+    place, mark, query = address.partition("?")
+    parts = place.split(",")
+    if len({each.startswith(SECURE) for each in parts}) > 1:
+        raise ValueError("either all endpoints of an address begin with https://, or none")
+    hosts = ",".join(
+        each.removeprefix(SECURE).removeprefix("http://").rstrip("/") for each in parts
+    )
+    if "/" in hosts:
+        raise ValueError("only etcd:// and etcds:// have a path; name other keys with PREFIX")
+    scheme = "etcds://" if place.startswith(SECURE) else "etcd://"
+    return evolve(parse(f"{scheme}{hosts}{mark}{query}"), prefix=b"")
 
 
 def _after(prefix: bytes) -> bytes:

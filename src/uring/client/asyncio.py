@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import uring.client
-from uring.client.base import BaseClient, etcd_process
+from uring.client.base import BaseClient
 from uring.client.configuration import configure
 from uring.client.runtime.asyncio import AsyncioRuntime
 
@@ -133,5 +133,4 @@ class Client(BaseClient):
             cert,
             key,
         )
-        runtime = AsyncioRuntime()
-        super().__init__(runtime, given, etcd_process(runtime, given))
+        super().__init__(AsyncioRuntime(), given)

@@ -10,10 +10,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, BinaryIO, Literal
 
 from uring.client.arguments import TTL_SECONDS, check_number, check_text
-from uring.client.configuration import Configuration
-from uring.client.core import CoreClient, Etcd
+from uring.client.core import CoreClient
 from uring.client.recipes import process_name
-from uring.client.runtime.base import Runtime
 from uring.client.values import Value
 
 if TYPE_CHECKING:
@@ -193,12 +191,3 @@ class BaseClient(CoreClient):
 
         worker = Worker(name or "", weight, zone, value, ttl, silent_for, on_stuck, balance)
         return Partitions(self, partitions, count, worker, grace, keep_on)
-
-
-def etcd_process(runtime: Runtime, configuration: Configuration) -> Etcd | None:
-    """Return what serves a client without Twisted if its data is in etcd."""
-    if configuration.etcd is None:
-        return None
-    from uring.client.etcd_process import EtcdProcess
-
-    return EtcdProcess(runtime, configuration.etcd, configuration.ca)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from importlib import import_module
 from typing import Any
 
 from uring.client.base import BaseClient
@@ -67,9 +66,4 @@ class Client(BaseClient):
 
             reactor = default_reactor
         self.reactor = reactor
-        etcd = None
-        if given.etcd is not None:
-            # The package builds on this one, so it cannot be imported at the top.
-            package = import_module("uring.etcd_engine.embedded")
-            etcd = package.EmbeddedApi(given.etcd, self.reactor, given.ca)
-        super().__init__(TwistedRuntime(self.reactor, http), given, etcd)
+        super().__init__(TwistedRuntime(self.reactor, http), given)

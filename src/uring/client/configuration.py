@@ -22,7 +22,7 @@ _TIMEOUT_SECONDS_MIN = 0.001
 class Configuration(NamedTuple):
     endpoints: tuple[str, ...]
     etcd: str | None
-    """The address of an etcd cluster; the endpoints are then only names for the embedded API."""
+    """The address of an etcd cluster; the endpoints are then not used."""
     timeout: float
     limits: Limits
     ca: str | None

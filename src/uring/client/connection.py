@@ -8,8 +8,9 @@ from typing import Any
 
 from uring.client.commands import Command
 from uring.client.feeds import Feed
-from uring.client.framing import WebSocket
+from uring.client.framing import new_websocket
 from uring.client.json_text import decode, encode
+from uring.client.network import Network
 from uring.client.runtime.base import Cancellable, Future, Runtime, resolve
 from uring.client.transport import Answer
 
@@ -21,9 +22,13 @@ class Connection:
     """Matches replies with calls, and other messages with feeds, by their ``rid``."""
 
     def __init__(
-        self, runtime: Runtime, endpoint: str, on_close: Callable[[Connection], None]
+        self,
+        runtime: Runtime,
+        network: Network,
+        endpoint: str,
+        on_close: Callable[[Connection], None],
     ) -> None:
-        self.socket = WebSocket(runtime, self.received, self.lost)
+        self.socket = new_websocket(runtime, network, self.received, self.lost)
         self.endpoint = endpoint
         self.closes_when_idle = False
         self._runtime, self._on_close = runtime, on_close

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from typing import TYPE_CHECKING, Any, Protocol, Self, TypeVar
 from weakref import WeakKeyDictionary
 
@@ -12,28 +12,11 @@ from uring.client.runtime.base import Runtime
 from uring.client.shared_transport import SharedTransport
 
 if TYPE_CHECKING:
+    from uring.client.etcd import EtcdNetwork
     from uring.client.websocket import WebSocketSession
     from uring.client.witness import Witness
 
 T = TypeVar("T")
-
-
-class Etcd(Protocol):
-    """Serves the API of a node to one client whose data is in etcd."""
-
-    def socket_path(self) -> str:
-        """Return the path of the Unix socket at which it serves."""
-
-    async def until_started(self) -> None:
-        """Return when the API answers, or has failed to start."""
-
-    def make_witness(self, runtime: Runtime) -> Witness:
-        """Return a witness that talks to etcd."""
-
-    def start_keepers(self) -> None:
-        """Take part in assigning partitions, as no node does it."""
-
-    async def stop(self) -> None: ...
 
 
 class Worker(Protocol):
@@ -71,8 +54,13 @@ class CoreClient(RestClient):
     timeout: float = TIMEOUT_SECONDS
     """The seconds that a call may take."""
 
-    def __init__(self, runtime: Runtime, configuration: Configuration, etcd: Etcd | None) -> None:
-        self._runtime, self._configuration, self._etcd = runtime, configuration, etcd
+    def __init__(self, runtime: Runtime, configuration: Configuration) -> None:
+        self._runtime, self._configuration = runtime, configuration
+        self._open_etcd: Callable[[], Any] | None = None
+        if configuration.etcd is not None:
+            from uring.client.etcd import load_engine
+
+            self._open_etcd = load_engine(runtime, configuration)
         self._limits = configuration.limits
         self.timeout, self._token = configuration.timeout, configuration.token
         self._uses_witness = True
@@ -86,11 +74,12 @@ class CoreClient(RestClient):
     def _new_state(self, loop: Hashable) -> LoopState:
         runtime, given = self._runtime, self._configuration
         self._forget_ended_loops()
-        socket_path = self._etcd.socket_path if self._etcd else None
-        network = runtime.network(given.ca, socket_path, given.certificate)
-        transport = SharedTransport(given.endpoints, given.limits, given.token, runtime, network)
-        if self._etcd is not None:
-            transport.until_started = self._etcd.until_started
+        if self._open_etcd is None:
+            endpoints, network = given.endpoints, runtime.network(given.ca, given.certificate)
+        else:
+            network = self._open_etcd()
+            endpoints = (network.endpoint,)
+        transport = SharedTransport(endpoints, given.limits, given.token, runtime, network)
         return self._states.setdefault(loop, LoopState(transport, runtime))
 
     def _forget_ended_loops(self) -> None:
@@ -101,6 +90,11 @@ class CoreClient(RestClient):
     @property
     def _transport(self) -> SharedTransport:  # type: ignore[override]
         return self._state.transport
+
+    @property
+    def _etcd(self) -> EtcdNetwork | None:
+        """The way to the engine in this loop, if the data is in etcd."""
+        return self._open_etcd and self._transport.network  # type: ignore[return-value]
 
     def _lease_calls(self, ttl: float) -> RestClient:
         """Return calls that can be repeated before a lease of this TTL ends."""
@@ -122,7 +116,7 @@ class CoreClient(RestClient):
             return None
         state, given = self._state, self._configuration
         if state.witness is None and self._etcd is not None:
-            state.witness = self._etcd.make_witness(self._runtime)
+            state.witness = self._etcd.witness
         elif state.witness is None and self._runtime.has_processes:
             from uring.client.witness import Witness
 
@@ -175,8 +169,6 @@ class CoreClient(RestClient):
             await state.witness.close()
         self._states.pop(self._runtime.current_loop(), None)  # the client can be used again
         self._forget_ended_loops()
-        if self._etcd is not None and not any(map(bool, list(self._states))):
-            await self._etcd.stop()
 
     def move_on(self) -> None:
         """Ask the next endpoint from now on."""

@@ -227,3 +227,13 @@ class WebSocket:
         if not self._in_handshake:
             self.on_close(self._reason or str(error or "") or "it was closed")
         self._changed.notify()
+
+
+def new_websocket(
+    runtime: Runtime,
+    network: Network,
+    on_text: Callable[[bytes], None],
+    on_close: Callable[[str], None],
+) -> WebSocket:
+    """Return a WebSocket that is not open yet, or what takes its place in this network."""
+    return (network.websocket or WebSocket)(runtime, on_text, on_close)

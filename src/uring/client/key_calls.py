@@ -176,8 +176,8 @@ class KeyCalls:
     ) -> TxnResult:
         """Run ``then`` if every comparison holds, else ``otherwise``: see :func:`compare`.
 
-        A transaction is ``repeatable`` if it does no harm when it is carried out twice.  Only data
-        in etcd needs this: our own nodes carry out each one once.
+        A transaction is ``repeatable`` if it does no harm when it is carried out twice.  This
+        matters only if the data is in etcd, which has no room for a marker beside large ones.
         """
         from uring.client.keyspace import TxnResult, parse_item
 
@@ -230,13 +230,12 @@ class KeyCalls:
     async def _write(self, name: str, fields: dict[str, Any], repeatable: bool = False) -> Answer:
         """Run a command that changes keys."""
         transport = self._transport
-        if self._limits.retry and transport.has_idempotency_keys:
+        if self._limits.retry:
             fields["idempotency_key"] = transport.idempotency_key()
             answer = await self._run(Command(name, fields, True))
             if answer.code != NotSupported.status:
                 return answer
-            transport.has_idempotency_keys = False  # the data is in etcd
-            del fields["idempotency_key"]
+            del fields["idempotency_key"]  # etcd has no room for its marker
         return await self._run(Command(name, fields, repeatable))
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
     from uring.client.transport import Answer, Request
@@ -59,6 +59,8 @@ class Network(ABC):
 
     has_streams = True
     """False if a test has replaced the HTTP client, so that calls must not open connections."""
+    websocket: Callable[..., Any] | None = None
+    """Makes what takes the place of a WebSocket, if the client has an engine of its own."""
     _http: Http | None = None
 
     @abstractmethod

@@ -67,15 +67,7 @@ class AddressRotation:
     def __getattr__(self, name: str) -> Any:
         return getattr(self._reactor, name)
 
-    unix_socket: str | None = None
-    """All connections lead to this socket, whatever their addresses are."""
-
     nameResolver = property(lambda self: self)
-
-    def connectTCP(self, host: str, port: int, factory: Any, *args: Any, **options: Any) -> Any:
-        if self.unix_socket is not None:
-            return self._reactor.connectUNIX(self.unix_socket, factory)
-        return self._reactor.connectTCP(host, port, factory, *args, **options)
 
     def resolveHostName(self, resolutionReceiver: Any, *args: Any, **options: Any) -> Any:
         addresses: list[Any] = []

@@ -175,7 +175,7 @@ class SharedTransport(Transport):
         return lane.connection
 
     async def _open(self, lane: _Lane, endpoint: str) -> None:
-        connection = Connection(self._runtime, endpoint, self._connections.discard)
+        connection = Connection(self._runtime, self.network, endpoint, self._connections.discard)
         headers = {**self._authorization, "Sec-WebSocket-Protocol": SUBPROTOCOL}
         try:
             await connection.socket.open(self.network, endpoint, headers, self.attempt_seconds)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import socket
 from abc import abstractmethod
-from collections.abc import Callable
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
@@ -26,11 +25,10 @@ class SocketNetwork(Network):
         self,
         runtime: Runtime,
         ca: str | None,
-        unix_socket: Callable[[], str] | None,
         certificate: tuple[str, str] | None = None,
     ) -> None:
         self._certificate = certificate
-        self._runtime, self._ca, self._unix_socket = runtime, ca, unix_socket
+        self._runtime, self._ca = runtime, ca
         self._first = 0
         """The address of each name to begin with."""
 
@@ -91,8 +89,7 @@ class SocketNetwork(Network):
                 sockets.append(sock)
                 opened.set_result(sock)
 
-        path = self._unix_socket and self._unix_socket()
-        self._runtime.start_thread(partial(self._open, endpoint, path, timeout), ended)
+        self._runtime.start_thread(partial(self._open, endpoint, timeout), ended)
         try:
             sock = await opened
         except BaseException:
@@ -102,10 +99,8 @@ class SocketNetwork(Network):
         context = self._context if endpoint.startswith(SECURE) else None
         return await self._attach(sock, context, host_and_port(endpoint)[0], receiver)
 
-    def _open(self, endpoint: str, path: str | None, timeout: float) -> socket.socket:
+    def _open(self, endpoint: str, timeout: float) -> socket.socket:
         """Return a connected socket.  Raises OSError."""
-        if path is not None:
-            return _connected(socket.AF_UNIX, path, timeout)
         host, port = host_and_port(endpoint)
         found = socket.getaddrinfo(host.encode(), port, type=socket.SOCK_STREAM)
         first = self._first % len(found)

@@ -118,8 +118,6 @@ class Transport(ABC):
 
     _seconds: Callable[[], float]
     """Reads a monotonic clock."""
-    until_started: Callable[[], Awaitable[None]] | None = None
-    """Waits for a server that the client starts itself, which does not count for the time-out."""
 
     def __init__(self, endpoints: Sequence[str], limits: Limits, token: str | None) -> None:
         self.endpoints = list(dict.fromkeys(map(addresses.endpoint, endpoints)))
@@ -128,8 +126,6 @@ class Transport(ABC):
         self._current = 0
         self.moves = 0
         """How often :meth:`move_on` was called."""
-        self.has_idempotency_keys = True
-        """Whether the nodes support them, as far as this client knows."""
         self._key_prefix, self._keys = "", 0
 
     @abstractmethod
@@ -192,8 +188,6 @@ class Transport(ABC):
     async def ask(self, request: Call, limits: Limits | None = None) -> Answer:
         """Return the answer, or raise UringError if no node could serve the request in time."""
         limits = limits or self.limits
-        if self.until_started is not None:
-            await self.until_started()
         began, left = self._seconds(), limits.timeout
         pause, is_in_doubt = PAUSE_SECONDS, False
         failures: dict[str, UringError] = {}

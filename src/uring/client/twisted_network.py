@@ -23,8 +23,7 @@ class _Stream(Protocol):
         self.dataReceived = receiver.data_received  # type: ignore[method-assign,assignment]
 
     def connectionMade(self) -> None:
-        if hasattr(self.transport.getPeer(), "port"):  # not a Unix socket
-            self.transport.setTcpNoDelay(True)
+        self.transport.setTcpNoDelay(True)
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         self._receiver.connection_lost(reason.value)
@@ -45,12 +44,11 @@ class TwistedNetwork(Network):
         reactor: Any,
         ca: str | None,
         http: Any,
-        unix_socket: str | None,
         certificate: tuple[str, str] | None = None,
     ) -> None:
         self._certificate = certificate
         self.has_streams = http is None
-        self._addresses = AddressRotation(reactor, unix_socket=unix_socket)
+        self._addresses = AddressRotation(reactor)
         self._reactor, self._ca, self._replacement = reactor, ca, http
 
     @cached_property

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from attrs import define, field
 
 from uring.client.errors import TlsFailed, Unreachable, none_reachable
-from uring.client.framing import NoWebSocket, WebSocket
+from uring.client.framing import NoWebSocket, new_websocket
 from uring.client.json_text import encode, json_or_text
 from uring.client.replies import Reply
 from uring.client.runtime.base import Condition, Future, Runtime, resolve
@@ -227,7 +227,9 @@ async def connect(runtime: Runtime, transport: SharedTransport, timeout: float) 
     session = WebSocketSession(
         runtime, send_text, lambda: socket.close(), timeout, lambda: socket.abort()
     )
-    socket = WebSocket(runtime, session.text_received, session.connection_lost)
+    socket = new_websocket(
+        runtime, transport.network, session.text_received, session.connection_lost
+    )
     try:
         await transport.open(socket, timeout)
     except TlsFailed:

@@ -75,8 +75,8 @@ class Witness:
     """Returns the endpoints, the best one first."""
     _ca: str | None
     _token: str | None
-    _is_etcd: bool = False
-    """Whether the endpoints are those of an etcd cluster."""
+    _etcd: dict[str, Any] | None = None
+    """If the endpoints are those of etcd: see :class:`uring.client.witness_etcd.EtcdLease`."""
     _certificate: tuple[str, str] | None = None
     """The files of the client's own certificate and its key."""
     _control: socket.socket | None = field(default=None, init=False)
@@ -104,7 +104,8 @@ class Witness:
             "endpoints": self._endpoints(),
             "headers": authorization(self._token),
             "ca": self._ca,
-            "is_etcd": self._is_etcd,
+            "is_etcd": self._etcd is not None,  # for the witness of version 0.2
+            "etcd": self._etcd,
             "certificate": self._certificate,
         }
         try:

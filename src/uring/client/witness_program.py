@@ -20,7 +20,7 @@ import socket
 import sys
 import time
 from contextlib import suppress
-from functools import cache
+from functools import cache, partial
 from threading import Thread
 
 TYPE_CHECKING = False  # importing ``typing`` would take longer than all other imports together
@@ -87,7 +87,7 @@ class LeaseWatcher(Thread):
         self.silent_for: float = order["silent_for"] or float("inf")
         self.kills_stuck: bool = order["on_stuck"] == "kill"
         self.endpoints: list[str] = order["endpoints"]
-        self._is_etcd: bool = order["is_etcd"]
+        self._etcd = _etcd_lease(self.lease, order["etcd"]) if order.get("etcd") else None
         self._headers = "".join(f"{name}: {value}\r\n" for name, value in order["headers"].items())
         self._pid: int = order["pid"]
         self._tls_files = order["ca"], order["certificate"]
@@ -213,34 +213,41 @@ class LeaseWatcher(Thread):
 
         If the node cannot serve, return 0 or its error, and ask the next node from then on.
         """
-        address = self.endpoints[0].removeprefix(_SECURE)
-        host, _, port = address.rpartition(":")
-        host = host.strip("[]")
-        path, body = f"/lease/{self.lease}", ""
-        if self._is_etcd:
-            path = "/v3/lease/" + ("revoke" if method == "DELETE" else "keepalive")
-            method, body = "POST", f'{{"ID":"{self.lease}"}}'
+        endpoint = self.endpoints[0]
+        address, connect = endpoint.removeprefix(_SECURE), partial(self._connect, endpoint)
         request = (
-            f"{method} {path} HTTP/1.1\r\nHost: {address}\r\n{self._headers}"
-            f"Content-Length: {len(body)}\r\nConnection: close\r\n\r\n{body}"
+            f"{method} /lease/{self.lease} HTTP/1.1\r\nHost: {address}\r\n{self._headers}"
+            "Content-Length: 0\r\nConnection: close\r\n\r\n"
         )
         try:
-            connection = socket.create_connection((host, int(port)), max(self.ttl / 6, 0.25))
-            if address != self.endpoints[0]:
-                connection = _tls_context(*self._tls_files).wrap_socket(
-                    connection, server_hostname=host
-                )
-            with connection:
-                connection.sendall(request.encode())
-                with connection.makefile("rb") as answer:
+            if self._etcd is not None:
+                status: int = self._etcd.ask(method, connect, address)
+            else:
+                with connect() as connection, connection.makefile("rb") as answer:
+                    connection.sendall(request.encode())
                     status = int(answer.readline(100).split()[1])
-                    if path.endswith("keepalive") and b'"TTL"' not in answer.read():
-                        status = 404  # etcd has answered that there is no such lease
         except (OSError, ValueError, IndexError):
             status = 0
         if status not in (200, 204, 404):
             self.endpoints = self.endpoints[1:] + self.endpoints[:1]  # two threads may do this
         return status
+
+    def _connect(self, endpoint: str) -> socket.socket:
+        host, _, port = endpoint.removeprefix(_SECURE).rpartition(":")
+        host = host.strip("[]")
+        connection = socket.create_connection((host, int(port)), max(self.ttl / 6, 0.25))
+        if not endpoint.startswith(_SECURE):
+            return connection
+        context = _tls_context(*self._tls_files)
+        context.set_alpn_protocols(["http/1.1" if self._etcd is None else "h2"])
+        return context.wrap_socket(connection, server_hostname=host)  # type: ignore[no-any-return]
+
+
+def _etcd_lease(lease: int, order: dict[str, Any]) -> Any:
+    _find_package()
+    from uring.client.witness_etcd import EtcdLease
+
+    return EtcdLease(lease, order)
 
 
 def _tls_context(ca: str | None, certificate: list[str] | None) -> Any:
@@ -250,13 +257,17 @@ def _tls_context(ca: str | None, certificate: list[str] | None) -> Any:
 
 @cache
 def _tls_contexts(ca: str | None, certificate: Any) -> Any:
-    # This program runs without the directories of installed packages.
-    packages = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-    if packages not in sys.path:
-        sys.path.append(packages)
+    _find_package()
     from uring.client.authorities import renewable_context
 
     return renewable_context(ca, certificate)
+
+
+def _find_package() -> None:
+    """This program runs without the directories of installed packages."""
+    packages = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+    if packages not in sys.path:
+        sys.path.append(packages)
 
 
 def serve(control: socket.socket) -> None:

@@ -8,6 +8,7 @@ from typing import Any, TypeAlias, TypeVar
 from twisted.logger import Logger
 
 from uring.errors import UringError
+from uring.keyspace.commands import OpResult, Refused
 
 T = TypeVar("T")
 
@@ -20,6 +21,16 @@ Check: TypeAlias = Callable[[Sequence[Any]], Sequence[UringError | None]]
 The engine calls it if the tokens change before a request is answered."""
 
 _log = Logger(namespace="uring.requests")
+
+
+class Forgotten(Refused, frozen=True):
+    """The answer to repeated puts whose previous values etcd has compacted in the meantime.
+
+    It is the error OutcomeUnknown, but for requests whose reply needs no more than ``result``.
+    """
+
+    result: OpResult
+    """As if the keys had not existed before."""
 
 
 def call_back(done: Callable[..., None], *answer: Any) -> None:

@@ -1,16 +1,37 @@
-"""The address of an etcd cluster: ``etcd://HOST:PORT,HOST:PORT/PREFIX``."""
+"""The address of an etcd cluster: ``etcd://NAME@HOST:PORT,HOST:PORT/PREFIX?password-file=FILE``."""
 
 from __future__ import annotations
 
+import os
+import re
 from urllib.parse import parse_qsl, unquote
 
-from attrs import frozen
+from attrs import evolve, field, frozen
 
 from uring.client.endpoints import SECURE, endpoint
+from uring.inputs.files import expand, read_secret
 
 SCHEMES = {"etcd://": "", "etcds://": SECURE}
 """The schemes, and what the endpoints begin with; the second one stands for TLS."""
 DEFAULT_PREFIX = "/uring/"
+_FILES = ("ca", "cert", "key", "password-file")
+_PASSWORD = re.compile(r"(?<=://)([^:@/?\[]*):(?:[^/?]*|(?![0-9]+[,/?]).*)@", re.DOTALL)
+"""The name and the password, even if that has characters that should have been escaped."""
+
+
+@frozen
+class Login:
+    """A user of etcd."""
+
+    name: str
+    password: str = field(default="", repr=False)
+    password_file: str | None = None
+
+    def read_password(self) -> str:
+        """Return the password that the file has now, if there is one.  Raises ValueError."""
+        if self.password_file is None:
+            return self.password
+        return read_secret(self.password_file, "password-file")
 
 
 @frozen
@@ -23,30 +44,62 @@ class EtcdAddress:
     """The file of the authority that has signed the certificates of etcd."""
     certificate: tuple[str, str] | None = None
     """The files of our own certificate and its key, if etcd requires one."""
+    login: Login | None = None
+
+    def with_defaults(self, ca: str | None, certificate: tuple[str, str] | None) -> EtcdAddress:
+        """Return the address with these files, unless it names others."""
+        return evolve(self, ca=self.ca or ca, certificate=self.certificate or certificate)
 
 
 def parse(text: str) -> EtcdAddress:
-    """Return the address in ``text``.  Raises ValueError."""
-    for scheme, start in SCHEMES.items():
-        if text.startswith(scheme):
-            place, _, query = text.removeprefix(scheme).partition("?")
-            hosts, _, path = place.partition("/")
-            endpoints = tuple(endpoint(start + host) for host in hosts.split(","))
-            prefix = f"/{unquote(path).strip('/')}/" if path.strip("/") else DEFAULT_PREFIX
-            return EtcdAddress(endpoints, prefix.encode(), *_files(query, bool(start)))
-    raise ValueError(
-        f"{text!r} is not the address of an etcd cluster; use etcd://HOST:PORT,HOST:PORT or, with "
-        "TLS, etcds://HOST:PORT"
-    )
+    """Return the address in ``text``.  Raises ValueError, which never shows a password.
 
-
-def _files(query: str, has_tls: bool) -> tuple[str | None, tuple[str, str] | None]:
-    """Return the files of the authority, and of the certificate and its key."""
-    files = dict(parse_qsl(query))
-    ca, cert, key = (files.pop(name, None) for name in ("ca", "cert", "key"))
-    if files or (query and not has_tls) or (cert is None) != (key is None):
+    The paths of files become absolute, because they are read again later.
+    """
+    scheme = next((each for each in SCHEMES if text.startswith(each)), None)
+    if scheme is None:
         raise ValueError(
-            f"{query!r}: after the question mark, write ca=FILE, or cert=FILE&key=FILE, or both; "
-            "they need etcds://"
+            f"{without_password(text)!r} is not the address of an etcd cluster; use "
+            "etcd://HOST:PORT,HOST:PORT or, with TLS, etcds://HOST:PORT"
         )
-    return ca, None if cert is None or key is None else (cert, key)
+    place, _, query = text.removeprefix(scheme).partition("?")
+    authority, _, path = place.partition("/")
+    user, _, hosts = authority.rpartition("@")
+    if not user and _PASSWORD.search(text):
+        raise ValueError("in a password, write %2F for / and %3F for ?, or use password-file=FILE")
+    endpoints = tuple(endpoint(SCHEMES[scheme] + host) for host in hosts.split(","))
+    prefix = f"/{unquote(path).strip('/')}/" if path.strip("/") else DEFAULT_PREFIX
+    ca, cert, key, password_file = _files(query)
+    if (ca or cert or key) and not SCHEMES[scheme]:
+        raise ValueError("ca, cert and key are files for TLS: write etcds:// or https://")
+    if (cert is None) != (key is None):
+        raise ValueError("a certificate needs its key: write cert=FILE&key=FILE")
+    certificate = None if cert is None or key is None else (cert, key)
+    return EtcdAddress(endpoints, prefix.encode(), ca, certificate, _login(user, password_file))
+
+
+def without_password(text: str) -> str:
+    """Return an address as it can be shown."""
+    return re.sub(r"(?<=password=)[^&]*", "***", _PASSWORD.sub(r"\1:***@", text))
+
+
+def _files(query: str) -> list[str | None]:
+    files = dict(parse_qsl(query, keep_blank_values=True))
+    if files.keys() - _FILES or not all(files.values()):
+        raise ValueError(
+            "after the question mark, write ca=FILE, cert=FILE, key=FILE or password-file=FILE, "
+            "with & between them"
+        )
+    return [os.path.abspath(expand(files[name])) if name in files else None for name in _FILES]
+
+
+def _login(user: str, password_file: str | None) -> Login | None:
+    if not user and password_file is None:
+        return None
+    name, _, password = map(unquote, user.partition(":"))
+    if not name or bool(password) == bool(password_file):
+        raise ValueError(
+            "a login has a name and one password: write etcd://NAME@HOST:PORT?password-file=FILE, "
+            "or etcd://NAME:PASSWORD@HOST:PORT"
+        )
+    return Login(name, password, password_file)

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from uring.keyspace.commands import Command, DeleteRange, Put
+from uring.keyspace.commands import Command, DeleteRange, Once, Put
 
-CHANGES_MAX = 100
+CHANGES_MAX = 64
+"""etcd accepts 128 operations, of which each change may need one for its marker."""
 BYTES_MAX = 1 << 20
 """etcd accepts requests of 1.5 MiB, in which keys and values are not larger than here."""
 
@@ -25,12 +26,17 @@ def _size(command: Command) -> int:
 def batches(commands: Sequence[Command]) -> Iterator[Sequence[Command]]:
     """Yield ``commands`` in their order, changes of different keys together."""
     batch: dict[bytes, Command] = {}
-    left = BYTES_MAX
+    left, has_markers = BYTES_MAX, False
     for command in commands:
-        size = _size(command)
-        key = command.key if isinstance(command, Put | DeleteRange) else b""
+        change = command.command if isinstance(command, Once) else command
+        size = _size(change)
+        key = change.key if isinstance(change, Put | DeleteRange) else b""
         left -= size
-        if batch and (not size or key in batch or len(batch) == CHANGES_MAX or left < 0):
+        is_full = len(batch) == CHANGES_MAX or left < 0
+        # A batch is sent again after a lost answer only if all of its changes have markers.
+        fits = size and key not in batch and has_markers == (change is not command)
+        has_markers = change is not command
+        if batch and (is_full or not fits):
             yield tuple(batch.values())
             batch, left = {}, BYTES_MAX - size
         if size:

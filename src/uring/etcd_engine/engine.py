@@ -1,68 +1,60 @@
-"""The implementation of :class:`uring.engine.interface.Engine` on top of an etcd cluster.
-
-Each request is one transaction, which compares the revision of the tokens.  If that has changed,
-the request is checked against the new tokens, and sent again.
-"""
+"""The implementation of :class:`uring.engine.interface.Engine` on top of an etcd cluster."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
 from typing import Any, TypeVar
 
-from attrs import define, field
-from twisted.internet import defer
 from twisted.internet.defer import Deferred, DeferredLock, succeed
-from twisted.internet.threads import deferToThread
-from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 import uring
 from uring.auth.permissions import Permission
-from uring.auth.tokens import Access
-from uring.client.reactor import monotonic_clock
-from uring.client.tls import TlsTrust
-from uring.client.transport import Limits
+from uring.client.runtime.base import Cancellable, Task
+from uring.client.runtime.twisted import TwistedRuntime
 from uring.engine.callbacks import Check, Done, call_back
 from uring.engine.interface import Position
 from uring.engine.metrics import Measures
-from uring.errors import InternalError, Overloaded, Unavailable, UringError
-from uring.etcd_engine import leases, paging
+from uring.errors import InternalError, OutcomeUnknown, Overloaded, Unavailable, UringError
+from uring.etcd_engine import paging
 from uring.etcd_engine.address import EtcdAddress
 from uring.etcd_engine.batches import batches
+from uring.etcd_engine.cluster import Cluster, Permit
+from uring.etcd_engine.grpc.channel import TIMEOUT_SECONDS, Channel
+from uring.etcd_engine.grpc.errors import Refusal
+from uring.etcd_engine.health import Health
+from uring.etcd_engine.leases import Leases
+from uring.etcd_engine.markers import KEEP_SECONDS, MarkerLeases
 from uring.etcd_engine.members import WithoutMembers, not_supported
 from uring.etcd_engine.ordering import Ordering
-from uring.etcd_engine.state import State
+from uring.etcd_engine.reads import Reads
 from uring.etcd_engine.translation import Translation
-from uring.etcd_engine.transport import Calls, EtcdTransport, Refusal, to_refused
 from uring.etcd_engine.watches import EtcdWatch
-from uring.etcd_protocol import messages as m
+from uring.etcd_engine.writes import Repeated, Writes
 from uring.keyspace.commands import (
     Command,
-    Compact,
     Compare,
     DeleteRange,
+    GetLease,
+    Grant,
+    KeepAlive,
     Once,
     Put,
     Query,
     Range,
-    RangeResult,
+    Refused,
+    Revoke,
     Txn,
-    TxnResult,
 )
-from uring.keyspace.keys import AUTH
+from uring.keyspace.validation import only_reads
 from uring.watch import Sink, Subscription, Watch
 
 T = TypeVar("T")
 TICK_SECONDS = 0.5
-TIMEOUT_SECONDS, ATTEMPT_SECONDS = 5.0, 2.0
-STOP_SECONDS = 1.0
-CURRENT_SECONDS = 3.0
-"""After this time without an answer of etcd, nothing is served from memory."""
-REQUESTS_MAX = 1000
-"""Each request that waits for etcd needs a connection."""
-LIMITS = Limits(TIMEOUT_SECONDS, ATTEMPT_SECONDS, retry=True, wait_for_ready=True)
-_log = Logger(namespace="uring.etcd")
+HEALTH_SECONDS, VERSION_SECONDS = 2.0, 10.0
+"""The intervals in which all members are asked for their state, or only the present one."""
+REQUESTS_MAX = 10_000
+"""Requests that can wait for etcd."""
 
 
 def _ignore(failure: Failure) -> None:
@@ -70,109 +62,84 @@ def _ignore(failure: Failure) -> None:
     failure.trap(UringError)
 
 
-@define(eq=False)
 class EtcdEngine(WithoutMembers):
-    address: EtcdAddress
-    clock: Any
-    transport: EtcdTransport
-    node_id: int = 1
-    warnings: Callable[[float], dict[str, Any]] = lambda last: {"since": last, "warnings": []}
-    access: Access = field(factory=lambda: Access(is_current=False), init=False)
-    measures: Measures = field(factory=Measures, init=False)
-    locks: dict[str, DeferredLock] = field(factory=dict, init=False)
-    seconds: Callable[[], float] = field(init=False)
-    """Reads a monotonic clock."""
-    calls: Calls = field(init=False)
-    names: Translation = field(init=False)
-    ordering: Ordering = field(init=False)
-    watches: dict[EtcdWatch, None] = field(factory=dict, init=False)
-    _header: m.ResponseHeader = field(factory=m.ResponseHeader, init=False)
-    """That of the newest response."""
-    _answered_at: float = field(default=float("-inf"), init=False)
-    _waiting: list[Deferred[None]] = field(factory=list, init=False)
-    """Callers of :meth:`catch_up` whose read has not begun."""
-    _is_reading: bool = field(default=False, init=False)
-    _under_way: int = field(default=0, init=False)
-    """Requests that wait for etcd."""
-    _tick_call: Any = field(default=None, init=False)
-    _is_running: bool = field(default=False, init=False)
+    """Raises ValueError if a file of the address cannot be used.
+
+    The markers of idempotency keys last for at least ``marker_seconds``.
+    """
+
+    node_id = 1
+    follows_all_members = True
+    """Whether the state of all members is kept up to date, and not only when it is asked for."""
+
+    def __init__(
+        self,
+        address: EtcdAddress,
+        runtime: TwistedRuntime,
+        marker_seconds: float = KEEP_SECONDS,
+        wait_for_ready: bool = True,
+    ) -> None:
+        self.address, self.runtime, self.clock = address, runtime, runtime.reactor
+        network = runtime.network(None)
+        self.channel = channel = Channel(address, runtime, network, wait_for_ready=wait_for_ready)
+        self.etcd = Cluster(channel, Translation(address.prefix), runtime.seconds)
+        self.health = Health(channel, runtime)
+        self.access = self.etcd.access
+        self.measures = Measures()
+        self.locks: dict[str, DeferredLock] = {}
+        self.warnings: Callable[[float], dict[str, Any]] = _no_warnings
+        self._reads = Reads(self.etcd, self.health)
+        marker_leases = MarkerLeases(channel, runtime, marker_seconds)
+        self._writes = Writes(self.etcd, self._reads, self.health, marker_leases)
+        self._leases = Leases(self.etcd, self._reads)
+        self._ordering = Ordering(self.clock)
+        self._watches: dict[EtcdWatch, None] = {}
+        self._under_way = 0
+        self._ticking: Cancellable | None = None
+        self._following: Task[None] | None = None
 
     @classmethod
-    def connect(cls, address: EtcdAddress, reactor: Any, ca: str | None = None) -> EtcdEngine:
-        """Return the engine for a cluster.  Raises ValueError for unusable files."""
-        trust = TlsTrust(address.ca or ca, address.certificate)
-        transport = EtcdTransport(address.endpoints, reactor, LIMITS, trust=trust)
-        return cls(address, reactor, transport)
-
-    def __attrs_post_init__(self) -> None:
-        self.seconds = monotonic_clock(self.clock)
-        self.calls = Calls(self.transport)
-        self.names = Translation(self.address.prefix)
-        self.ordering = Ordering(self.clock)
+    def connect(cls, address: EtcdAddress, reactor: Any) -> EtcdEngine:
+        """Return the engine for a cluster, in Twisted's reactor."""
+        return cls(address, TwistedRuntime(reactor))
 
     # -- time ------------------------------------------------------------------------------------
 
     def start(self) -> None:
-        self._is_running = True
         self._tick()
+        self._following = self.runtime.start(self._follow_health())
 
     async def stop(self) -> None:
-        self._is_running = False
-        if self._tick_call is not None:
-            self._tick_call.cancel()
-        for watch in list(self.watches):
+        ticking, self._ticking = self._ticking, None
+        if ticking is not None:
+            ticking.cancel()
+        for watch in list(self._watches):
             watch.end(Unavailable("this process is stopping; ask another one"))
-        if self._is_reading:  # and uses a connection
-            with suppress(UringError, defer.TimeoutError):
-                await self.catch_up().addTimeout(STOP_SECONDS, self.clock)
-        await self.transport.close()
+        if self._following is not None:
+            self._following.cancel()
+        await self.channel.close()
 
     def _tick(self) -> None:
-        """Read the tokens.  This also shows whether the present endpoint can serve."""
-        self._tick_call = self.clock.callLater(TICK_SECONDS, self._tick)
+        """Read the tokens.  This also shows whether the present member can serve."""
+        self._ticking = self.runtime.call_later(TICK_SECONDS, self._tick)
         self.access.is_current = self.is_current()
         self.catch_up().addErrback(_ignore)
-        for watch in list(self.watches):
+        for watch in list(self._watches):
             watch.tick()
 
+    async def _follow_health(self) -> None:
+        health = self.health
+        while True:
+            await (health.refresh() if self.follows_all_members else health.refresh_present())
+            await self.runtime.sleep(
+                HEALTH_SECONDS if self.follows_all_members else VERSION_SECONDS
+            )
+
     def is_current(self, elections: int = 1) -> bool:
-        return self.seconds() - self._answered_at < elections * CURRENT_SECONDS
+        return self.etcd.is_current(elections)
 
     def catch_up(self) -> Deferred[None]:
-        """Read the tokens.  Calls during a read share the next one, which finds newer tokens."""
-        waiter: Deferred[None] = Deferred()
-        self._waiting.append(waiter)
-        if not self._is_reading:
-            Deferred.fromCoroutine(self._refresh())
-        return waiter
-
-    async def _refresh(self) -> None:
-        self._is_reading = True
-        while self._waiting:
-            waiting, self._waiting = self._waiting, []
-            result = await self._try(self._read_tokens())
-            if isinstance(result, UringError):  # the next read would last as long, and fail, too
-                waiting, self._waiting = waiting + self._waiting, []
-            for waiter in waiting:
-                if isinstance(result, UringError):
-                    waiter.errback(result)
-                else:
-                    waiter.callback(None)
-        self._is_reading = False
-
-    async def _read_tokens(self) -> None:
-        request = self.names.range(Range(AUTH))
-        try:
-            found = await self.calls.call("kv/range", request, m.RangeResponse, is_read=True)
-        except Refusal as refusal:
-            raise Unavailable(f"etcd does not show the tokens: {refusal}") from None
-        self._load_tokens(found)
-
-    def _load_tokens(self, found: m.RangeResponse) -> None:
-        self._answered_at = self.seconds()
-        self._header = found.header or self._header
-        self.access.load(State.of(map(self.names.item, found.kvs)))
-        self.access.is_current = True  # requests that wait for this need the tokens
+        return self.etcd.catch_up()
 
     # -- requests --------------------------------------------------------------------------------
 
@@ -183,42 +150,38 @@ class EtcdEngine(WithoutMembers):
         check: Check | None = None,
         client: object = None,
     ) -> None:
-        checked_at, deadline = self.access.revision, self.seconds() + TIMEOUT_SECONDS
+        permit = Permit(self.access, self.access.revision, check, commands)
+        deadline = self.runtime.seconds() + TIMEOUT_SECONDS
 
         async def run() -> list[Any]:
-            if self.seconds() > deadline:
+            if self.runtime.seconds() > deadline:
                 problem = Unavailable("earlier writes of the same keys took too long; try again")
                 return [problem] * len(commands)
             results: list[Any] = []
             for batch in batches(commands):
-                found = await self._try(self._apply(batch, checked_at, check))
-                results += found if isinstance(found, tuple) else [found] * len(batch)
+                results += await self._apply_batch(batch, permit, results)
             return results
 
-        self._run(lambda: self.ordering.run(commands, run), len(commands), done)
+        self._run(lambda: self._ordering.run(commands, run), len(commands), done)
 
     def query(
         self, queries: Sequence[Query], done: Done, stale: bool = False, check: Check | None = None
     ) -> None:
         """See Engine.  Ranges of the present state have the same revision."""
-        checked_at = self.access.revision
-
-        def is_apart(query: Query) -> bool:
-            """If one revision is not available, etcd refuses all reads that are sent with it."""
-            if not isinstance(query, Range) or paging.is_paged(query):
-                return True
-            return query.revision > 0 and len(queries) > 1
+        permit = Permit(self.access, self.access.revision, check, queries)
 
         async def run() -> list[Any]:
-            answers: Iterator[Any] = iter(())
-            if together := [each for each in queries if not is_apart(each)]:
-                reading = self._read_ranges(together, checked_at, check, together, stale)  # type: ignore[arg-type]
-                found = await self._try(reading)
-                answers = iter(found if isinstance(found, list) else [found] * len(together))
+            together: list[Any] = [each for each in queries if _is_present_range(each)]
+            if len(together) < 2:
+                return [await self._try(self._read(each, permit, stale)) for each in queries]
+            found = await self._try(self._reads.ranges(together, permit.of(together)))
+            answers: Iterator[Any] = iter(
+                found if type(found) is tuple else [found] * len(together)
+            )
             return [
-                await self._try(self._read(each, checked_at, check))
-                if is_apart(each)
-                else next(answers)
+                next(answers)
+                if _is_present_range(each)
+                else await self._try(self._read(each, permit, stale))
                 for each in queries
             ]
 
@@ -240,122 +203,88 @@ class EtcdEngine(WithoutMembers):
         self._under_way += 1
         Deferred.fromCoroutine(work()).addCallback(finished)
 
-    async def _try(self, work: Coroutine[Any, Any, Any]) -> Any:
+    async def _try(self, work: Awaitable[Any]) -> Any:
         """Return the result of ``work``, or its error."""
         try:
             return await work
-        except Refusal as refusal:
-            return to_refused(refusal)
-        except UringError as error:
-            return error
-        except Exception:
-            _log.failure("a request failed")
-            return InternalError("the request failed unexpectedly, and the reason was logged")
+        except Exception as problem:
+            return self._answer_for(problem)
 
-    async def _apply(
-        self, commands: Sequence[Command], checked_at: int, check: Check | None
-    ) -> tuple[Any, ...]:
-        """Return the results of one command, or of changes of different keys."""
-        (command, *_) = commands
-        if isinstance(command, Txn):
-            return (await self._transact(command, checked_at, check, commands),)
-        if isinstance(command, Put | DeleteRange):
-            txn = Txn((), tuple(commands))  # type: ignore[arg-type]
-            return (await self._transact(txn, checked_at, check, commands)).results
-        if isinstance(command, Once):
-            raise not_supported("idempotency keys are not supported")
-        if isinstance(command, Compact):
-            raise not_supported("compaction concerns all users of etcd; use `etcdctl compact`")
-        return (await leases.change(self, command),)
+    def _answer_for(self, problem: Exception) -> Refused | UringError:
+        if isinstance(problem, Refusal):
+            error = problem.to_error()
+            return Refused(error.code, str(error)) if error.status < 500 else error
+        if isinstance(problem, UringError):
+            return problem
+        self.runtime.log_error("a request to etcd has failed", problem)
+        return InternalError("the request failed unexpectedly, and the reason was logged")
 
-    async def _read(self, query: Query, checked_at: int, check: Check | None) -> Any:
+    async def _apply_batch(
+        self, batch: Sequence[Command], permit: Permit, earlier: Sequence[Any]
+    ) -> Sequence[Any]:
+        """Return the results of commands that follow others with the results ``earlier``."""
+        if earlier and isinstance(earlier[-1], Unavailable):
+            return [earlier[-1]] * len(batch)  # each one would wait for etcd as long again
+        if len(batch) == 1:
+            return (await self._try(self._apply(batch[0], permit.of(batch), bool(earlier))),)
+        try:
+            return await self._writes.apply(batch, permit.of(batch))
+        except (Refusal, Repeated) as problem:  # which may concern only one of them
+            is_in_doubt = isinstance(problem, Repeated)
+        except Exception as problem:
+            return [self._answer_for(problem)] * len(batch)
+        results: list[Any] = []
+        for command in batch:
+            results += await self._apply_batch((command,), permit, results)
+        unknown = OutcomeUnknown("an earlier attempt may have taken effect")
+        return [unknown if is_in_doubt and isinstance(it, Unavailable) else it for it in results]
+
+    async def _apply(self, command: Command, permit: Permit, has_read_tokens: bool = False) -> Any:
+        if isinstance(command, Put | DeleteRange | Txn | Once):
+            change = command.command if isinstance(command, Once) else command
+            if isinstance(change, Txn) and only_reads(change):
+                return await self._reads.txn(change, permit)
+            check = _only_check(command)
+            if check is not None and (result := await self._reads.holds(check, permit)):
+                return result
+            return (await self._writes.apply((command,), permit))[0]
+        if isinstance(command, Grant):
+            return await self._leases.grant(command)
+        if isinstance(command, KeepAlive):
+            return await self._leases.keep_alive(command.lease)
+        if isinstance(command, Revoke):
+            if not has_read_tokens:  # they are not compared when etcd deletes the keys
+                await self.catch_up()
+            permit.renew()
+            return await self._leases.revoke(command.lease)
+        raise not_supported("revisions and their compaction are managed with etcdctl")
+
+    async def _read(self, query: Query, permit: Permit, is_stale: bool) -> Any:
+        permit = permit.of((query,))
+        if isinstance(query, Range):
+            return await self._reads.range(query, permit, is_stale)
         if isinstance(query, Txn):
-            return await self._transact(query, checked_at, check, (query,))
-        if not isinstance(query, Range):
-            return await leases.read(self, query)
-
-        async def read_part(part: Range) -> RangeResult:
-            (found,) = await self._read_ranges((part,), checked_at, check, (query,))
-            return found
-
-        return await paging.read(query, read_part)
-
-    async def read_range(self, query: Range) -> RangeResult:
-        """Return the keys of a range.  Raises Refusal and UringError."""
-        (found,) = await self._read_ranges((query,), self.access.revision)
+            return await self._reads.txn(query, permit)
+        if isinstance(query, GetLease):
+            found: Any = await self._leases.read(query.lease)
+        else:
+            found = await self._leases.page(query, permit)
+        permit.renew()
         return found
 
-    async def _read_ranges(
-        self,
-        ranges: Sequence[Range],
-        checked_at: int,
-        check: Check | None = None,
-        asked: Sequence[Any] = (),
-        is_stale: bool = False,
-    ) -> Sequence[RangeResult]:
-        """Return the keys of several ranges; see :meth:`_transact` for the arguments.
-
-        This does not compare the tokens, but reads their revision: a transaction with comparisons
-        cannot read old revisions from our own nodes.
-        """
-        txn = Txn((), (*ranges, Range(AUTH, keys_only=True)))
-        request = self.names.txn(txn, is_stale)
-        while True:
-            self._check_again(checked_at, check, asked)
-            checked_at = self.access.revision
-            response = await self.calls.call("kv/txn", request, m.TxnResponse, is_read=True)
-            self._header = header = response.header or self._header
-            *found, auth = self.names.txn_result(txn, response, header.revision).results
-            assert isinstance(auth, RangeResult)
-            present = max((item.mod_revision for item in auth.items), default=0)
-            if checked_at == present or (is_stale and present < checked_at):
-                return found  # type: ignore[return-value]
-            await self._read_tokens()
-
-    def _check_again(self, checked_at: int, check: Check | None, asked: Sequence[Any]) -> None:
-        """Raise an error if the tokens have changed, and forbid one of the requests."""
-        if checked_at != self.access.revision and check is not None:
-            for problem in filter(None, check(asked)):
-                raise problem
-
-    async def _transact(
-        self, txn: Txn, checked_at: int, check: Check | None, asked: Sequence[Any]
-    ) -> TxnResult:
-        """Return the result of ``txn``, which consists of the requests ``asked``.
-
-        ``checked_at`` is the revision of the tokens with which they were checked.  Raises Refusal
-        and UringError.
-        """
-        request = self.names.txn(txn)
-        while True:
-            self._check_again(checked_at, check, asked)
-            checked_at = self.access.revision
-            guarded = self._guarded(request, checked_at)
-            response = await self.calls.call("kv/txn", guarded, m.TxnResponse)
-            self._header = header = response.header or self._header
-            if not response.succeeded:
-                self._load_tokens(response.responses[0].response_range or m.RangeResponse(header))
-                continue
-            if txn.compares or txn.otherwise:
-                response = response.responses[0].response_txn or m.TxnResponse()
-            return self.names.txn_result(txn, response, header.revision)
-
-    def _guarded(self, request: m.TxnRequest, checked_at: int) -> m.TxnRequest:
-        """Return a transaction that does ``request`` only if the tokens have this revision."""
-        unchanged = self.names.compare(Compare(AUTH, "mod", "=", checked_at))
-        nested = (m.RequestOp(request_txn=request),)
-        ops = nested if request.compare or request.failure else request.success
-        return m.TxnRequest((unchanged,), ops, (self.names.op(Range(AUTH)),))
-
     def compute(self, work: Callable[[], T]) -> Deferred[T]:
-        return deferToThread(work)
+        return Deferred.fromCoroutine(self.runtime.to_thread(work))
 
     def watch(self, watch: Watch, sink: Sink) -> Subscription:
-        if not self._is_running:
+        if self._ticking is None:
             raise Unavailable("this process is stopping; ask another one")
-        created = EtcdWatch(self, watch, sink)
+        created = EtcdWatch(self.etcd, self._reads, self.runtime, watch, sink, self._forget)
+        self._watches[created] = None
         created.start()
         return created.subscription
+
+    def _forget(self, watch: EtcdWatch) -> None:
+        self._watches.pop(watch, None)
 
     # -- information -----------------------------------------------------------------------------
 
@@ -367,30 +296,32 @@ class EtcdEngine(WithoutMembers):
         return True
 
     def position(self) -> Position:
-        header = self._header
+        header = self.etcd.header
         identity = header.cluster_id.to_bytes(8)
         return Position(identity, self.node_id, header.raft_term, header.revision, 1)
 
     def status(self) -> dict[str, Any]:
-        header, is_current = self._header, self.is_current()
-        problem = None if is_current else "no endpoint of etcd can serve at the moment"
+        header, is_current = self.etcd.header, self.is_current()
+        problem = str(self.etcd.problem or "no member of etcd can serve at the moment")
+        faults = self.health.faults(is_current)
         return {
             "engine": "etcd",
             "id": self.node_id,
             "role": "Gateway",
-            "unavailable": problem,
+            "unavailable": None if is_current else problem,
             "term": header.raft_term,
-            "leader": header.member_id if is_current else None,
+            "leader": (self.health.leader or header.member_id) if is_current else None,
             "commit_index": 0,
             "applied_index": 0,
             "revision": header.revision,
             "members": [],
-            "etcd": list(self.transport.endpoints),
+            "etcd": list(self.channel.endpoints),
+            "etcd_members": self.health.to_json(),
             "prefix": self.address.prefix.decode(),
-            "cluster": f"{header.cluster_id:016x}",
+            "cluster": f"{header.cluster_id:016x}" if header.revision else None,
             "cluster_name": None,
-            "faults": [],
-            "fault_codes": [],
+            "faults": [faults[code] for code in sorted(faults)],
+            "fault_codes": sorted(faults),
             "version": uring.__version__,
         }
 
@@ -402,3 +333,20 @@ class EtcdEngine(WithoutMembers):
 
     def lease_seconds_left(self, lease: int) -> Deferred[float | None]:
         return succeed(None)
+
+
+def _no_warnings(last: float) -> dict[str, Any]:
+    return {"since": last, "warnings": []}
+
+
+def _is_present_range(query: Query) -> bool:
+    """If one revision is not available, etcd refuses all reads that are sent with it."""
+    return isinstance(query, Range) and not query.revision and not paging.is_paged(query)
+
+
+def _only_check(command: Command) -> Compare | None:
+    """Return the comparison of a transaction that a read can replace if it holds, as in Unlock."""
+    match command:
+        case Txn((Compare(_, "create", "=", _, b"") as compare,), ()):
+            return compare
+    return None

@@ -9,7 +9,7 @@ from typing import Any
 
 from attrs import define, field
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.task import LoopingCall, deferLater
+from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
@@ -17,12 +17,10 @@ from uring.engine.interface import Engine
 from uring.engine.requests import read, write
 from uring.errors import UringError
 from uring.keyspace.commands import Compare, Grant, KeepAlive, Put, Range, Revoke, Txn
-from uring.keyspace.records import SYSTEM
 from uring.partitions.keeper import Keeper
+from uring.partitions.leadership import KEY, leader_value
 from uring.ring.take_over import CHECK_SECONDS, TakeOver
 
-KEY = SYSTEM + b"keeper"
-"""The process that created this key is the leader, as long as its lease lasts."""
 TTL_MS = 2000
 """The shortest lease of etcd."""
 PAUSE_SECONDS = 0.5
@@ -49,7 +47,7 @@ class Leadership:
 
     def start(self) -> None:
         self._running = Deferred.fromCoroutine(self._run())
-        self._running.addErrback(self._cancelled)
+        self._running.addErrback(_cancelled)
 
     async def stop(self) -> None:
         """Let another process lead at once."""
@@ -60,9 +58,6 @@ class Leadership:
             revoking = Deferred.fromCoroutine(write(self._engine, Revoke(self._lease)))
             revoking.addTimeout(PAUSE_SECONDS, self._clock).addErrback(lambda failure: None)
             await revoking
-
-    def _cancelled(self, failure: Failure) -> None:
-        failure.trap(CancelledError)
 
     async def _run(self) -> None:
         while True:
@@ -86,7 +81,7 @@ class Leadership:
             return
         sent_at = self._clock.seconds()
         (lease,) = await write(self._engine, Grant(TTL_MS))
-        about = f"{socket.gethostname()} {os.getpid()}".encode()
+        about = leader_value(socket.gethostname(), os.getpid())
         create = Txn((Compare(KEY, "create", "=", 0),), (Put(KEY, about, lease.id),))
         (result,) = await write(self._engine, create)
         if result.succeeded:
@@ -102,20 +97,31 @@ class Keepers:
     _clock: Any
     leadership: Leadership = field(init=False)
     _keeper: Keeper = field(init=False)
-    _checking: LoopingCall = field(init=False)
+    _checking: Deferred[None] = field(init=False)
 
     def __attrs_post_init__(self) -> None:
         self.leadership = Leadership(self._engine, self._clock)
         self._keeper = Keeper(self._engine, self._clock, self.leadership.is_leader)
-        self._checking = LoopingCall(TakeOver(self._engine, self.leadership.is_leader).check)
-        self._checking.clock = self._clock
 
     def start(self) -> None:
         self.leadership.start()
         self._keeper.start()
-        self._checking.start(CHECK_SECONDS)
+        self._checking = Deferred.fromCoroutine(self._check_rings()).addErrback(_cancelled)
 
     async def stop(self) -> None:
-        self._checking.stop()
+        self._checking.cancel()
         self._keeper.stop()
         await self.leadership.stop()
+
+    async def _check_rings(self) -> None:
+        """A LoopingCall would install the global reactor in the program of a client."""
+        take_over = TakeOver(self._engine, self.leadership.is_leader)
+        while True:
+            await deferLater(self._clock, CHECK_SECONDS)
+            checked: Deferred[None] = Deferred()  # check() itself would swallow a cancellation
+            take_over.check().chainDeferred(checked)
+            await checked
+
+
+def _cancelled(failure: Failure) -> None:
+    failure.trap(CancelledError)

@@ -1,95 +1,149 @@
 """Leases of etcd.
 
-etcd knows whole seconds only, and assigns the IDs.  Other programs may have leases in the same
-cluster: those with keys outside our prefix do not exist for our clients.
+etcd knows whole seconds only.  Other programs may have leases in the same cluster: those with keys
+outside our prefix do not exist for our clients.
 """
 
 from __future__ import annotations
 
-from contextlib import suppress
-from typing import Any, Protocol
+from attrs import define, field
+from twisted.internet.defer import Deferred, FirstError, gatherResults
 
-from twisted.internet.defer import Deferred, gatherResults
-
-from uring.engine.interface import Engine
-from uring.engine.requests import read as read_keys
-from uring.etcd_engine.translation import Translation
-from uring.etcd_engine.transport import Calls, Refusal
+from uring.client.lock_queue import new_lease_id
+from uring.errors import Unavailable
+from uring.etcd_engine.cluster import Cluster, Permit
+from uring.etcd_engine.grpc import errors, methods
+from uring.etcd_engine.grpc.channel import ATTEMPT_SECONDS
+from uring.etcd_engine.grpc.errors import Refusal
+from uring.etcd_engine.markers import is_marker_lease
+from uring.etcd_engine.reads import Reads
 from uring.etcd_protocol import messages as m
-from uring.keyspace.commands import (
-    GetLease,
-    GetLeases,
-    Grant,
-    KeepAlive,
-    Lease,
-    LeaseHolder,
-    LeaseHolders,
-    Range,
-)
+from uring.keyspace.commands import GetLeases, Grant, Lease, LeaseHolder, LeaseHolders, Range
 from uring.keyspace.limits import LEASE_KEYS_SHOWN
-from uring.keyspace.records import KeyValue
 
 LEASES_READ_MAX = 127 // LEASE_KEYS_SHOWN
-"""Leases in one answer.  Their keys are read in one transaction, together with the tokens."""
+"""Leases in one answer.  Their keys are read in one transaction."""
+KNOWN_MAX = 20_000
+RENEWALS_MAX = 4
+"""How often a renewal is sent if the leader changes each time."""
+RENEWAL_SECONDS_MIN = 0.5
+"""The least time for which a renewal waits for one member; otherwise it is a fifth of the TTL."""
 
 
-class LeaseEngine(Engine, Protocol):
-    """What leases need of the engine."""
+@define(eq=False)
+class Leases:
+    """All methods raise Refusal and UringError, and may be repeated."""
 
-    calls: Calls
-    names: Translation
+    _cluster: Cluster
+    _reads: Reads
+    _known: dict[int, int] = field(factory=dict, init=False)
+    """The TTLs, in milliseconds, of leases that are known not to belong to another program."""
 
+    async def grant(self, command: Grant) -> Lease:
+        # etcd's own IDs have 63 bits, which JavaScript rounds.
+        lease, seconds = command.id or new_lease_id(), -(-command.ttl_ms // 1000)
+        request = m.LeaseGrantRequest(seconds, lease)
+        try:
+            seconds = (
+                await self._cluster.channel.call(methods.GRANT, request, repeatable=True)
+            ).TTL
+        except Refusal as refusal:
+            if not (refusal.is_repeated and refusal.says(errors.LEASE_EXISTS)):
+                raise
+        return self._remember(Lease(lease, seconds * 1000, True))
 
-async def change(engine: LeaseEngine, command: Any) -> Lease:
-    """Grant, renew or revoke a lease.  Repeating that has the same effect."""
-    calls = engine.calls
-    if isinstance(command, Grant):
-        grant = m.LeaseGrantRequest(-(-command.ttl_ms // 1000), command.id)
-        granted = await calls.call("lease/grant", grant, m.LeaseGrantResponse, again=True)
-        return Lease(granted.ID, granted.TTL * 1000, True)
-    request = m.LeaseRequest(command.lease)
-    if isinstance(command, KeepAlive):
-        kept = await calls.call("lease/keepalive", request, m.LeaseKeepAliveResponse, again=True)
-        return Lease(command.lease, kept.TTL * 1000, kept.TTL > 0)
-    await engine.catch_up()  # the tokens are not compared when etcd deletes the keys
-    lease, _ = await _read(engine, command.lease)
-    if lease.alive:
-        with suppress(Refusal):  # it has just expired, or a lost attempt has revoked it
-            await calls.call("lease/revoke", request, m.Response, again=True)
-    return Lease(lease.id, lease.ttl_ms, False, revision=engine.position().revision)
+    async def keep_alive(self, lease: int) -> Lease:
+        """Renew a lease, and make sure that the member that has done so was the leader.
 
+        Renewals do not go through etcd's log.  A leader that was paused or cut off still confirms
+        them, while the others let the lease expire.  A linearizable read in the same term rules
+        that out.  It also lets a leader that is behind apply the grant.
+        """
+        ttl_ms = self._known.get(lease) or (await self.read(lease))[0].ttl_ms
+        cluster, request, was_missing = self._cluster, m.LeaseRequest(lease), False
+        seconds = ATTEMPT_SECONDS
+        if len(cluster.channel.endpoints) > 1:
+            seconds = min(seconds, max(RENEWAL_SECONDS_MIN, ttl_ms / 5000))
+        for _ in range(RENEWALS_MAX if ttl_ms else 0):
+            kept = await cluster.channel.call(
+                methods.KEEP_ALIVE, request, repeatable=True, attempt_seconds=seconds
+            )
+            header = await cluster.read_tokens(attempt_seconds=seconds)
+            if kept.header is None or kept.header.raft_term != header.raft_term:
+                continue
+            if kept.TTL > 0:
+                return Lease(lease, kept.TTL * 1000, True)
+            if was_missing:
+                ttl_ms = 0
+                break
+            was_missing = True
+        if ttl_ms:
+            raise Unavailable("the leader of etcd keeps changing; renew the lease again")
+        self._known.pop(lease, None)
+        return Lease(lease, 0, False)
 
-async def read(engine: LeaseEngine, query: GetLease | GetLeases) -> Any:
-    if isinstance(query, GetLease):
-        return await _read(engine, query.lease)
-    response = await engine.calls.call(
-        "lease/leases", m.Empty(), m.LeaseLeasesResponse, is_read=True
-    )
-    following = sorted(each.ID for each in response.leases if query.after < each.ID)
-    wanted = following[: min(query.count, LEASES_READ_MAX)]
-    found = await gatherResults(
-        [Deferred.fromCoroutine(_read(engine, each)) for each in wanted], consumeErrors=True
-    )
-    alive = [(lease, names) for lease, names in found if lease.alive]
-    shown = [name for _, names in alive for name in names[:LEASE_KEYS_SHOWN]]
-    answers = await read_keys(engine, *map(Range, shown)) if shown else ()
-    items = {item.name: item for answer in answers for item in answer.items}
-    holders = (
-        LeaseHolder(lease, _present(items, names[:LEASE_KEYS_SHOWN]), len(names))
-        for lease, names in alive
-    )
-    return LeaseHolders(tuple(holders), wanted[-1] if len(wanted) < len(following) else 0)
+    async def revoke(self, lease: int) -> Lease:
+        ttl_ms = self._known.get(lease) or (await self.read(lease))[0].ttl_ms
+        if ttl_ms:
+            try:
+                request = m.LeaseRequest(lease)
+                self._cluster.note(
+                    await self._cluster.channel.call(methods.REVOKE, request, repeatable=True)
+                )
+            except Refusal as refusal:
+                if not refusal.says(errors.LEASE_NOT_FOUND):
+                    raise
+                ttl_ms = ttl_ms if refusal.is_repeated else 0
+        self._known.pop(lease, None)
+        return Lease(lease, ttl_ms, False, revision=self._cluster.header.revision)
 
+    async def read(self, lease: int) -> tuple[Lease, list[bytes]]:
+        """Return a lease and the names of its keys."""
+        await self._cluster.catch_up()  # etcd answers from memory, which may be behind
+        return await self._read(lease)
 
-def _present(items: dict[bytes, KeyValue], names: list[bytes]) -> tuple[KeyValue, ...]:
-    return tuple(items[name] for name in names if name in items)
+    async def page(self, query: GetLeases, permit: Permit) -> LeaseHolders:
+        await self._cluster.catch_up()
+        response = await self._cluster.channel.call(methods.LEASES, m.Empty())
+        ids = (each.ID for each in response.leases)
+        following = sorted(each for each in ids if query.after < each and not is_marker_lease(each))
+        wanted = following[: min(query.count, LEASES_READ_MAX)]
+        reading = [Deferred.fromCoroutine(self._read(each)) for each in wanted]
+        try:
+            found = await gatherResults(reading, consumeErrors=True)
+        except FirstError as error:
+            error.subFailure.raiseException()
+        alive = [(lease, names) for lease, names in found if lease.alive]
+        shown = [Range(name) for _, names in alive for name in names[:LEASE_KEYS_SHOWN]]
+        answers = await self._reads.ranges(shown, permit) if shown else ()
+        items = {item.name: item for answer in answers for item in answer.items}
+        holders = (
+            LeaseHolder(
+                lease,
+                tuple(items[name] for name in names[:LEASE_KEYS_SHOWN] if name in items),
+                len(names),
+            )
+            for lease, names in alive
+        )
+        return LeaseHolders(tuple(holders), wanted[-1] if len(wanted) < len(following) else 0)
 
+    async def _read(self, lease: int) -> tuple[Lease, list[bytes]]:
+        names, missing = self._cluster.names, (Lease(lease, 0, False), list[bytes]())
+        request = m.LeaseTimeToLiveRequest(lease, keys=True)
+        try:
+            found = await self._cluster.channel.call(methods.TIME_TO_LIVE, request)
+        except Refusal as refusal:
+            if not refusal.says(errors.PERMISSION_DENIED, errors.LEASE_NOT_FOUND):
+                raise
+            return missing
+        # The remaining time is rounded down, so that it is 0 in the last second of a lease.
+        if found.grantedTTL <= 0 or is_marker_lease(lease) or not all(map(names.owns, found.keys)):
+            return missing
+        alive = Lease(lease, found.grantedTTL * 1000, True)
+        return self._remember(alive) if found.keys else alive, sorted(map(names.name, found.keys))
 
-async def _read(engine: LeaseEngine, lease: int) -> tuple[Lease, list[bytes]]:
-    request = m.LeaseTimeToLiveRequest(lease, keys=True)
-    found = await engine.calls.call(
-        "lease/timetolive", request, m.LeaseTimeToLiveResponse, is_read=True
-    )
-    if found.TTL <= 0 or not all(map(engine.names.owns, found.keys)):
-        return Lease(lease, 0, False), []
-    return Lease(lease, found.grantedTTL * 1000, True), sorted(map(engine.names.name, found.keys))
+    def _remember(self, lease: Lease) -> Lease:
+        if len(self._known) >= KNOWN_MAX:
+            self._known.clear()  # most of them have expired, and the others are read again
+        self._known[lease.id] = lease.ttl_ms
+        return lease

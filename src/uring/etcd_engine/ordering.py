@@ -32,8 +32,11 @@ class Ordering:
         try:
             return await work()
         finally:
-            # Many waiting writes may fail at once, and must not do so within each other's calls.
-            self._clock.callLater(0, _release, locks)
+            if any(lock.waiting for lock in locks):
+                # Many waiting writes may fail at once, and must not do so recursively.
+                self._clock.callLater(0, _release, locks)
+            else:
+                _release(locks)
 
 
 def _names(command: Command) -> list[bytes]:

@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeAlias
 
 from attrs import define, field
-from msgspec.structs import replace
 
 from uring.keyspace.commands import Range, RangeResult
 from uring.keyspace.keys import after
@@ -40,12 +39,6 @@ async def read(query: Range, read_part: ReadPart) -> RangeResult:
             return RangeResult(revision, tuple(result[0]), *result[1:3], tuple(result[3]))
         size = sum(len(item.record) for item in part.items)
         count = min(PAGE_KEYS, PAGE_BYTES * len(part.items) // size + 1)
-
-
-async def read_all(query: Range, read_part: ReadPart) -> tuple[int, Sequence[KeyValue]]:
-    """Return all keys of a range, however many there are, and their revision."""
-    found = await read(replace(query, size=1 << 62), read_part)
-    return found.revision, found.items
 
 
 @define

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from attrs import frozen
@@ -41,7 +41,8 @@ class Translation:
         return (CLIENT if space == b"kv" else SYSTEM) + rest
 
     def owns(self, key: bytes) -> bool:
-        return key.startswith(self.prefix)
+        """Tell whether a key has a name.  Another prefix may begin with ours."""
+        return key.startswith((self.key(CLIENT), self.key(SYSTEM)))
 
     def item(self, kv: m.KeyValue) -> KeyValue:
         record = make_record(
@@ -107,10 +108,13 @@ class Translation:
     # -- responses -------------------------------------------------------------------------------
 
     def results(
-        self, ops: Iterable[Op], responses: Sequence[m.ResponseOp], revision: int
+        self, ops: Sequence[Op], responses: Sequence[m.ResponseOp], revision: int
     ) -> tuple[OpResult, ...]:
-        """Return the results of ``ops``, all of which were carried out at ``revision``."""
-        pairs = zip(ops, responses, strict=True)
+        """Return the results of ``ops``, all of which were carried out at ``revision``.
+
+        Further responses are those of operations that the engine has added.
+        """
+        pairs = zip(ops, responses[: len(ops)], strict=True)
         return tuple(self._result(op, response, revision) for op, response in pairs)
 
     def txn_result(self, txn: Txn, response: m.TxnResponse, revision: int) -> commands.TxnResult:
@@ -128,7 +132,11 @@ class Translation:
         if isinstance(op, commands.DeleteRange):
             deleted = response.response_delete_range or m.DeleteRangeResponse()
             return commands.DeleteResult(revision, tuple(map(self.item, deleted.prev_kvs)))
-        found = response.response_range or m.RangeResponse()
+        return self.range_result(op, response.response_range or m.RangeResponse(), revision)
+
+    def range_result(
+        self, op: Range, found: m.RangeResponse, revision: int
+    ) -> commands.RangeResult:
         items = tuple(map(self.item, found.kvs))
         count = found.count if op.count_all or op.count_only else len(items)
         return commands.RangeResult(revision, items, count, found.more)

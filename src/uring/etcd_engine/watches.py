@@ -1,229 +1,245 @@
-"""Watches: each one is a stream of etcd, which continues at another endpoint if it breaks."""
+"""Watches: each one is a stream of etcd, which continues at another member if it breaks."""
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable
-from typing import Any, Protocol
+from typing import Any
 
-import msgspec
 from attrs import define, field
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.task import deferLater
-from twisted.logger import Logger
-from twisted.protocols.basic import LineOnlyReceiver
 
-from uring.engine.interface import Position
+from uring.client.runtime.base import Condition, Runtime, resolve
 from uring.errors import InternalError, Overloaded, Unavailable, UringError
-from uring.etcd_engine import paging
+from uring.etcd_engine.cluster import Cluster
+from uring.etcd_engine.grpc import errors, methods
+from uring.etcd_engine.grpc.connection import Call, Connection
+from uring.etcd_engine.grpc.errors import CallFailed, Kind, Refusal
+from uring.etcd_engine.reads import Reads
 from uring.etcd_engine.state import State
-from uring.etcd_engine.translation import Translation
-from uring.etcd_engine.transport import EtcdTransport, Refusal
 from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.encoding import Message, to_json
+from uring.etcd_protocol.encoding import decode, encode
 from uring.keyspace.changes import Change
-from uring.keyspace.commands import Range, RangeResult
+from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
 from uring.watch import Sink, Subscription, Watch
 from uring.watch.history import notifications
 from uring.watch.subscription import Mode
 
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 1.0
-LINE_BYTES_MAX = 1 << 30
-"""A message of etcd contains all changes of a revision."""
-_log = Logger(namespace="uring.etcd")
+PROGRESS_REPORTS = 3
+"""A report of progress counts when it is the oldest of so many without events between them.
 
-
-class WatchEngine(Protocol):
-    """What a watch needs of the engine."""
-
-    clock: Any
-    seconds: Callable[[], float]
-    transport: EtcdTransport
-    names: Translation
-    watches: dict[EtcdWatch, None]
-
-    def is_current(self) -> bool: ...
-    def position(self) -> Position: ...
-    async def read_range(self, query: Range) -> RangeResult: ...
+Before 3.4.25 and 3.5.8, etcd answers a request for progress at once, even if events are still on
+their way to the stream.  These arrive within a tenth of a second, and reports are a tick apart.
+"""
+DENIALS_MAX = 3
+"""Older releases say "permission denied" also for a token that has expired."""
+_PROGRESS_REQUEST = encode(m.WatchRequest(progress_request=m.Empty()))
 
 
 class _Compacted(Exception):
-    """The next changes are not kept any more; the argument is the first revision that is."""
+    """The next changes are not kept completely; the argument is the first revision that is."""
 
 
-class _Line(Message, frozen=True):
-    """One message of a stream.  Without ``result``, it is an error."""
-
-    result: m.WatchResponse | None = None
-
-
-class _Lines(LineOnlyReceiver):
-    """Passes the messages of a stream to ``received``, and fires ``ended`` at its end."""
-
-    transport: Any
-    delimiter = b"\n"
-    MAX_LENGTH = LINE_BYTES_MAX
-
-    def __init__(self, received: Callable[[bytes], None]) -> None:
-        self.lineReceived = received  # type: ignore[method-assign]
-        self.ended: Deferred[None] = Deferred(lambda it: self.transport.stopProducing())
-
-    def connectionLost(self, reason: Any = None) -> None:
-        if not self.ended.called:
-            self.ended.callback(None)
+class _Behind(Exception):
+    """The watch must begin again, in the way for revisions of the past."""
 
 
 @define(eq=False)
 class EtcdWatch:
-    engine: WatchEngine
+    _cluster: Cluster
+    _reads: Reads
+    _runtime: Runtime
     watch: Watch
     sink: Sink
+    _on_close: Callable[[EtcdWatch], object]
     subscription: Subscription = field(init=False)
-    _endpoint: str | None = field(default=None, init=False)
-    """Where the stream comes from; None while there is none."""
-    _lines: _Lines | None = field(default=None, init=False)
+    _stream: tuple[Connection, Call] | None = field(default=None, init=False)
     _running: Deferred[None] | None = field(default=None, init=False)
-    _readable: Deferred[None] | None = field(default=None, init=False)
-    """Fires when the client reads again."""
+    _readable: Condition = field(init=False)
+    """Notified when the client reads again."""
     _is_subscribed: bool = field(default=False, init=False)
     _compacted: int = field(default=0, init=False)
     """The first revision that etcd has kept, if the client has missed changes."""
+    _start: int = field(default=0, init=False)
+    """The revision at which etcd was told to begin the stream."""
+    _first: int = field(default=0, init=False)
+    """The first revision of the stream that the client gets."""
+    _reports: deque[int] = field(factory=lambda: deque(maxlen=PROGRESS_REPORTS), init=False)
+    _may_ask: bool = field(default=False, init=False)
+    """Whether etcd has created the watch."""
+    _denials: int = field(default=0, init=False)
 
     def __attrs_post_init__(self) -> None:
+        self._readable = Condition(self._runtime)
         self.subscription = Subscription(
             self.watch,
             self.sink,
             next=self.watch.start or 0,
-            last_event_at=self.engine.seconds(),
+            last_event_at=self._runtime.seconds(),
             on_resume=lambda subscription: self._resume(),
             on_close=lambda subscription: self.close(),
         )
 
     def start(self) -> None:
-        self.engine.watches[self] = None
         self._running = Deferred.fromCoroutine(self._run())
         self._running.addErrback(self._failed)
 
     def close(self) -> None:
         self.subscription.mode = Mode.ENDED
-        self.engine.watches.pop(self, None)
+        self._on_close(self)
+        self._end_stream()
         running, self._running = self._running, None
         if running is not None:
             running.cancel()
 
     def end(self, error: UringError) -> None:
         """End the watch; the client can continue elsewhere from the next revision."""
-        if self.subscription.mode is not Mode.ENDED:
+        if self._is_open:
             self.close()
             self.sink.ended(error, self.subscription.next or None)
 
+    @property
+    def _is_open(self) -> bool:
+        return self.subscription.mode is not Mode.ENDED
+
     def tick(self) -> None:
-        """Leave an endpoint that cannot serve, and show the client that the watch works."""
-        engine, subscription = self.engine, self.subscription
-        if self._lines is not None and self._endpoint != engine.transport.endpoint:
-            self._lines.transport.stopProducing()
-        now, every = engine.seconds(), self.watch.progress
+        """Follow etcd's revision while there are no events, and show the client that it works.
+
+        A watch that stayed at its last event could not resume after the next compaction.
+        """
+        subscription, revision = self.subscription, self._cluster.header.revision
+        if self.sink.full or not self._is_open:
+            return
+        now, every = self._runtime.seconds(), self.watch.progress
+        if not self.watch.prefix and self._is_subscribed:
+            subscription.next = revision + 1
+        elif self._stream is not None and self._may_ask and subscription.next <= revision:
+            self._stream[0].send(self._stream[1], _PROGRESS_REQUEST)
         is_idle = bool(every) and now - subscription.last_event_at >= every
-        if is_idle and subscription.next and engine.is_current() and not self.sink.full:
+        if is_idle and self._is_subscribed and subscription.next and self._cluster.is_current():
             subscription.last_event_at = now
-            self.sink.progress(subscription.next - 1)
+            self.sink.progress(min(subscription.next - 1, revision))
 
     def _failed(self, failure: Any) -> None:
         if not failure.check(CancelledError):
-            _log.failure("a watch has failed", failure=failure)
+            self._runtime.log_error("a watch has failed", failure.value)
             self.end(InternalError("the watch failed unexpectedly, and the reason was logged"))
 
     def _resume(self) -> None:
-        if self._lines is not None:
-            self._lines.transport.resumeProducing()
-        readable, self._readable = self._readable, None
-        if readable is not None:
-            readable.callback(None)
+        if self._stream is not None:
+            self._stream[0].resume(self._stream[1])
+        self._readable.notify()
 
     # -- the stream ------------------------------------------------------------------------------
 
     async def _run(self) -> None:
         needs_snapshot, pause = self.watch.begins_with_snapshot, 0.0
-        while True:
-            await deferLater(self.engine.clock, pause)
+        while self._is_open:
+            await self._runtime.sleep(pause)
+            pause = min(2 * pause + PAUSE_SECONDS, PAUSE_SECONDS_MAX)
             try:
                 if needs_snapshot:
                     await self._send_snapshot()
                     needs_snapshot = False
-                await self._receive()
-                pause = PAUSE_SECONDS
+                if self._is_open:
+                    await self._receive()
+            except _Behind:
+                pause = 0.0
             except _Compacted as problem:
-                needs_snapshot, (self._compacted,) = True, problem.args
+                needs_snapshot, pause, (self._compacted,) = True, 0.0, problem.args
                 if self.watch.read_snapshot is None:
                     self.end(Overloaded("the next changes are no longer kept"))
-                    return
-            except (Refusal, UringError) as error:
-                _log.debug("a watch begins again: {error}", error=error)
-                pause = min(2 * pause + PAUSE_SECONDS, PAUSE_SECONDS_MAX)
+            except (CallFailed, Refusal, UringError) as error:
+                self._runtime.log.debug("a watch begins again: {error}", error=error)
+                pause = PAUSE_SECONDS if self._may_ask else pause
+                self._denials += errors.PERMISSION_DENIED in str(error)
+                if self._denials == DENIALS_MAX:
+                    self.end(Refusal(str(error)).to_error())
+            self._may_ask = False
 
     async def _receive(self) -> None:
-        """Receive changes until the stream ends.  Raises UringError and _Compacted."""
-        if not self.watch.prefix:  # events of our own nodes
-            revision = self.engine.position().revision
-            self.subscription.next = revision + 1
-            self._subscribed(revision)
+        """Pass changes on until the stream ends, and raise the reason."""
+        cluster, prefix = self._cluster, self.watch.prefix
+        if not prefix:  # events of our own nodes
+            self.subscription.next = cluster.header.revision + 1
+            self._subscribed(cluster.header.revision)
             await Deferred()
-        names, prefix = self.engine.names, self.watch.prefix
-        create = m.WatchCreateRequest(
-            names.key(prefix),
-            names.key(after(prefix)),
-            self.subscription.next,
-            progress_notify=True,
-            prev_kv=True,
-        )
-        body, transport = to_json(m.WatchRequest(create_request=create)), self.engine.transport
-        problem: Exception | None = None
+        # etcd accepts a watch from exactly the compacted revision, but older releases omit its
+        # deletions.  So a watch of the past asks for one revision more.
+        self._first = self._start = self.subscription.next
+        if 1 < self._first <= cluster.header.revision:
+            self._start -= 1
+        known, ended = cluster.header.revision, self._runtime.future()
+        self._reports.clear()
 
-        def received(line: bytes) -> None:
-            nonlocal problem
+        def received(data: bytes) -> None:
             try:
-                self._take(msgspec.json.decode(line, type=_Line, strict=False).result)
+                self._take(decode(m.WatchResponse, data), known)
             except Exception as error:
-                problem = problem or error
-                lines.transport.stopProducing()
+                self._end_stream()
+                resolve(ended, error)
 
-        lines = _Lines(received)
-        self._endpoint = transport.endpoint
-        await transport.open_stream("/v3/watch", body, lines)
-        self._lines = lines
+        keys = cluster.names.key(prefix), cluster.names.key(after(prefix))
+        request = m.WatchRequest(m.WatchCreateRequest(*keys, self._start, prev_kv=True))
+        call = Call(received, lambda failure: resolve(ended, failure))
+        connection, forget_token = await cluster.channel.open_stream(methods.WATCH, request, call)
+        self._stream = connection, call
         try:
-            await lines.ended
+            problem = await ended or Unavailable("etcd has ended the watch")
         finally:
-            self._lines = None
-        if problem is not None:
-            raise problem
+            self._end_stream()
+        needs_login = isinstance(problem, CallFailed) and problem.kind is Kind.NEEDS_LOGIN
+        if needs_login or errors.PERMISSION_DENIED in str(problem):
+            forget_token()
+        raise problem
 
-    def _take(self, response: m.WatchResponse | None) -> None:
-        """Handle a message of the stream.  Raises Unavailable and _Compacted."""
-        if response is None or response.header is None:
-            raise Unavailable("etcd has ended the watch")
+    def _end_stream(self) -> None:
+        stream, self._stream = self._stream, None
+        if stream is not None:
+            stream[0].cancel(stream[1])
+
+    def _take(self, response: m.WatchResponse, known: int) -> None:
+        """Handle a message of a stream that began when the revision ``known`` was the newest."""
+        if response.compact_revision:
+            raise _Compacted(response.compact_revision)
         if response.canceled:
-            raise (
-                _Compacted(response.compact_revision)
-                if response.compact_revision
-                else (Unavailable(f"etcd has ended the watch: {response.cancel_reason}"))
-            )
-        subscription, revision = self.subscription, response.header.revision
+            raise CallFailed.of_status(0, f"etcd has ended the watch: {response.cancel_reason}")
+        subscription, revision = self.subscription, self._cluster.note(response)
         if response.created:
-            subscription.next = subscription.next or revision + 1
+            if 1 < self._first == self._start <= revision:
+                raise _Behind
+            revision = max(revision, known)  # this member may be behind
+            self._first = subscription.next = self._first or revision + 1
+            self._may_ask, self._denials = True, 0
             self._subscribed(revision)
-        elif not response.events:
-            subscription.next = max(subscription.next, revision + 1)
+        elif response.events:
+            self._reports.clear()
+            self._send_events(response.events)
         else:
-            changes = [self._change(event) for event in response.events]
-            subscription.next = changes[-1].revision + 1
-            if self.sink.on_events(list(notifications(changes))) is not False:
-                subscription.last_event_at = self.engine.seconds()
-            if self.sink.full and self._lines is not None:
-                self._lines.transport.pauseProducing()
+            self._reports.append(revision)
+            if len(self._reports) == PROGRESS_REPORTS:
+                subscription.next = max(subscription.next, self._reports[0] + 1)
+
+    def _send_events(self, events: tuple[m.Event, ...]) -> None:
+        subscription = self.subscription
+        changes = [self._change(it) for it in events if it.kv and it.kv.mod_revision >= self._first]
+        if not changes:
+            return
+        if changes[0].revision < subscription.next:  # a report of progress was too early
+            raise _Compacted(subscription.next)
+        subscription.next = changes[-1].revision + 1
+        if self.sink.on_events(list(notifications(changes))) is not False:
+            subscription.last_event_at = self._runtime.seconds()
+        if self.sink.full and self._stream is not None:
+            self._stream[1].is_paused = True
 
     def _change(self, event: m.Event) -> Change:
-        item, names = event.kv or m.KeyValue(), self.engine.names
+        item, names = event.kv or m.KeyValue(), self._cluster.names
+        is_creation = event.type == "PUT" and item.create_revision == item.mod_revision
+        if event.prev_kv is None and not is_creation:  # etcd has compacted it just now
+            raise _Compacted(item.mod_revision + 1)
         old = b"" if event.prev_kv is None else names.item(event.prev_kv).record
         new = b"" if event.type == "DELETE" else names.item(item).record
         return Change(item.mod_revision, names.name(item.key), new, old)
@@ -235,16 +251,13 @@ class EtcdWatch:
 
     async def _send_snapshot(self) -> None:
         prefix = self.watch.prefix
-        revision, items = await paging.read_all(
-            Range(prefix, after(prefix)), self.engine.read_range
-        )
-        self._subscribed(revision)
+        found = await self._reads.range(Range(prefix, after(prefix), size=1 << 62))
+        self._subscribed(found.revision)
         if self._compacted:
-            self.sink.compacted(revision, self._compacted)
+            self.sink.compacted(found.revision, self._compacted)
         assert self.watch.read_snapshot is not None
-        for piece, is_last in self.watch.read_snapshot(State.of(items)):
-            if self.sink.full:
-                self._readable = Deferred()
-                await self._readable
-            self.sink.snapshot(revision, piece, is_last)
-        self.subscription.next = revision + 1
+        for piece, is_last in self.watch.read_snapshot(State.of(found.items)):
+            await self._readable.until(lambda: not self.sink.full)
+            if self._is_open:
+                self.sink.snapshot(found.revision, piece, is_last)
+        self.subscription.next = found.revision + 1

@@ -31,6 +31,7 @@ class Reason(IntEnum):
     FLOW_CONTROL_ERROR = 3
     FRAME_SIZE_ERROR = 6
     REFUSED_STREAM = 7
+    CANCEL = 8
     COMPRESSION_ERROR = 9
     ENHANCE_YOUR_CALM = 11
 
@@ -56,7 +57,7 @@ NUMBER = struct.Struct(">L")
 
 
 class Http2Error(Exception):
-    """The client has violated the protocol, or a limit; the connection is closed."""
+    """The other side has violated the protocol, or a limit; the connection is closed."""
 
     def __init__(self, code: Reason, reason: str) -> None:
         super().__init__(reason)

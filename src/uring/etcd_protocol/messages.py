@@ -342,6 +342,8 @@ class AlarmResponse(Response, frozen=True):
 
 
 class StatusResponse(Response, frozen=True):
+    numbers = {"dbSizeQuota": 12}
+
     version: str = ""
     dbSize: int = 0
     leader: Unsigned = 0
@@ -351,6 +353,7 @@ class StatusResponse(Response, frozen=True):
     errors: tuple[str, ...] = ()
     dbSizeInUse: int = 0
     isLearner: bool = False
+    dbSizeQuota: int = 0
 
 
 class HashKVRequest(Message, frozen=True):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from uring.etcd_engine.address import parse
+from uring.etcd_engine.address import parse, without_password
 from uring.etcd_engine.engine import EtcdEngine
 from uring.etcd_engine.keepers import Keepers
 from uring.server.api_service import ApiService
@@ -24,6 +24,5 @@ class EtcdService(ApiService):
         self._add(keepers.start, keepers.stop)
         self._add(stop=partial(self._close_site, site))
         self._add(partial(self._listen, site), self._stop_listening)
-        self.log.info(
-            "{address} serves the data in {engine}", address=self._address, engine=settings.engine
-        )
+        shown = without_password(settings.engine)
+        self.log.info("{address} serves the data in {engine}", address=self._address, engine=shown)

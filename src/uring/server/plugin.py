@@ -40,12 +40,14 @@ class Options(of_a_node.Options):
         if self["check-config"]:
             from twisted.internet import reactor
 
+            from uring.etcd_engine.address import without_password
             from uring.server.startup_checks import backup_problem, problems
 
             if isinstance(sys.stdout, io.TextIOWrapper):  # the locale may be ASCII
                 sys.stdout.reconfigure(errors="backslashreplace")
             for name, value in asdict(self.settings, recurse=False).items():
-                print(f"{name} = {value!r}")
+                shown = without_password(value) if name == "engine" and value else value
+                print(f"{name} = {shown!r}")
             warning = backup_problem(self.settings)
             if warning is not None:
                 print(f"uring: warning: no backups can be made: {warning}", file=sys.stderr)

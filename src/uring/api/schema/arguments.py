@@ -62,6 +62,10 @@ class Write(Arguments, frozen=True):
         """Return the size of the values in the outcome, without the work of building it."""
         return 0
 
+    def shows_old_values(self) -> bool:
+        """Tell whether the outcome of a put has the value that it has replaced."""
+        return True
+
 
 class Read(Arguments, frozen=True):
     """Arguments of one query."""

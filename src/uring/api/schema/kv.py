@@ -123,6 +123,9 @@ class Put(KeyChange, frozen=True):
     def size(self, result: Any) -> int:
         return super().size(result) if self.returns == "old" else 0
 
+    def shows_old_values(self) -> bool:
+        return self.returns == "old"
+
 
 class Delete(KeyChange, frozen=True):
     key: Key
@@ -164,6 +167,9 @@ class Cas(Write, frozen=True):
 
     def size(self, result: commands.TxnResult) -> int:
         return 0 if result.succeeded else _size(found(result.results[0]))
+
+    def shows_old_values(self) -> bool:
+        return False
 
 
 class Look(Get, frozen=True):

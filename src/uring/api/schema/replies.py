@@ -14,6 +14,7 @@ from uring.api.schema.arguments import Outcome, Read, Write
 from uring.api.schema.kv import TxnBody
 from uring.api.schema.values import dumps
 from uring.auth.tokens import Token
+from uring.engine.callbacks import Forgotten
 from uring.errors import (
     Conflict,
     InternalError,
@@ -126,6 +127,8 @@ def refusal(rid: int | None, error: UringError, **more: Any) -> bytes:
 
 def result_reply(arguments: Any, result: Any) -> bytes:
     """Return the reply to a command or query with the engine's ``result``."""
+    if type(result) is Forgotten and not arguments.shows_old_values():
+        result = result.result
     if isinstance(result, (UringError, Refused)):
         return refusal(getattr(arguments, "rid", None), to_error(result))
     _, data, error = outcome = arguments.outcome(result)

@@ -16,6 +16,7 @@ from uring.api.schema.arguments import IdempotencyKey, Number, Value
 from uring.api.schema.messages import PROTOCOLS
 from uring.api.schema.replies import refusal, reply, to_error
 from uring.api.schema.values import text_or_base64
+from uring.engine.callbacks import Forgotten
 from uring.keyspace.commands import Once, Put, PutResult, Range, RangeResult
 from uring.keyspace.limits import KEY_BYTES_MAX
 from uring.keyspace.records import CLIENT, value_start
@@ -93,7 +94,7 @@ def decode(texts: Sequence[bytes]) -> tuple[bool, list[Any], list[Any]] | None:
 def encode(arguments: Sequence[Any], results: Sequence[Any]) -> list[bytes] | None:
     """Return the replies with the engine's ``results`` for the requests of :func:`decode`.
 
-    Return None if a value is large; see :func:`in_full`.
+    Return None if a value is large, or forgotten; see :func:`in_full`.
     """
     replies = []
     for place, given in enumerate(arguments):
@@ -105,6 +106,8 @@ def encode(arguments: Sequence[Any], results: Sequence[Any]) -> list[bytes] | No
             code, item = 201, result.previous
         elif type(result) is RangeResult:
             code, item = (200, result.items[0]) if result.items else (404, None)
+        elif type(result) is Forgotten:
+            return None
         else:
             replies.append(refusal(rid, to_error(result)))
             continue

@@ -92,10 +92,9 @@ class AsyncioRuntime(Runtime):
     def network(
         self,
         ca: str | None,
-        unix_socket: Callable[[], str] | None,
         certificate: tuple[str, str] | None = None,
     ) -> SocketNetwork:
-        return _AsyncioNetwork(self, ca, unix_socket, certificate)
+        return _AsyncioNetwork(self, ca, certificate)
 
     def stopped_by_sigterm(self, stop: Callable[[], None]) -> AbstractContextManager[None]:
         return sigterm.handled(partial(self.threadsafe(), stop))

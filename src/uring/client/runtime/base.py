@@ -201,10 +201,9 @@ class Runtime(ABC):
     def network(
         self,
         ca: str | None,
-        unix_socket: Callable[[], str] | None,
         certificate: tuple[str, str] | None = None,
     ) -> Network:
-        """Return the way to the nodes; with ``unix_socket``, all connections lead to this path."""
+        """Return the way to the nodes."""
 
     @abstractmethod
     def stopped_by_sigterm(self, stop: Callable[[], None]) -> AbstractContextManager[None]:

@@ -197,10 +197,9 @@ class ThreadedRuntime(Runtime):
     def network(
         self,
         ca: str | None,
-        unix_socket: Callable[[], str] | None,
         certificate: tuple[str, str] | None = None,
     ) -> SocketNetwork:
-        return _ThreadedNetwork(self, ca, unix_socket, certificate)
+        return _ThreadedNetwork(self, ca, certificate)
 
     def stopped_by_sigterm(self, stop: Callable[[], None]) -> AbstractContextManager[None]:
         return sigterm.handled(partial(self.threadsafe(), stop))

@@ -112,13 +112,11 @@ class TwistedRuntime(Runtime):
     def network(
         self,
         ca: str | None,
-        unix_socket: Callable[[], str] | None,
         certificate: tuple[str, str] | None = None,
     ) -> Network:
         from uring.client.twisted_network import TwistedNetwork
 
-        path = unix_socket and unix_socket()
-        return TwistedNetwork(self.reactor, ca, self._http, path, certificate)
+        return TwistedNetwork(self.reactor, ca, self._http, certificate)
 
     @contextmanager
     def stopped_by_sigterm(self, stop: Callable[[], None]) -> Iterator[None]:

@@ -141,5 +141,5 @@ class Client(BaseClient):
             key=key,
         )
         runtime = ThreadedRuntime(present)
-        self._core = base.BaseClient(runtime, given, base.etcd_process(runtime, given))
+        self._core = base.BaseClient(runtime, given)
         Facade._instances[id(self._core)] = self

@@ -1,0 +1,152 @@
+"""The calls of the witness for a lease in etcd.
+
+The witness has only the standard library, and makes few calls.  So this is the least gRPC that
+works: a connection for each call, small messages, and no decoding of headers.  A call has succeeded
+if a message has come back.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+
+TYPE_CHECKING = False  # importing ``typing`` would take longer than all other imports together
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from typing import Any
+
+    Connect = Callable[[], socket.socket]
+
+_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+_DATA, _HEADERS, _RST_STREAM, _SETTINGS, _GOAWAY = 0, 1, 3, 4, 7
+_END_STREAM = _ACK = 1
+_END_HEADERS = 4
+_HEADER, _TERM, _TOKEN, _TTL, _GRANTED_TTL = 1, 4, 2, 3, 4
+"""The numbers of fields in the responses."""
+
+
+class EtcdLease:
+    """``order`` has a ``key`` that the user may read, and the ``login``, if etcd needs one."""
+
+    def __init__(self, lease: int, order: dict[str, Any]) -> None:
+        self._id = b"\x08" + _number(lease)
+        self._range = _text(1, bytes.fromhex(order["key"])) + b"\x48\x01"  # only count the key
+        self._login = order["login"]
+        self._token: bytes | None = None if self._login else b""
+
+    def ask(self, method: str, connect: Connect, authority: str) -> int:
+        """Renew (POST) or revoke (DELETE) the lease at one member.  Raises OSError.
+
+        Return the status that a node would have answered with, or 0.
+        """
+
+        def call(name: str, request: bytes) -> dict[int, Any] | None:
+            with connect() as connection:
+                return _call(connection, authority, name, self._token or b"", request)
+
+        if self._token is None:
+            found = call("Auth/Authenticate", self._credentials())
+            self._token = found.get(_TOKEN, b"") if found else b""  # logins may be turned off
+        status = 0
+        try:
+            status = self._renew(call) if method == "POST" else self._revoke(call)
+        finally:
+            if not status and self._login:
+                self._token = None  # it may have expired
+        return status
+
+    def _credentials(self) -> bytes:
+        name, password, file = self._login
+        return _text(1, name.encode()) + _text(2, _read(file) if file else password.encode())
+
+    def _renew(self, call: Any) -> int:
+        """See :meth:`uring.etcd_engine.leases.Leases.keep_alive` for the reason of the read."""
+        kept = call("Lease/LeaseKeepAlive", self._id)
+        if kept is None or not kept.get(_TTL):
+            return 0 if kept is None else 404
+        read = call("KV/Range", self._range)
+        return 200 if read and _term(read) == _term(kept) else 0
+
+    def _revoke(self, call: Any) -> int:
+        if call("Lease/LeaseRevoke", self._id) is not None:
+            return 200
+        found = call("Lease/LeaseTimeToLive", self._id)
+        return 404 if found is not None and not found.get(_GRANTED_TTL) else 0
+
+
+def _read(file: str) -> bytes:
+    """Return a password as :func:`uring.inputs.files.read_secret` does."""
+    with open(file, "rb") as opened:
+        data = opened.read()
+    encoding = "utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig"
+    return data.decode(encoding).strip("\r\n").encode()
+
+
+def _term(response: dict[int, Any]) -> int:
+    return _fields(response.get(_HEADER, b"")).get(_TERM, 0)  # type: ignore[no-any-return]
+
+
+def _call(
+    connection: socket.socket, authority: str, name: str, token: bytes, request: bytes
+) -> dict[int, Any] | None:
+    """Return the fields of the response, or None for an error."""
+    headers = {
+        b":method": b"POST",
+        b":scheme": b"http" if type(connection) is socket.socket else b"https",
+        b":path": f"/etcdserverpb.{name}".encode(),
+        b":authority": authority.encode(),
+        b"content-type": b"application/grpc",
+        b"te": b"trailers",
+        b"hasleader": b"true",
+    } | ({b"token": token} if token else {})
+    block = b"".join(b"\0" + _literal(each) + _literal(value) for each, value in headers.items())
+    connection.sendall(
+        _PREFACE
+        + _frame(_SETTINGS, 0, 0, b"")
+        + _frame(_HEADERS, _END_HEADERS, 1, block)
+        + _frame(_DATA, _END_STREAM, 1, struct.pack(">BL", 0, len(request)) + request)
+    )
+    data = b""
+    with connection.makefile("rb") as frames:
+        while len(head := frames.read(9)) == 9 and head[0] == 0:
+            payload, kind, flags = frames.read(int.from_bytes(head[:3])), head[3], head[4]
+            data += payload if kind == _DATA else b""
+            if len(data) >= 5 + int.from_bytes(data[1:5]):
+                return _fields(data[5:])
+            if kind == _SETTINGS and not flags & _ACK:
+                connection.sendall(_frame(_SETTINGS, _ACK, 0, b""))
+            if kind in (_RST_STREAM, _GOAWAY) or (kind == _HEADERS and flags & _END_STREAM):
+                break
+    return None
+
+
+def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
+    return len(payload).to_bytes(3) + struct.pack(">BBL", kind, flags, stream) + payload
+
+
+def _literal(text: bytes) -> bytes:
+    """Return a string of HPACK (RFC 7541, section 5.2)."""
+    return (bytes([len(text)]) if len(text) < 127 else b"\x7f" + _number(len(text) - 127)) + text
+
+
+def _number(number: int) -> bytes:
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + _number(number >> 7)
+
+
+def _text(field: int, text: bytes) -> bytes:
+    return bytes([field << 3 | 2]) + _number(len(text)) + text
+
+
+def _fields(message: bytes) -> dict[int, Any]:
+    """Return the numbers and strings of a message of Protocol Buffers."""
+    found: dict[int, Any] = {}
+    rest = iter(message)
+    for tag in rest:
+        number = 0
+        for place, byte in enumerate(rest):
+            number |= (byte & 127) << 7 * place
+            if byte < 128:
+                break
+        is_text = tag & 7 == 2
+        found[tag >> 3] = bytes(next(rest, 0) for _ in range(number % 2**16)) if is_text else number
+    return found

@@ -1,0 +1,125 @@
+"""What this process knows of the etcd cluster: its revision, and the tokens of uring's clients."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from attrs import define, field
+from twisted.internet.defer import Deferred
+
+from uring.auth.tokens import Access
+from uring.engine.callbacks import Check
+from uring.errors import Unavailable, UringError
+from uring.etcd_engine.grpc import methods
+from uring.etcd_engine.grpc.channel import Channel
+from uring.etcd_engine.grpc.errors import Refusal
+from uring.etcd_engine.state import State
+from uring.etcd_engine.translation import Translation
+from uring.etcd_protocol import messages as m
+from uring.keyspace.commands import Range
+from uring.keyspace.keys import AUTH
+
+CURRENT_SECONDS = 3.0
+"""After this time without an answer of etcd, nothing is served from memory."""
+
+
+@define(eq=False)
+class Cluster:
+    channel: Channel
+    names: Translation
+    seconds: Callable[[], float]
+    """Reads a monotonic clock."""
+    access: Access = field(factory=lambda: Access(is_current=False), init=False)
+    header: m.ResponseHeader = field(factory=m.ResponseHeader, init=False)
+    """That of the response with the highest revision."""
+    tokens_valid_at: int = field(default=0, init=False)
+    """The highest revision at which the tokens were certainly those of ``access``."""
+    problem: UringError | None = field(default=None, init=False)
+    """Why the last :meth:`catch_up` has failed."""
+    _answered_at: float = field(default=float("-inf"), init=False)
+    _waiting: list[Deferred[None]] = field(factory=list, init=False)
+    """Callers of :meth:`catch_up` whose read has not begun."""
+    _is_reading: bool = field(default=False, init=False)
+
+    def is_current(self, elections: int = 1) -> bool:
+        return self.seconds() - self._answered_at < elections * CURRENT_SECONDS
+
+    def note(self, response: m.Response) -> int:
+        """Take note of a response, and return its revision."""
+        header = response.header or self.header
+        if header.revision >= self.header.revision:
+            self.header = header
+        return header.revision
+
+    def catch_up(self) -> Deferred[None]:
+        """Read the tokens.  Calls during a read share the next one, which finds newer tokens."""
+        waiter: Deferred[None] = Deferred()
+        self._waiting.append(waiter)
+        if not self._is_reading:
+            Deferred.fromCoroutine(self._serve_waiting())
+        return waiter
+
+    async def _serve_waiting(self) -> None:
+        self._is_reading = True
+        try:
+            while self._waiting:
+                waiting, self._waiting = self._waiting, []
+                try:
+                    await self.read_tokens()
+                except UringError as error:  # the next read would last as long, and fail, too
+                    waiting, self._waiting, self.problem = waiting + self._waiting, [], error
+                    for waiter in waiting:
+                        waiter.errback(error)
+                else:
+                    for waiter in waiting:
+                        waiter.callback(None)
+        finally:
+            self._is_reading = False
+
+    async def read_tokens(self, is_stale: bool = False, **options: Any) -> m.ResponseHeader:
+        """Read the tokens, and return the header of the response.  Raises Unavailable."""
+        request, known = self.names.range(Range(AUTH), is_stale), self.header.revision
+        try:
+            found = await self.channel.call(methods.RANGE, request, **options)
+        except Refusal as refusal:
+            prefix = self.names.prefix.decode()
+            raise Unavailable(f"etcd does not show the keys below {prefix}: {refusal}") from None
+        assert found.header is not None
+        if not is_stale:
+            self._answered_at, self.problem = self.seconds(), None
+            if found.header.revision < known:  # etcd was restored from a backup
+                self.header, self.tokens_valid_at = found.header, 0
+        self.load_tokens(found.kvs, self.note(found))
+        if not is_stale:
+            self.access.is_current = True  # requests that wait for this need the tokens
+        return found.header
+
+    def load_tokens(self, kvs: Sequence[m.KeyValue], revision: int) -> None:
+        """Use the tokens that were read at ``revision``, unless newer ones are known."""
+        if revision >= self.tokens_valid_at:
+            self.tokens_valid_at = revision
+            self.access.load(State.of(map(self.names.item, kvs)))
+
+
+@define(eq=False)
+class Permit:
+    """Requests that were allowed by the tokens of one revision."""
+
+    access: Access
+    revision: int
+    check: Check | None
+    """None for the requests of the engine itself, which need no token."""
+    requests: Sequence[Any]
+
+    def renew(self) -> int:
+        """Return the revision of the present tokens.  Raises UringError if they forbid one."""
+        if self.revision != self.access.revision and self.check is not None:
+            for problem in filter(None, self.check(self.requests)):
+                raise problem
+        self.revision = self.access.revision
+        return self.revision
+
+    def of(self, requests: Sequence[Any]) -> Permit:
+        """Return the permit for some of the requests."""
+        return Permit(self.access, self.revision, self.check, requests)

@@ -1,0 +1,289 @@
+"""Calls of etcd's API at whichever member can serve, with a login if the address has one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from copy import copy
+from functools import partial
+from typing import Any
+
+from uring.client.errors import TlsFailed, Unreachable
+from uring.client.runtime.base import Runtime, Task, resolve
+from uring.client.transport import PAUSE_SECONDS
+from uring.errors import OutcomeUnknown, Unavailable, UringError
+from uring.etcd_engine.address import EtcdAddress
+from uring.etcd_engine.grpc import errors
+from uring.etcd_engine.grpc.connection import Call, Connection
+from uring.etcd_engine.grpc.dialer import Dialer, PlainNetwork
+from uring.etcd_engine.grpc.errors import CallFailed, Kind, LoginFailed, Refusal
+from uring.etcd_engine.grpc.methods import AUTHENTICATE, Method, R
+from uring.etcd_protocol import messages as m
+from uring.etcd_protocol.encoding import DecodingError, Message, decode, encode
+
+TIMEOUT_SECONDS, ATTEMPT_SECONDS = 5.0, 2.0
+PAUSE_SECONDS_MAX = 0.4
+LOGINS_MAX = 3
+"""The logins for one attempt.  A member that is behind may refuse even a new token."""
+REFUSED_LOGIN_SECONDS = 1.0
+"""A refused password is not sent again for this time: each check takes etcd about 0.1 s."""
+_HOW_TO_LOG_IN = (
+    "name a user and the file of its password: etcd://NAME@HOST:PORT?password-file=FILE"
+)
+
+
+class Channel:
+    """Raises ValueError if a file of the address cannot be used.
+
+    Unless it is to ``wait_for_ready``, a call fails at once if no member accepts connections.
+    """
+
+    def __init__(
+        self,
+        address: EtcdAddress,
+        runtime: Runtime,
+        network: PlainNetwork,
+        timeout: float = TIMEOUT_SECONDS,
+        wait_for_ready: bool = True,
+    ) -> None:
+        self.endpoints = list(dict.fromkeys(address.endpoints))
+        self.dialer = Dialer(network, address.ca, address.certificate)
+        self._runtime, self._login = runtime, address.login
+        self._timeout, self._wait_for_ready = timeout, wait_for_ready
+        self._current = self._moves = 0
+        self._connections: dict[str, list[Connection]] = {each: [] for each in self.endpoints}
+        self._openings: dict[str, Task[None]] = {}
+        self._token: str | None = None if self._login else ""
+        """None if a login is needed."""
+        self._logging_in: Task[None] | None = None
+        self._refused_until = 0.0
+        self._is_closed = False
+        if self._login is not None:
+            self._login.read_password()
+
+    @property
+    def endpoint(self) -> str:
+        return self.endpoints[self._current]
+
+    def in_order(self) -> list[str]:
+        """Return the endpoints in the order in which they are asked."""
+        return self.endpoints[self._current :] + self.endpoints[: self._current]
+
+    async def close(self) -> None:
+        """End all calls and connections."""
+        self._is_closed = True
+        for task in filter(None, [self._logging_in, *self._openings.values()]):
+            task.cancel()
+            await task.wait()
+        for connection in [each for found in self._connections.values() for each in found]:
+            connection.close()
+            await connection.until_closed()
+
+    # -- calls -----------------------------------------------------------------------------------
+
+    async def call(
+        self,
+        method: Method[R],
+        request: Message,
+        *,
+        repeatable: bool = False,
+        attempt_seconds: float = ATTEMPT_SECONDS,
+    ) -> R:
+        """Return the response.  Raises Refusal, or UringError if no member could serve in time.
+
+        A write that may have taken effect is sent again only if it is ``repeatable``.
+        """
+        data, seconds = encode(request), self._runtime.seconds
+        deadline, pause = seconds() + self._timeout, PAUSE_SECONDS
+        repeatable, is_in_doubt = repeatable or method.is_read, False
+        failures: dict[str, Exception] = {}
+        while True:
+            for _ in self.endpoints:
+                endpoint, moves, began = self.endpoint, self._moves, seconds()
+                limit = max(PAUSE_SECONDS, min(attempt_seconds, deadline - began))
+                try:
+                    return await self._attempt(endpoint, method, data, limit, repeatable)
+                except CallFailed as failure:
+                    if failure.kind is Kind.REFUSED:
+                        raise Refusal(str(failure), is_in_doubt) from None
+                    is_in_doubt |= failure.kind is Kind.IN_DOUBT and not method.is_read
+                    failures[endpoint] = failure
+                except Unreachable as failure:
+                    failures[endpoint] = failure
+                except Unavailable as failure:  # the login has failed, or the channel is closed
+                    raise _in_doubt(failure) if is_in_doubt else failure from None
+                if moves == self._moves:
+                    self._move_on()
+                if (is_in_doubt and not repeatable) or seconds() >= deadline:
+                    raise _summary(failures, is_in_doubt)
+                if seconds() - began >= limit:  # perhaps all members are slow
+                    attempt_seconds *= 2
+            if deadline - seconds() <= pause or not self._is_worth_another_round(failures):
+                raise _summary(failures, is_in_doubt)
+            await self._runtime.sleep(pause)
+            pause = min(2 * pause, PAUSE_SECONDS_MAX)
+
+    async def call_at(self, endpoint: str, method: Method[R], request: Message) -> R:
+        """Ask one member once.  Raises Refusal and Unavailable."""
+        try:
+            return await self._attempt(endpoint, method, encode(request), ATTEMPT_SECONDS, True)
+        except CallFailed as failure:
+            kind = Refusal if failure.kind is Kind.REFUSED else Unavailable
+            raise kind(str(failure)) from None
+
+    async def open_stream(
+        self, method: Method[Any], request: Message, call: Call
+    ) -> tuple[Connection, Callable[[], None]]:
+        """Start a call that stays open, at the present endpoint.  Raises Unavailable.
+
+        Return its connection, and a function to call if etcd refuses its token.  The call is ended
+        when other calls leave this member.
+        """
+        token = await self._valid_token(ATTEMPT_SECONDS)
+        endpoint = self.endpoint
+        connection = await self._connect(endpoint, ATTEMPT_SECONDS)
+        if endpoint != self.endpoint:
+            raise Unavailable(f"{endpoint} is not used any more")
+        connection.start(call, method.name, token, encode(request), is_last=False)
+        return connection, partial(self._forget_token, token)
+
+    def _is_worth_another_round(self, failures: dict[str, Exception]) -> bool:
+        hopeless = TlsFailed if self._wait_for_ready else Unreachable
+        return not (self._is_closed or all(isinstance(it, hopeless) for it in failures.values()))
+
+    def _move_on(self) -> None:
+        left = self.endpoint
+        self._current = (self._current + 1) % len(self.endpoints)
+        self._moves += 1
+        if not self._current:
+            self.dialer.network.rotate()  # another address of a name may be another member
+        for connection in list(self._connections[left]):
+            if len(self.endpoints) == 1:
+                connection.retire()
+            connection.interrupt("another call has failed there")
+
+    async def _attempt(
+        self, endpoint: str, method: Method[R], data: bytes, limit: float, can_move: bool
+    ) -> R:
+        """Call one member.  Raises CallFailed and Unavailable."""
+        for _ in range(LOGINS_MAX):
+            token = "" if method is AUTHENTICATE else self._token
+            if token is None:
+                token = await self._valid_token(self._timeout)
+            connection = self._usable(endpoint) or await self._connect(endpoint, limit)
+            ended, messages = self._runtime.future(), list[bytes]()
+            deadline = self._runtime.seconds() + limit
+            call = Call(messages.append, partial(resolve, ended), deadline, can_move)
+            try:
+                connection.start(call, method.name, token, data, is_last=True)
+                failure = await ended
+            finally:
+                connection.cancel(call)
+            if failure is None:
+                return _response(method, messages)
+            # Without a token, etcd takes the Common Name of a certificate for the user.
+            is_anonymous = self._login is not None and not token and method is not AUTHENTICATE
+            is_denied = is_anonymous and errors.PERMISSION_DENIED in str(failure)
+            if failure.kind is not Kind.NEEDS_LOGIN and not is_denied:
+                raise failure
+            if self._login is None:
+                raise LoginFailed(f"etcd requires a login ({failure}); {_HOW_TO_LOG_IN}")
+            self._forget_token(token)
+        raise CallFailed(f"it does not accept a new token ({failure})", Kind.NOT_STARTED)
+
+    # -- connections -----------------------------------------------------------------------------
+
+    def _usable(self, endpoint: str) -> Connection | None:
+        for connection in self._connections[endpoint]:
+            if connection.has_room:
+                return connection
+        return None
+
+    async def _connect(self, endpoint: str, limit: float) -> Connection:
+        """Return a connection with room for a call.  Raises Unavailable."""
+        deadline = self._runtime.seconds() + limit
+        while (connection := self._usable(endpoint)) is None:
+            self._require_open()
+            opening = self._openings.get(endpoint)
+            if opening is None or opening.is_done:
+                opening = self._openings[endpoint] = self._runtime.start(self._open(endpoint))
+            left = deadline - self._runtime.seconds()
+            if left <= 0 or not await opening.wait(left):  # it goes on for other calls
+                raise Unreachable(f"{endpoint} (no answer)")
+            self._require_success(opening)
+        return connection
+
+    async def _open(self, endpoint: str) -> None:
+        connection = Connection(self._runtime, endpoint)
+        await connection.open(self.dialer, self._timeout)
+        others = [each for each in self._connections[endpoint] if each.is_connected]
+        self._connections[endpoint] = [*others, connection]
+
+    def _require_open(self) -> None:
+        if self._is_closed:
+            raise Unavailable("the connection to etcd was closed")
+
+    def _require_success(self, task: Task[None]) -> None:
+        self._require_open()
+        if isinstance(task.error, UringError):
+            raise copy(task.error)  # each caller has its own traceback
+        task.result()
+
+    # -- the login -------------------------------------------------------------------------------
+
+    def _forget_token(self, token: str) -> None:
+        if self._login is not None and self._token == token:
+            self._token = None
+
+    async def _valid_token(self, limit: float) -> str:
+        """Return the token; all calls that need one share a login.  Raises Unavailable."""
+        while self._token is None:
+            self._require_open()
+            task = self._logging_in
+            if task is None or (task.is_done and self._runtime.seconds() >= self._refused_until):
+                task = self._logging_in = self._runtime.start(self._log_in())
+            if not await task.wait(limit + PAUSE_SECONDS_MAX):
+                raise Unavailable("etcd has not answered the login in time")
+            self._require_success(task)
+        return self._token
+
+    async def _log_in(self) -> None:
+        assert self._login is not None
+        try:
+            request = m.AuthenticateRequest(self._login.name, self._login.read_password())
+            self._token = (await self.call(AUTHENTICATE, request)).token
+        except (Refusal, ValueError) as problem:
+            if errors.LOGIN_IS_OFF in str(problem):
+                self._token = ""  # until etcd asks for one
+                return
+            self._refused_until = self._runtime.seconds() + REFUSED_LOGIN_SECONDS
+            raise LoginFailed(f"{self._login.name!r} cannot log in to etcd: {problem}") from None
+
+
+def _response(method: Method[R], messages: list[bytes]) -> R:
+    try:
+        response = decode(method.response, messages[0])
+    except (IndexError, DecodingError):
+        response = None
+    if response is None or response.header is None:
+        raise CallFailed("it does not answer as etcd does", Kind.IN_DOUBT)
+    return response
+
+
+def _in_doubt(problem: object) -> OutcomeUnknown:
+    return OutcomeUnknown(f"{problem}; the request may still take effect")
+
+
+def _summary(failures: dict[str, Exception], is_in_doubt: bool) -> UringError:
+    """Return the error of a call that no member has served."""
+    found = failures.values()
+    reasons = ", ".join(
+        f"{endpoint} ({failure})" if isinstance(failure, CallFailed) else str(failure)
+        for endpoint, failure in failures.items()
+    )
+    if is_in_doubt:
+        return _in_doubt(f"etcd has not answered: {reasons}")
+    if all(isinstance(each, TlsFailed) for each in found):
+        return copy(next(iter(found)))  # type: ignore[return-value]
+    if all(isinstance(each, Unreachable) for each in found):
+        return Unreachable(f"no member of etcd can be reached: {reasons}")
+    return Unavailable(f"no member of etcd can serve: {reasons}")

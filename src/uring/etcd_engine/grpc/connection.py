@@ -1,0 +1,404 @@
+"""One connection to a member: calls of gRPC as streams of HTTP/2 (RFC 9113)."""
+
+from __future__ import annotations
+
+import ssl
+import struct
+from collections.abc import Callable
+from functools import lru_cache
+from urllib.parse import unquote
+
+import hpack
+
+from uring.client.endpoints import SECURE
+from uring.client.errors import TlsFailed, Unreachable, standard_tls_failure
+from uring.client.network import Stream
+from uring.client.runtime.base import Cancellable, Condition, Runtime
+from uring.etcd_engine.grpc.dialer import Dialer
+from uring.etcd_engine.grpc.errors import CallFailed, Kind
+from uring.etcd_protocol import http2_frames as h2
+from uring.etcd_protocol.http2_frames import NUMBER, frame
+
+CHECK_SECONDS = 0.1
+"""The interval in which deadlines are checked: a timer for each call would take too long."""
+BUSY_SECONDS = 0.5
+"""For this time after a part of a large message, no call is late: it may be waiting behind it."""
+_FIRST_WINDOW = 65_535
+_LARGE_BYTES = h2.FRAME_BYTES // 2
+_PREFIX = struct.Struct(">BL")
+"""The beginning of each message of gRPC: whether it is compressed, and its size."""
+_DATA, _HEADERS = int(h2.Kind.DATA), int(h2.Kind.HEADERS)
+_HELLO = (
+    h2.PREFACE
+    + frame(h2.Kind.SETTINGS, 0, 0, h2.SETTING.pack(h2.INITIAL_WINDOW, h2.WINDOW_BYTES))
+    + frame(h2.Kind.WINDOW_UPDATE, 0, 0, NUMBER.pack(h2.NUMBER_MAX - _FIRST_WINDOW))
+)
+
+
+@lru_cache(maxsize=256)
+def _header_block(endpoint: str, method: str, token: str) -> bytes:
+    """Return the headers of a call.  They use no dynamic table, so that they can be sent again."""
+    headers = {
+        ":method": "POST",
+        ":scheme": "https" if endpoint.startswith(SECURE) else "http",
+        ":path": f"/etcdserverpb.{method}",
+        ":authority": endpoint.removeprefix(SECURE),
+        "content-type": "application/grpc",
+        "te": "trailers",
+    }
+    if method != "Maintenance/Status":
+        headers["hasleader"] = "true"  # a member without a leader refuses the call at once
+    if token:
+        headers["token"] = token
+    return hpack.Encoder().encode([(*each, True) for each in headers.items()], huffman=False)
+
+
+class Call:
+    """One stream.  ``on_end`` gets None after a success, and is not called after ``cancel``."""
+
+    def __init__(
+        self,
+        on_message: Callable[[bytes], object],
+        on_end: Callable[[CallFailed | None], object],
+        deadline: float = float("inf"),
+        can_move: bool = True,
+    ) -> None:
+        self.on_message, self.on_end, self.deadline = on_message, on_end, deadline
+        self.can_move = can_move
+        """Whether it can be given up, and be sent again to another member."""
+        self.is_paused = False
+        """While this is set, no messages are passed on; see :meth:`Connection.resume`."""
+        self.number = 0
+        self.window = 0
+        self.unsent = memoryview(b"")
+        self.is_last = False
+        """Whether the stream ends after the unsent data."""
+        self.unread = bytearray()
+        self.unacknowledged = 0
+
+
+class Connection:
+    """A :class:`uring.client.network.Receiver`."""
+
+    _stream: Stream
+
+    def __init__(self, runtime: Runtime, endpoint: str) -> None:
+        self.endpoint = endpoint
+        self.is_usable = False
+        """Whether new calls can be sent."""
+        self.is_connected = False
+        self._runtime, self._changed = runtime, Condition(runtime)
+        self._calls: dict[int, Call] = {}
+        self._number = -1
+        self._streams_max = h2.NUMBER_MAX
+        self._window = self._stream_window = _FIRST_WINDOW
+        self._unacknowledged = 0
+        self._has_settings = self._is_ending = False
+        self._problem: BaseException | str | None = None
+        self._unread = b""
+        self._unsent: list[bytes] = []
+        self._block = b""
+        """The part of a header block that has arrived."""
+        self._block_flags = 0
+        self._decoder = hpack.Decoder()
+        self._decoded: dict[bytes, dict[str, str]] = {}
+        """Header blocks that only refer to the table, as long as that does not change."""
+        self._timer: Cancellable | None = None
+        self._busy_until = 0.0
+
+    async def open(self, dialer: Dialer, timeout: float) -> None:
+        """Connect, and wait until the other side has shown that it speaks HTTP/2.
+
+        Raises Unreachable.  No call is sent before that, so none is in doubt after a failure.
+        """
+        self.is_connected = True  # first, because the connection may be lost at once
+        try:
+            self._stream = await dialer.connect(self.endpoint, self, timeout, "h2")
+        except BaseException:
+            self.is_connected = False
+            raise
+        try:
+            self._stream.write(_HELLO)
+            await self._changed.until(
+                lambda: self._has_settings or self._problem or not self.is_connected, timeout
+            )
+            if not (self._has_settings and self.is_connected):
+                raise self._why_not_open()
+        except BaseException:
+            self._stream.abort()
+            raise
+        self.is_usable = not self._is_ending
+
+    def _why_not_open(self) -> Unreachable:
+        problem, where = self._problem, self.endpoint
+        if isinstance(problem, ssl.SSLError):
+            if "ALERT" in (problem.reason or ""):
+                advice = "add cert=FILE&key=FILE to the address, with a certificate that it trusts"
+                return TlsFailed(f"{where} has refused the connection ({problem.reason}); {advice}")
+            return standard_tls_failure(where, problem) or Unreachable(f"{where} ({problem})")
+        if isinstance(problem, str):
+            return Unreachable(f"{where} ({problem})")
+        if self.is_connected:
+            return Unreachable(f"{where} (no answer)")
+        needed = "a certificate" if where.startswith(SECURE) else "TLS"
+        return Unreachable(f"{where} (it has closed the connection; does it require {needed}?)")
+
+    @property
+    def has_room(self) -> bool:
+        return self.is_usable and len(self._calls) < self._streams_max
+
+    # -- calls -----------------------------------------------------------------------------------
+
+    def start(self, call: Call, method: str, token: str, message: bytes, is_last: bool) -> None:
+        self._number = call.number = self._number + 2
+        self._calls[call.number], call.window = call, self._stream_window
+        if self._number >= h2.NUMBER_MAX - 2:
+            self.retire()
+        block = _header_block(self.endpoint, method, token)
+        self._unsent.append(frame(_HEADERS, h2.END_HEADERS, call.number, block))
+        self._check_soon()
+        self.send(call, message, is_last)
+
+    def send(self, call: Call, message: bytes, is_last: bool = False) -> None:
+        if call.number in self._calls:
+            call.unsent = memoryview(
+                b"".join((call.unsent, _PREFIX.pack(0, len(message)), message))
+            )
+            call.is_last = is_last
+            self._frame(call)
+            self._flush()
+
+    def resume(self, call: Call) -> None:
+        if call.is_paused:
+            call.is_paused = False
+            self._deliver(call)
+
+    def cancel(self, call: Call) -> None:
+        if self._calls.pop(call.number, None) is not None:
+            self._reset(call)
+            self._close_if_idle()
+
+    def interrupt(self, reason: str) -> None:
+        """End the calls that can continue elsewhere."""
+        for call in [each for each in self._calls.values() if each.can_move]:
+            self._give_up(call, reason)
+
+    def retire(self) -> None:
+        """Take no more calls, and close the connection after the last one."""
+        self.is_usable, self._is_ending = False, True
+        self._close_if_idle()
+
+    def close(self) -> None:
+        """End all calls, and the connection."""
+        self._abort("it was closed")
+
+    async def until_closed(self) -> None:
+        await self._changed.until(lambda: not self.is_connected)
+
+    def _give_up(self, call: Call, reason: str) -> None:
+        if call.number in self._calls:
+            self.cancel(call)
+            call.on_end(CallFailed(reason, Kind.IN_DOUBT))
+
+    def _end(self, call: Call, failure: CallFailed | None) -> None:
+        if self._calls.pop(call.number, None) is not None:
+            if call.unsent or not call.is_last:
+                self._reset(call)
+            self._close_if_idle()
+            call.on_end(failure)
+
+    def _reset(self, call: Call) -> None:
+        self._send_later(frame(h2.Kind.RST_STREAM, 0, call.number, NUMBER.pack(h2.Reason.CANCEL)))
+
+    def _close_if_idle(self) -> None:
+        if self._is_ending and not self._calls:
+            self.close()
+
+    def _abort(self, reason: str) -> None:
+        self.is_usable = False
+        if self.is_connected and self._problem is None:
+            self._problem = reason
+            self._stream.abort()
+            self._changed.notify()
+
+    def _check_soon(self) -> None:
+        if self._timer is None and self.is_connected:
+            self._timer = self._runtime.call_later(CHECK_SECONDS, self._check)
+
+    def _check(self) -> None:
+        """Send what has waited, and give the connection up if the member does not answer."""
+        self._timer, now = None, self._runtime.seconds()
+        self._flush()
+        late = [each for each in self._calls.values() if each.deadline <= now]
+        if late and now >= self._busy_until:
+            self.retire()
+            for call in late:
+                self._give_up(call, "no answer in time")
+            self.interrupt("no answer in time")
+        if any(each.deadline != float("inf") for each in self._calls.values()):
+            self._check_soon()
+
+    # -- sending ---------------------------------------------------------------------------------
+
+    def _frame(self, call: Call) -> None:
+        """Queue as much of the call's data as the windows allow."""
+        while (size := min(len(call.unsent), h2.FRAME_BYTES, call.window, self._window)) > 0:
+            piece, call.unsent = call.unsent[:size], call.unsent[size:]
+            flags = h2.END_STREAM if call.is_last and not call.unsent else 0
+            self._unsent.append(frame(_DATA, flags, call.number, piece))
+            call.window -= size
+            self._window -= size
+
+    def _send_later(self, data: bytes) -> None:
+        """Send a frame with the next call: a write of its own would cost as much as a call."""
+        self._unsent.append(data)
+        self._check_soon()
+
+    def _flush(self) -> None:
+        unsent, self._unsent = self._unsent, []
+        if unsent and self.is_connected and self._problem is None:
+            self._stream.write(b"".join(unsent))
+
+    # -- receiving -------------------------------------------------------------------------------
+
+    def data_received(self, data: bytes) -> None:
+        data, position = self._unread + data, 0
+        try:
+            while len(data) - position >= h2.HEAD_BYTES and self._problem is None:
+                high, low, kind, flags, number = h2.HEAD.unpack_from(data, position)
+                size, start = high << 8 | low, position + h2.HEAD_BYTES
+                if size > h2.FRAME_BYTES or not (self._has_settings or kind == h2.Kind.SETTINGS):
+                    raise h2.Http2Error(h2.Reason.PROTOCOL_ERROR, "it is not HTTP/2")
+                if start + size > len(data):
+                    break
+                position = start + size
+                self._handle(kind, flags, number & h2.NUMBER_MAX, data[start:position])
+        except (h2.Http2Error, hpack.HPACKError, struct.error, IndexError, UnicodeError) as error:
+            self._abort(f"it does not speak gRPC as etcd does: {error}")
+        self._unread = data[position:]
+
+    def connection_lost(self, error: BaseException | None) -> None:
+        self.is_connected = self.is_usable = False
+        self._problem = self._problem or error
+        if self._timer is not None:
+            self._timer.cancel()
+        calls, self._calls = self._calls, {}
+        reason = self._problem if isinstance(self._problem, str) else "the connection was lost"
+        for call in calls.values():
+            call.on_end(CallFailed(reason, Kind.IN_DOUBT))
+        self._changed.notify()
+
+    def _handle(self, kind: int, flags: int, number: int, payload: bytes) -> None:
+        call = self._calls.get(number)
+        if kind == _DATA:
+            self._data(call, flags, payload)
+        elif kind in (_HEADERS, h2.Kind.CONTINUATION):
+            self._headers(call, kind, flags, payload)
+        elif kind == h2.Kind.WINDOW_UPDATE:
+            (more,) = NUMBER.unpack(payload)
+            if not number:
+                self._window += more
+            elif call is not None:
+                call.window += more
+            self._continue_sending()
+        elif kind == h2.Kind.PING and not flags & h2.ACK:
+            self._send_later(frame(kind, h2.ACK, 0, payload))
+        elif kind == h2.Kind.SETTINGS and not flags & h2.ACK:
+            self._settings(dict(h2.SETTING.iter_unpack(payload)))
+        elif kind == h2.Kind.RST_STREAM and call is not None:
+            (reason,) = NUMBER.unpack(payload)
+            how = Kind.NOT_STARTED if reason == h2.Reason.REFUSED_STREAM else Kind.IN_DOUBT
+            self._end(call, CallFailed(f"the call was reset with code {reason}", how))
+        elif kind == h2.Kind.GOAWAY:
+            self._go_away(NUMBER.unpack_from(payload)[0] & h2.NUMBER_MAX)
+
+    def _continue_sending(self) -> None:
+        waiting = [each for each in self._calls.values() if each.unsent]
+        for call in waiting:
+            self._frame(call)
+        if waiting:
+            self._flush()
+
+    def _settings(self, settings: dict[int, int]) -> None:
+        self._streams_max = settings.get(h2.MAX_STREAMS, self._streams_max)
+        change = settings.get(h2.INITIAL_WINDOW, self._stream_window) - self._stream_window
+        self._stream_window += change
+        for call in self._calls.values():
+            call.window += change
+        self._send_later(frame(h2.Kind.SETTINGS, h2.ACK, 0))
+        self._continue_sending()
+        self._has_settings = True
+        self._changed.notify()
+
+    def _go_away(self, last: int) -> None:
+        """The member stops.  It has not begun the calls after ``last``, and waits for watches."""
+        self.retire()
+        for call in [each for each in self._calls.values() if each.number > last]:
+            self._end(call, CallFailed("it is stopping", Kind.NOT_STARTED))
+        self.interrupt("it is stopping")
+
+    def _data(self, call: Call | None, flags: int, payload: bytes) -> None:
+        self._unacknowledged += len(payload)
+        if self._unacknowledged >= h2.UPDATE_BYTES:
+            self._open_window(0, self._unacknowledged)
+            self._unacknowledged = 0
+        if len(payload) >= _LARGE_BYTES:
+            self._busy_until = self._runtime.seconds() + BUSY_SECONDS
+        if call is None:
+            return
+        call.unacknowledged += len(payload)
+        call.unread += h2.without_padding(payload) if flags & h2.PADDED else payload
+        self._deliver(call)
+        if flags & h2.END_STREAM:
+            self._end(call, CallFailed("the response has no status of gRPC", Kind.IN_DOUBT))
+
+    def _deliver(self, call: Call) -> None:
+        unread = call.unread
+        while not call.is_paused and call.number in self._calls:
+            end = _PREFIX.size + (_PREFIX.unpack_from(unread)[1] if len(unread) > 4 else 0)
+            if len(unread) < end:
+                if call.unacknowledged >= h2.UPDATE_BYTES:
+                    self._open_window(call.number, call.unacknowledged)
+                    call.unacknowledged = 0
+                return
+            message = bytes(unread[_PREFIX.size : end])
+            del unread[:end]
+            call.on_message(message)
+
+    def _open_window(self, number: int, size: int) -> None:
+        self._unsent.append(frame(h2.Kind.WINDOW_UPDATE, 0, number, NUMBER.pack(size)))
+        self._flush()
+
+    def _headers(self, call: Call | None, kind: int, flags: int, payload: bytes) -> None:
+        if kind == _HEADERS:
+            self._block_flags = flags
+            payload = h2.without_padding(payload) if flags & h2.PADDED else payload
+            payload = payload[5:] if flags & h2.WITH_PRIORITY else payload
+        self._block += payload
+        if len(self._block) > h2.HEADER_BYTES_MAX:
+            raise h2.Http2Error(h2.Reason.ENHANCE_YOUR_CALM, "the headers are too large")
+        if not flags & h2.END_HEADERS:
+            return
+        block, self._block = self._block, b""
+        headers = self._decoded.get(block) or self._decode(block)
+        if call is None:
+            return
+        code, status = headers.get("grpc-status", ""), headers.get(":status", "200")
+        if code == "0":
+            self._end(call, None)
+        elif code.isdecimal():
+            text = unquote(headers.get("grpc-message", ""))
+            self._end(call, CallFailed.of_status(int(code), text))
+        elif status != "200" or self._block_flags & h2.END_STREAM:
+            how = Kind.NOT_STARTED if status.startswith("4") else Kind.IN_DOUBT
+            self._end(call, CallFailed(f"it does not speak gRPC (HTTP status {status})", how))
+
+    def _decode(self, block: bytes) -> dict[str, str]:
+        table = self._decoder.header_table.dynamic_entries
+        before = len(table), table and table[0]
+        headers: dict[str, str] = dict(self._decoder.decode(block))  # type: ignore[arg-type]
+        if len(table) != before[0] or (table and table[0] is not before[1]):
+            self._decoded.clear()
+        elif len(self._decoded) < 64:
+            self._decoded[block] = headers
+        return headers

@@ -1,0 +1,34 @@
+"""The methods of etcd's API that uring calls."""
+
+from __future__ import annotations
+
+from typing import Generic, TypeVar
+
+from attrs import frozen
+
+from uring.etcd_protocol import messages as m
+
+R = TypeVar("R", bound=m.Response)
+
+
+@frozen
+class Method(Generic[R]):
+    name: str
+    response: type[R]
+    is_read: bool = False
+    """Whether it changes nothing, however often it is called."""
+
+
+RANGE = Method("KV/Range", m.RangeResponse, is_read=True)
+TXN = Method("KV/Txn", m.TxnResponse)
+READING_TXN = Method("KV/Txn", m.TxnResponse, is_read=True)
+WATCH = Method("Watch/Watch", m.WatchResponse, is_read=True)
+GRANT = Method("Lease/LeaseGrant", m.LeaseGrantResponse)
+REVOKE = Method("Lease/LeaseRevoke", m.Response)
+KEEP_ALIVE = Method("Lease/LeaseKeepAlive", m.LeaseKeepAliveResponse)
+TIME_TO_LIVE = Method("Lease/LeaseTimeToLive", m.LeaseTimeToLiveResponse, is_read=True)
+LEASES = Method("Lease/LeaseLeases", m.LeaseLeasesResponse, is_read=True)
+STATUS = Method("Maintenance/Status", m.StatusResponse, is_read=True)
+LIST_ALARMS = Method("Maintenance/Alarm", m.AlarmResponse, is_read=True)
+RAISE_REVISION = Method("Maintenance/RaiseRevision", m.Response)
+AUTHENTICATE = Method("Auth/Authenticate", m.AuthenticateResponse, is_read=True)

@@ -1,0 +1,148 @@
+"""The state of etcd's members: the leader, the alarms, and the size of their databases."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from typing import Any
+
+from attrs import asdict, define, field
+
+from uring.client.runtime.base import Runtime
+from uring.errors import UringError
+from uring.etcd_engine.grpc import errors, methods
+from uring.etcd_engine.grpc.channel import Channel
+from uring.etcd_engine.grpc.errors import Refusal
+from uring.etcd_engine.grpc.metrics import read_metrics
+from uring.etcd_protocol import messages as m
+
+NEARLY_FULL = 0.8
+"""The share of the quota from which a database is reported."""
+METRICS_SECONDS = 60.0
+_QUOTA, _SIZE = "etcd_server_quota_backend_bytes", "etcd_mvcc_db_total_size_in_bytes"
+_IN_USE, _HAS_LEADER = "etcd_mvcc_db_total_size_in_use_in_bytes", "etcd_server_has_leader"
+_ALARM = re.compile(r"alarm:\s*(\w+)")
+_CRASHES_ON_CANCEL = re.compile(r"3\.5\.[0-4]\b")
+
+
+@define
+class Member:
+    """What one endpoint has said last.  Numbers that it has not told are 0."""
+
+    endpoint: str
+    problem: str | None = None
+    """Why it has not answered."""
+    version: str | None = None
+    is_learner: bool = False
+    has_leader: bool | None = None
+    alarms: tuple[str, ...] = ()
+    database_bytes: int = 0
+    used_bytes: int = 0
+    """What would remain of the database after a defragmentation."""
+    quota_bytes: int = 0
+
+    @property
+    def is_nearly_full(self) -> bool:
+        return 0 < self.quota_bytes * NEARLY_FULL <= self.database_bytes
+
+
+@define(eq=False)
+class Health:
+    _channel: Channel
+    _runtime: Runtime
+    members: dict[str, Member] = field(init=False)
+    leader: int = field(default=0, init=False)
+    is_full: bool = field(default=False, init=False)
+    """Whether etcd has the alarm NOSPACE."""
+    _metrics_at: dict[str, float] = field(factory=dict, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self.members = {each: Member(each) for each in self._channel.endpoints}
+
+    @property
+    def crashes_on_cancel(self) -> bool:
+        """Whether the present member is, or may be, one of etcd 3.5.0 to 3.5.4."""
+        version = self.members[self._channel.endpoint].version
+        return version is None or _CRASHES_ON_CANCEL.match(version) is not None
+
+    async def refresh(self) -> None:
+        """Ask all members."""
+        for task in [self._runtime.start(self._ask_all(each)) for each in self.members.values()]:
+            await task.join()
+
+    async def refresh_present(self) -> None:
+        """Ask only the member that serves this process, and not for its metrics."""
+        await self._ask(self.members[self._channel.endpoint])
+
+    async def refuse_if_full(self) -> None:
+        """Raise Refusal during the alarm NOSPACE: etcd overlooks puts in nested transactions."""
+        await self.refresh_present()
+        if self.is_full:
+            raise Refusal(errors.NO_SPACE)
+
+    async def _ask_all(self, member: Member) -> None:
+        await self._ask(member)
+        if member.problem is not None:
+            return
+        # Before etcd 3.6, only the metrics have the quota.
+        now, is_status_denied = self._runtime.seconds(), not member.version
+        if is_status_denied or now >= self._metrics_at.get(member.endpoint, now):
+            self._metrics_at[member.endpoint] = now + METRICS_SECONDS
+            with suppress(UringError):
+                found = await read_metrics(self._runtime, self._channel.dialer, member.endpoint)
+                member.quota_bytes = max(0, int(found.get(_QUOTA, member.quota_bytes)))
+                if is_status_denied and _SIZE in found:
+                    member.database_bytes = int(found[_SIZE])
+                    member.used_bytes = int(found.get(_IN_USE, 0))
+                    member.has_leader = bool(found.get(_HAS_LEADER, 1))
+
+    async def _ask(self, member: Member) -> None:
+        try:
+            try:
+                self._take(
+                    member, await self._channel.call_at(member.endpoint, methods.STATUS, m.Empty())
+                )
+            except Refusal:  # some releases show the status only to root
+                member.version, request = "", m.AlarmRequest()
+                found = await self._channel.call_at(member.endpoint, methods.LIST_ALARMS, request)
+                member.alarms = tuple({each.alarm: None for each in found.alarms})
+        except (Refusal, UringError) as error:
+            member.problem, member.has_leader = str(error), None
+            if errors.NO_LEADER in member.problem:
+                member.has_leader = False
+            self._metrics_at.pop(member.endpoint, None)  # it may start with another quota
+        else:
+            member.problem = None
+        if member.endpoint == self._channel.endpoint and member.problem is None:
+            self.is_full = "NOSPACE" in member.alarms
+
+    def _take(self, member: Member, status: m.StatusResponse) -> None:
+        member.version, member.is_learner = status.version, status.isLearner
+        member.has_leader = bool(status.leader)
+        member.alarms = tuple(dict.fromkeys(_ALARM.findall(" ".join(status.errors))))
+        member.database_bytes, member.used_bytes = status.dbSize, status.dbSizeInUse
+        member.quota_bytes = max(0, status.dbSizeQuota) or member.quota_bytes
+        self.leader = status.leader or self.leader
+
+    # -- reports ---------------------------------------------------------------------------------
+
+    def faults(self, can_serve: bool) -> dict[str, str]:
+        """Return the faults by their codes.  Only "leader" means that etcd cannot serve."""
+        faults, members = {}, self.members.values()
+        answering = [each for each in members if each.problem is None]
+        alarms = {alarm for each in answering for alarm in each.alarms}
+        if "NOSPACE" in alarms:
+            faults["space"] = "etcd has the alarm NOSPACE, and refuses writes"
+        elif full := [each for each in answering if each.is_nearly_full]:
+            most = max(full, key=lambda each: each.database_bytes / each.quota_bytes)
+            share = most.database_bytes / most.quota_bytes
+            faults["space"] = f"etcd's database at {most.endpoint} has {share:.0%} of its quota"
+        if others := sorted(alarms - {"NOSPACE"}):
+            faults["alarm"] = f"etcd has the alarm {', '.join(others)}"
+        known = {each.has_leader for each in members} - {None}
+        if known == {False} and not can_serve:
+            faults["leader"] = "etcd has no leader"
+        return faults
+
+    def to_json(self) -> list[dict[str, Any]]:
+        return [asdict(each) for each in self.members.values()]

@@ -1,0 +1,107 @@
+"""The engine in the event loop of a client for asyncio or for blocking code.
+
+The engine is written with Deferreds, which need timers and connections, but no reactor.  So the
+program's own loop provides these, and Twisted's global reactor is never installed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Coroutine
+from functools import partial
+from typing import Any, TypeVar
+
+from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
+
+from uring.client.errors import unreachable
+from uring.client.network import Receiver, Stream
+from uring.client.runtime.base import Cancellable, Runtime, resolve
+from uring.client.runtime.twisted import TwistedRuntime
+from uring.errors import UringError
+
+T = TypeVar("T")
+
+
+def runtime_in(host: Runtime) -> TwistedRuntime:
+    """Return a runtime with Deferreds, in the loop of ``host`` that is running now."""
+    return host if isinstance(host, TwistedRuntime) else _HostedRuntime(host)
+
+
+async def await_in(host: Runtime, work: Coroutine[Any, Any, T]) -> T:
+    """Let a coroutine of ``host`` await one that awaits Deferreds, and is never cancelled."""
+    ended = host.future()
+    Deferred.fromCoroutine(work).addBoth(lambda result: resolve(ended, (result,)))
+    (result,) = await ended
+    if isinstance(result, Failure):
+        result.raiseException()
+    return result  # type: ignore[no-any-return]
+
+
+class _DelayedCall:
+    def __init__(self, function: Callable[[], object]) -> None:
+        self._function: Callable[[], object] | None = function
+        self.timer: Cancellable | None = None
+
+    def __call__(self) -> None:
+        function, self._function = self._function, None
+        if function is not None:
+            function()
+
+    def active(self) -> bool:
+        return self._function is not None
+
+    def cancel(self) -> None:
+        self._function = None
+        if self.timer is not None:
+            self.timer.cancel()
+
+
+class _Clock:
+    """The part of a reactor that timers and threads use."""
+
+    def __init__(self, host: Runtime) -> None:
+        self._host, self._loop = host, host.current_loop()
+        self.seconds, self.callFromThread = host.seconds, host.threadsafe()
+
+    def callLater(self, seconds: float, function: Any, *arguments: Any) -> _DelayedCall:
+        call, host = _DelayedCall(partial(function, *arguments)), self._host
+        # After a fork, or the end of the loop, the garbage collector may end a request.
+        if not host.has_ended(self._loop) and host.current_loop() is self._loop:
+            call.timer = host.call_later(seconds, call)
+        return call
+
+
+class _Network:
+    def __init__(self, host: Runtime) -> None:
+        self._host, self._network = host, host.network(None)
+        self.rotate = self._network.rotate
+
+    def connect(self, endpoint: str, receiver: Receiver, timeout: float) -> Awaitable[Stream]:
+        opened: Deferred[Stream] = Deferred()
+
+        def ended(stream: Any, error: BaseException | None) -> None:
+            if opened.called:
+                if error is None:
+                    stream.abort()
+            elif error is None:
+                opened.callback(stream)
+            else:
+                opened.errback(
+                    error if isinstance(error, UringError) else unreachable(endpoint, error)
+                )
+
+        def cancelled(failure: Failure) -> Failure:
+            cancel()
+            return failure
+
+        cancel = self._host.drive(self._network.connect(endpoint, receiver, timeout), ended)
+        return opened.addErrback(cancelled)
+
+
+class _HostedRuntime(TwistedRuntime):
+    def __init__(self, host: Runtime) -> None:
+        super().__init__(_Clock(host))
+        self._host, self.log = host, host.log
+
+    def network(self, *files: Any) -> Any:
+        return _Network(self._host)

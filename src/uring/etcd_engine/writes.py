@@ -1,0 +1,160 @@
+"""Changes of keys.  Each request is one transaction, which compares the revision of the tokens.
+
+If that has changed, the request is checked against the new tokens, and sent again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from attrs import define
+
+from uring.errors import NotSupported, OutcomeUnknown, UringError
+from uring.etcd_engine.cluster import Cluster, Permit
+from uring.etcd_engine.grpc import errors, methods
+from uring.etcd_engine.grpc.errors import Refusal
+from uring.etcd_engine.health import Health
+from uring.etcd_engine.markers import Marker, MarkerLeases
+from uring.etcd_engine.reads import Reads
+from uring.etcd_engine.replay import replay
+from uring.etcd_protocol import messages as m
+from uring.keyspace.commands import ASSIGNMENT, Compare, Once, Op, Put, Range, Txn
+from uring.keyspace.keys import AUTH
+from uring.keyspace.records import SYSTEM
+
+_NO_ROOM = (
+    "etcd has no room for the marker of an idempotency key beside this request; send it without "
+    "the key"
+)
+
+
+class Repeated(Exception):
+    """Requests of a batch may have been applied before, so that each must be sent by itself."""
+
+
+@define(eq=False)
+class Writes:
+    """All methods raise Refusal and UringError."""
+
+    _cluster: Cluster
+    _reads: Reads
+    _health: Health
+    _leases: MarkerLeases
+
+    async def apply(self, commands: Sequence[Any], permit: Permit) -> Sequence[Any]:
+        """Return the results of one command, or of a batch of changes of different keys.
+
+        Raises Repeated for a batch.
+        """
+        first = commands[0]
+        if not isinstance(first, Once):
+            return await self._transact(commands, (), 0, permit)
+        markers = [Marker.of(self._cluster.names, each) for each in commands]
+        ops = [each.command for each in commands]
+        while True:
+            lease = 0
+            try:
+                lease = await self._leases.take(len(markers))
+                return await self._transact(ops, markers, lease, permit)
+            except Refusal as refusal:
+                if refusal.says(errors.LEASE_NOT_FOUND) and await self._leases.drop_if_ended(lease):
+                    continue
+                if refusal.says(errors.LEASE_NOT_FOUND, errors.KEY_NOT_FOUND):
+                    raise  # etcd checks these after the comparisons, so there was no marker
+                return await self._after_refusal(refusal, ops, markers)
+
+    async def _after_refusal(
+        self, refusal: Refusal, ops: Sequence[Op], markers: Sequence[Marker]
+    ) -> Sequence[Any]:
+        """Look for the marker of a request that etcd has refused without comparing anything.
+
+        An earlier attempt may have been applied.  And the write that exceeds etcd's quota is
+        applied, although it gets an error.
+        """
+        if len(ops) > 1:
+            raise Repeated
+        try:
+            found = await self._cluster.channel.call(methods.RANGE, markers[0].read())
+        except (Refusal, UringError):
+            found = m.RangeResponse()
+        if found.kvs:
+            return (await replay(self._reads, ops[0], markers[0], found.kvs[0]),)
+        if refusal.is_repeated:
+            raise _in_doubt(refusal)
+        if refusal.says(*errors.TOO_LARGE) or (refusal.says(errors.NO_SPACE) and not _puts(ops[0])):
+            raise NotSupported(_NO_ROOM)
+        raise refusal
+
+    async def _transact(
+        self, ops: Sequence[Op], markers: Sequence[Marker], lease: int, permit: Permit
+    ) -> Sequence[Any]:
+        cluster, first = self._cluster, ops[0]
+        txn = first if isinstance(first, Txn) else Txn((), tuple(ops))
+        if self._health.is_full and txn.label != ASSIGNMENT and _puts(txn):
+            await self._health.refuse_if_full()
+        request, is_nested = cluster.names.txn(txn), bool(txn.compares or txn.otherwise)
+        if markers:
+            request = _marked(request, markers, lease)
+        while True:
+            checked_at = permit.renew()
+            guarded = self._guarded(request, is_nested, checked_at, markers)
+            response = await cluster.channel.call(methods.TXN, guarded, repeatable=bool(markers))
+            revision = cluster.note(response)
+            if response.succeeded:
+                break
+            tokens, *marks = (_keys(each) for each in response.responses)
+            cluster.load_tokens(tokens, revision)
+            if any(marks):
+                if len(ops) > 1:
+                    raise Repeated
+                permit.renew()
+                return (await replay(self._reads, first, markers[0], marks[0][0]),)
+        if cluster.access.revision == checked_at and not _changes_system_keys(txn):
+            cluster.tokens_valid_at = max(cluster.tokens_valid_at, revision)
+        if is_nested:
+            response = response.responses[0].response_txn or m.TxnResponse()
+        result = cluster.names.txn_result(txn, response, revision)
+        return (result,) if txn is first else result.results
+
+    def _guarded(
+        self, request: m.TxnRequest, is_nested: bool, checked_at: int, markers: Sequence[Marker]
+    ) -> m.TxnRequest:
+        """Return a transaction that does ``request`` if there are these tokens, and no marker."""
+        names = self._cluster.names
+        compares = [names.compare(Compare(AUTH, "mod", "=", checked_at))]
+        otherwise = [names.op(Range(AUTH))]
+        for marker in markers:
+            compares.append(marker.is_absent())
+            otherwise.append(m.RequestOp(request_range=marker.read()))
+        then = (m.RequestOp(request_txn=request),) if is_nested else request.success
+        return m.TxnRequest(tuple(compares), then, tuple(otherwise))
+
+
+def _marked(request: m.TxnRequest, markers: Sequence[Marker], lease: int) -> m.TxnRequest:
+    """Return a transaction that also stores the markers, with the branch that it has taken."""
+    success = (*request.success, *(each.store(True, lease) for each in markers))
+    failure = request.failure
+    if request.compare:
+        failure += tuple(each.store(False, lease) for each in markers)
+    return m.TxnRequest(request.compare, success, failure)
+
+
+def _keys(response: m.ResponseOp) -> tuple[m.KeyValue, ...]:
+    return response.response_range.kvs if response.response_range else ()
+
+
+def _puts(op: Op) -> bool:
+    if isinstance(op, Txn):
+        return any(map(_puts, (*op.then, *op.otherwise)))
+    return isinstance(op, Put)
+
+
+def _changes_system_keys(op: Op) -> bool:
+    if isinstance(op, Txn):
+        return any(map(_changes_system_keys, (*op.then, *op.otherwise)))
+    return op.key[:1] == SYSTEM and not isinstance(op, Range)
+
+
+def _in_doubt(refusal: Refusal) -> OutcomeUnknown:
+    return OutcomeUnknown(f"an earlier attempt may have taken effect; the last one: {refusal}")
