@@ -1,0 +1,1 @@
+"""Partitions, schedules, locks and settings on three members of etcd, under faults."""
