@@ -27,6 +27,8 @@ class Client:
     library: str
     cluster: Cluster
     uses_follower: bool = False
+    scheme: str = ""
+    """The beginning of the address: "etcd://" lets uring's clients use a cluster of etcd."""
 
     @property
     def name(self) -> str:
@@ -39,7 +41,7 @@ def _run(client: Client, processes: int, *arguments: object) -> list[list[float]
     cluster = client.cluster
     node = cluster.follower() if client.uses_follower else cluster.leader()
     command = [sys.executable, "-m", "bench.clients.program", client.library]
-    command += [f"127.0.0.1:{cluster.ports[node]}", *map(str, arguments)]
+    command += [f"{client.scheme}127.0.0.1:{cluster.ports[node]}", *map(str, arguments)]
     with ExitStack() as stack:
         errors = stack.enter_context(TemporaryFile("w+"))
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": errors}
