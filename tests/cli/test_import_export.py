@@ -5,11 +5,17 @@ from __future__ import annotations
 import io
 import json
 
+from twisted.trial.unittest import TestCase
+
 from tests.client.test_partition_registration import RegistrationTestCase
 from tests.client.test_partitions import TTL
 from uring.cli.import_export import Export
 from uring.cli.importing import Import
-from uring.cli.records import read_records
+from uring.cli.records import Record, read_records
+from uring.cli.settings import Stop
+from uring.client import Client
+from uring.errors import Forbidden, OutcomeUnknown
+from uring.testing import start_node
 
 
 class TransferTests(RegistrationTestCase):
@@ -81,3 +87,79 @@ class TransferTests(RegistrationTestCase):
         self.keeper.stop()  # which would assign the partitions anew
         self.assertEqual(self.import_(records, includes_running=True), (9, 0))
         self.assertEqual(self.keys(), [each["key"] for each in records])
+
+    def failed_import(self, data):
+        async def run():
+            try:
+                await Import(self.client, name="f").run(read_records(io.BytesIO(data), "f"))
+            except Stop as stop:
+                return stop.exit_code, stop.message
+
+        return self.done(run())
+
+    def test_mistake_in_file(self):
+        """The keys before a mistake are stored and counted, and those after it are not."""
+        lines = [b'{"key": "k%d", "value": "", "ttl": %d}' % (n, 60 * (n != 2)) for n in range(4)]
+        code, message = self.failed_import(b"\n".join(lines))
+        self.assertRegex(message, r"\Af, line 3: the ttl .*; 2 keys were stored before\Z")
+        self.assertEqual((code, self.keys()), (2, ["k0", "k1"]))
+
+    def test_refused_key(self):
+        """If the cluster refuses one key of a transaction, the error names its line."""
+        txn = self.client.txn
+
+        async def guarded(compare=(), then=(), **more):
+            if any(each["Put"]["key"] == "k2" for each in then):
+                raise Forbidden("no access")
+            return await txn(compare, then, **more)
+
+        self.patch(self.client, "txn", guarded)
+        data = b"\n".join(b'{"key": "k%d", "value": ""}' % number for number in range(4))
+        message = "f, line 3: no access; 2 keys were stored before"
+        self.assertEqual((self.failed_import(data), self.keys()), ((6, message), ["k0", "k1"]))
+
+    def test_unknown_outcome(self):
+        """Keys whose request got no answer are counted separately."""
+
+        async def lost(*arguments, **more):
+            raise OutcomeUnknown("no answer")
+
+        self.patch(self.client, "txn", lost)
+        message = "f, line 1: no answer; 0 keys were stored before, and perhaps 1 more"
+        self.assertEqual(self.failed_import(b'{"key": "a", "value": ""}'), (5, message))
+
+
+class LeaseTests(TestCase):
+    """With a real node, because only that serves lists of commands and large values."""
+
+    async def setUp(self):
+        node = await start_node()
+        self.addCleanup(node.stop)
+        self.client = Client(node.endpoint)
+        self.addCleanup(self.client.close)
+
+    async def exported(self):
+        return [each async for each in Export(self.client).records("")]
+
+    async def test_few_requests(self):
+        """Keys with many different TTLs need few requests, also when they exist already."""
+        records = [Record(f"k{n:03}", "", 600.0 + n if n % 3 else None) for n in range(256)]
+        requests = []
+        ask = self.client._transport.ask
+        self.patch(self.client._transport, "ask", lambda *a: requests.append(a) or ask(*a))
+        await Import(self.client).run(records)
+        await Import(self.client).run(records)
+        self.assertEqual(await self.exported(), records)
+        self.assertLess(len(requests), 20)
+
+    async def test_other_ttl(self):
+        """A key whose lease has another length gets a new one, and a large value keeps its TTL."""
+        await self.client.put("a", "old", lease=await self.client.grant(300))
+        records = [
+            Record("a", "", 600.0),
+            Record("b", "\1" * 900_000, 600.0),
+            Record("c", "", 600.0),
+        ]
+        await Import(self.client).run(records)
+        self.assertTrue(await self.exported() == records)
+        self.assertEqual(len({each.lease async for each in self.client.keys("")}), 1)

@@ -114,6 +114,7 @@ class ReportTests(SynchronousTestCase):
         shown = page(report)
         self.assertNotIn("<script", shown)
         self.assertIn("&lt;script&gt;", shown)
+        self.assertNotIn("\x1b", shown)
         self.assertIn("start it", shown)
         for needed in ("src=", "href=", "url(", "@import"):
             self.assertNotIn(needed, shown)

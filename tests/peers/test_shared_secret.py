@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.inputs.forms import saved_forms
 from tests.peers.base import LIMIT, MeshBench, Wire, hello
 from uring.peers.framing import encode_frame
 from uring.peers.hello import MAGIC, Hello, HelloRefused, Proof, encode_hello
@@ -62,6 +63,32 @@ class PairTests(SynchronousTestCase):
         self.assertEqual((self.one.checked, self.two.checked), ([], []))
         assert self.dialled.link.refusal is not None
         self.assertEqual(self.dialled.link.refusal.code, "secret")
+
+    def is_connected(self, secret: Secret, other: Secret) -> bool:
+        self.pair(secret, other)
+        return (self.ups(self.one), self.ups(self.two)) == ([2], [1])
+
+    def test_saved_forms(self) -> None:
+        """A secret is the same however its file was saved."""
+        forms = saved_forms("a secret of\ntwo lines of text\n")
+        plain = Secret(forms["plain"].strip())
+        for name, data in forms.items():
+            self.assertTrue(self.is_connected(plain, Secret.in_file(data)), name)
+            self.assertTrue(self.is_connected(Secret.in_file(data), plain), name)
+            self.assertFalse(self.is_connected(Secret.in_file(data), OTHER), name)
+
+    def test_earlier_release(self) -> None:
+        """A node that takes the same file as bytes is accepted, and reached by a second attempt."""
+        random_bytes = (b"\xff\xfe" + bytes(range(40, 70)), bytes(range(128, 160)))
+        short = "eight...".encode("utf-16")
+        for data in (
+            *saved_forms("a secret of\ntwo lines of text\n").values(),
+            *random_bytes,
+            short,
+        ):
+            earlier, secret = Secret(data.strip()), Secret.in_file(data)
+            self.assertTrue(self.is_connected(secret, earlier), data)
+            self.assertTrue(any(self.is_connected(earlier, secret) for _ in range(2)), data)
 
     def test_only_one_has_one(self) -> None:
         """A node with a secret and one without refuse each other, whichever dialled."""

@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+import io
 import os
+import re
+import sys
 from pathlib import Path
 
+from twisted.application.twist._options import TwistOptions
 from twisted.python import usage
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.inputs.forms import saved_forms
+from uring.server import plugin
 from uring.server.options import Options, Settings
 
 
@@ -91,3 +97,73 @@ class ConfigurationTests(SynchronousTestCase):
         """A flag is set by true, and left alone by false."""
         self.assertTrue(self.settings(URING_BOOTSTRAP="yes").bootstrap)
         self.assertFalse(self.settings(URING_BOOTSTRAP="0").bootstrap)
+
+    def test_saved_forms(self) -> None:
+        """A file gives the same settings however it is saved."""
+        for name, data in saved_forms('# Zoë\nid = 3\ncluster-name = "Å\u00a0B"\n').items():
+            self.file.write_bytes(data)
+            found = self.settings("-c", str(self.file))
+            self.assertEqual((found.node_id, found.cluster_name), (3, "Å\u00a0B"), name)
+
+    def test_units(self) -> None:
+        """Durations and sizes have units in the file, in variables and on the command line."""
+        file = 'backup-interval-s = "2h"\ncache-mb = "1GiB"\n[limits]\nidle-seconds = "2m"\n'
+        found = self.settings(
+            "--election-ms=1.1s", file=file + 'body_bytes = "4MiB"', URING_HISTORY_BYTES="1MB"
+        )
+        self.assertEqual((found.backup_interval_s, found.election_ms), (7200, 1100))
+        self.assertEqual((found.cache_mb, found.history_bytes), (1024, 1_000_000))
+        limits = found.limits.clients
+        self.assertEqual((limits.idle_seconds, limits.body_bytes), (120, 4 << 20))
+
+    def test_forms_of_peers(self) -> None:
+        """Peers can be written as the endpoints of the command line, everywhere."""
+        text, peers = "https://a:1/, http://b:2,c:3", ("a:1", "b:2", "c:3")
+        self.assertEqual(self.settings("-p", text).peers, peers)
+        self.assertEqual(self.settings(file=f'peers = "{text}"').peers, peers)
+        self.assertEqual(self.settings(file="", URING_PEERS=text).peers, peers)
+
+    def test_lines(self) -> None:
+        """An error is one short line, which begins with the file and the line."""
+        for text, cause in {
+            'id = 1\nheartbeat-ms = "fast"': "write --heartbeat-ms=N",
+            "id = 1\nelection-ms = 100": "less than three times",
+            "id = 1\nbackup-interval-s = 1h": "put a text in quotes",
+            'id = 1\ndata-dir = "C:\\Users"': "single quotes",
+            'id = 1\ndata-dir = "a\\u0000"': "null character",
+            "id = 1\nid = 2": "set twice",
+            "id = 1\n[node]": "the only table is [limits]",
+            '[limits]\nbackup-dir = "b"': "move backup-dir above [limits]",
+            "[limits]\nconections = 1\nbody_bytes = 1": "did you mean 'connections'?",
+            "id = 1\npeers = " + "[" * 5000: "nested too deeply",
+            "#\nid = 0x" + "f" * 5000: "too many digits",
+        }.items():
+            message = self.refused(file=text)
+            self.assertRegex(message, rf"\A{re.escape(str(self.file))}, line 2\b.{{0,200}}\Z")
+            self.assertIn(cause, message)
+        self.assertRegex(self.refused(file="", URING_ID="x"), "^URING_ID: ")
+
+    def test_home(self) -> None:
+        """~ is the home directory, unless an earlier release has put data in a folder named so."""
+        self.file.mkdir()
+        self.addCleanup(os.chdir, os.getcwd())
+        os.chdir(self.file)
+        self.assertEqual(self.settings("--data-dir=~/x", HOME="/home/me").data_dir, "/home/me/x")
+        Path("~/x/db").mkdir(parents=True)
+        options = Options()
+        options.parseOptions(["--data-dir=~/x"])
+        self.assertEqual(options.settings.data_dir, "./~/x")
+        self.assertIn("literally named ~", "".join(options.warnings))
+
+    def test_twist(self) -> None:
+        """twist prints warnings and errors without its help; a failed check has exit code 1."""
+        os.environ["URING_PEERZ"] = "a:1"
+        errors = io.StringIO()
+        self.patch(sys, "stderr", errors)
+        plugin.Options().parseOptions([])
+        self.assertRegex(errors.getvalue(), r"\Auring: warning: .*URING_PEERZ.*\n\Z")
+        for words, code in ((["-i0"], 64), (["-i0", "--check-config"], 1)):
+            options = plugin.Options()
+            options.parent = TwistOptions()
+            self.assertEqual(self.assertRaises(SystemExit, options.parseOptions, words).code, code)
+        self.assertEqual(errors.getvalue().count("\n"), 3)

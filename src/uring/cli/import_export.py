@@ -5,9 +5,8 @@ from __future__ import annotations
 import os
 import stat
 import sys
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator
 from contextlib import suppress
-from io import BytesIO
 from typing import IO
 
 import click
@@ -15,7 +14,7 @@ import msgspec
 from attrs import define, evolve, field
 
 from uring.cli.bulk_leases import BulkLeases
-from uring.cli.importing import Import as Import
+from uring.cli.importing import Import
 from uring.cli.parameters import UserFile, name_of
 from uring.cli.progress import progress_bar, warn
 from uring.cli.records import Record, read_records
@@ -128,8 +127,3 @@ def _size(file: IO[bytes]) -> int | None:
         status = os.fstat(file.fileno())
         return status.st_size if stat.S_ISREG(status.st_mode) else None
     return None
-
-
-def parse_records(lines: Iterable[bytes]) -> Iterator[Record]:
-    """Yield the record in each line."""
-    return read_records(BytesIO(b"\n".join(lines)))

@@ -15,7 +15,7 @@ from uring.inputs.units import format_size
 
 DOCUMENT_BYTES_MAX = 16 << 20
 """A node accepts far less, but a file can be indented, and in UTF-16."""
-OBJECT_CHARACTERS_MAX = 8 << 20
+OBJECT_CHARACTERS_MAX = 10 << 20
 """The largest value fits, even if each of its bytes is escaped by six characters."""
 _DEPTH_MAX = 32
 

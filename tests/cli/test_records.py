@@ -1,0 +1,123 @@
+"""The files of ``uring import``, and other JSON that the command line reads."""
+
+import io
+import json
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.inputs.forms import Endless, Trickle, saved_forms
+from uring.cli.json_input import DOCUMENT_BYTES_MAX, OBJECT_CHARACTERS_MAX, read_document
+from uring.cli.records import Record, read_records
+from uring.inputs.files import InputError
+from uring.keyspace.limits import VALUE_BYTES_MAX
+
+OBJECTS = [
+    {"key": "a}", "value": 'Zoë says "[{\\"\r\n\ufeff🙂\\'},
+    {"key": "b", "value": {"base64": "/wA="}, "ttl": "5m"},
+    {"value": "", "key": "c", "ttl": 30, "running": False},
+]
+RECORDS = [
+    Record("a}", OBJECTS[0]["value"]),
+    Record("b", b"\xff\0", 300),
+    Record("c", "", 30, running=False),
+]
+GOOD = '{"key": "a", "value": "1"}\n'
+
+
+def dumps(value, **options):
+    return json.dumps(value, ensure_ascii=False, **options)
+
+
+class RecordTests(SynchronousTestCase):
+    def refused(self, text):
+        """Return the error in what follows one good line."""
+        records = read_records(io.BytesIO((GOOD + text).encode()), "f")
+        self.assertEqual(next(records), Record("a", "1"))
+        return str(self.assertRaises(InputError, list, records))
+
+    def test_layouts(self):
+        """Lines, arrays and indented objects give the same records, however they are saved."""
+        for text in (
+            "\n\n".join(map(dumps, OBJECTS)),
+            "".join(f"\ufeff{dumps(each)}\n" for each in OBJECTS),
+            "".join(dumps(each, indent=2) + "\n" for each in OBJECTS),
+            dumps(OBJECTS),
+            dumps(OBJECTS, indent=4) + "\n[]\n",
+        ):
+            for name, data in saved_forms(text).items():
+                for step in (1, 7, 1000):
+                    self.assertEqual(list(read_records(Trickle(data, step))), RECORDS, name)
+
+    def test_largest_value(self):
+        """The largest value fits although all of its characters are escaped."""
+        value = "\0" * VALUE_BYTES_MAX
+        stream = io.BytesIO(dumps({"key": "a", "value": value}).encode())
+        self.assertTrue(list(read_records(stream)) == [Record("a", value)])
+
+    def test_mistakes(self):
+        """Each mistake is reported with its line and its cause."""
+        for text, cause in {
+            '{"key": "", "value": ""}': "the key is empty",
+            '{"key": 1, "value": ""}': "the key must be a text",
+            dumps({"key": "é" * 2049, "value": ""}): "the key is larger than the limit of 4 KiB",
+            '{"Key": "a", "value": ""}': "the field 'key' is missing; rename 'Key'",
+            '{"key": "a"}': "the field 'value' is missing",
+            '{"key": "a", "value": {"x": 1}}': "the value must be a text",
+            '{"key": "a", "value": null}': "the value must be a text",
+            '{"key": "a", "value": {"base64": "a-b_"}}': "not valid base64",
+            '{"key": "a", "value": "", "ttl": 0}': "the ttl must be from 1s to 30d",
+            '{"key": "a", "value": "", "ttl": true}': "the ttl True is not a duration",
+            '{"key": "a", "value": "", "ttl": 1e999}': "not valid JSON",
+            '{"key": "a", "value": "", "running": "no"}': "true or false",
+            '{"key": "a", "value": "\\ud800"}': "not valid JSON",
+            '{"key": "a", "value": "1"\n' + GOOD: "column 26: not valid JSON: expected ',' or '}'",
+            '{"key": "a", "value": "1}\n' + GOOD: "not valid JSON",
+            '{"key": "é", "value": x}': "column 23: not valid JSON",
+            '{"key": "a", "value": ': "it ends too early",
+            '{"key": ' + "[" * 100_000: "nested too deeply",
+            "key,value": "expected a JSON object in { }, but found 'key,value'",
+            "[" + GOOD.strip(): "expected a comma or ], but found the end of the file",
+        }.items():
+            message = self.refused(text)
+            self.assertRegex(message, r"\Af, line 2\b.{0,150}\Z")
+            self.assertIn(cause, message)
+
+    def test_unknown_fields(self):
+        """Each unknown field gets one warning."""
+        warnings = []
+        stream = io.BytesIO(GOOD.encode() + b'{"key": "a", "value": "", "TTL": 5}\n' * 3)
+        self.assertEqual(len(list(read_records(stream, "f", warnings.append))), 4)
+        expected = "f, line 2: the field 'TTL' is unknown, and ignored; did you mean 'ttl'?"
+        self.assertEqual(warnings, [expected])
+
+    def test_endless(self):
+        """Reading stops at the limit of one object, or at once if it is no JSON."""
+        for pipe, most in (
+            (Endless(), 1 << 20),
+            (Endless(b"x", b'[{"key": "a", "value": "'), OBJECT_CHARACTERS_MAX + (1 << 20)),
+        ):
+            self.assertRaises(InputError, list, read_records(pipe))
+            self.assertLess(pipe.delivered, most)
+
+
+class DocumentTests(SynchronousTestCase):
+    def test_forms(self):
+        """A document can be saved in any form."""
+        for name, data in saved_forms(dumps(OBJECTS, indent=1)).items():
+            self.assertEqual(read_document(io.BytesIO(data), "f"), OBJECTS, name)
+
+    def test_mistakes(self):
+        """An error has the line and the cause."""
+        for data, message in {
+            b"": "f: it is empty",
+            b'{\n"then": [,]}': "f, line 2, column 10: not valid JSON: invalid character",
+            b"[" * 1_000_000: "f, line 1: the JSON is nested too deeply",
+        }.items():
+            error = self.assertRaises(InputError, read_document, io.BytesIO(data), "f")
+            self.assertEqual(str(error), message)
+
+    def test_endless(self):
+        """Reading stops at the limit."""
+        pipe = Endless(b" ")
+        self.assertRaises(InputError, read_document, pipe, "f")
+        self.assertEqual(pipe.delivered, DOCUMENT_BYTES_MAX + 1)

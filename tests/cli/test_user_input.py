@@ -1,0 +1,187 @@
+"""The command line with files, variables and text as users have them."""
+
+import io
+import os
+import re
+import sys
+from pathlib import Path
+
+from click.testing import CliRunner
+from twisted.trial.unittest import SynchronousTestCase
+
+import uring
+from tests.inputs.forms import saved_forms
+from uring.cli import run
+from uring.cli.main import main
+from uring.cli.progress import progress_bar
+from uring.cli.settings import OPTIONS, Settings
+from uring.client.configuration import configure
+from uring.client.keyspace import Item
+from uring.client.rest import RestClient
+from uring.inputs.names import VARIABLES, unknown_variables
+from uring.keyspace.limits import VALUE_BYTES_MAX
+from uring.server.config_file import variables
+from uring.server.options import Options
+
+TOKEN = "0123456789abcdef.secret"
+ODD = "a\x1b[31m\x1b]0;title\x07\r\x9b\u202eé\tb\nc"
+
+
+class CommandTestCase(SynchronousTestCase):
+    """Runs ``uring get`` with a home directory of its own, and keeps the settings that it used."""
+
+    def setUp(self):
+        self.home = Path(self.mktemp()).absolute()
+        (self.home / ".config/uring").mkdir(parents=True)
+        self.file = self.home / ".config/uring/config.toml"
+        clean = {name: value for name, value in os.environ.items() if name[:4] == "PATH"}
+        self.patch(os, "environ", {**clean, "HOME": str(self.home), "URING_ENDPOINTS": "a:1"})
+        connect = Settings.blocking_client
+
+        def blocking_client(settings):
+            self.settings = settings
+            return connect(settings)
+
+        async def look(client, key, **options):
+            return Item(key, ODD, 1, 1)
+
+        self.patch(Settings, "blocking_client", blocking_client)
+        self.patch(RestClient, "look", look)
+
+    def uring(self, *words, code=0, stdin=None, **env):
+        result = CliRunner().invoke(main, words, stdin, env=env, catch_exceptions=False)
+        self.assertEqual(result.exit_code, code, result.output)
+        return result.output
+
+
+class SettingsFileTests(CommandTestCase):
+    def test_forms(self):
+        """The settings and the token can be saved in any form, with units and with ~."""
+        tokens = saved_forms(TOKEN + "\n")
+        for name, data in saved_forms('timeout = "2m"\ntoken-file = "~/token"\n').items():
+            self.file.write_bytes(data)
+            (self.home / "token").write_bytes(tokens[name])
+            self.uring("get", "k")
+            self.assertEqual((self.settings.timeout, self.settings.token), (120, TOKEN), name)
+
+    def test_named_file(self):
+        """URING_SETTINGS names another file, whose paths can begin with its folder."""
+        other = self.home / "admin.toml"
+        self.assertIn("No such file", self.uring("get", "k", code=2, URING_SETTINGS=str(other)))
+        other.write_text('token-file = "${config_dir}/token"')
+        (self.home / "token").write_text(TOKEN)
+        self.uring("get", "k", URING_SETTINGS="~/admin.toml")
+        self.assertEqual(self.settings.token, TOKEN)
+
+    def test_python_client(self):
+        """The Python clients read their variables in the same way."""
+        (self.home / "token").write_bytes(saved_forms(TOKEN + "\n")["UTF-16"])
+        os.environ.update(URING_TOKEN_FILE="~/token", URING_TIMEOUT="1m")
+        found = configure(["a:1, https://b:2"], None, None, True, True, None, None)
+        self.assertEqual((found.token, found.timeout), (TOKEN, 60))
+        self.assertEqual(found.endpoints, ("a:1", "https://b:2"))
+
+    def test_mistakes(self):
+        """An error is one line that names the file and the line."""
+        del os.environ["URING_ENDPOINTS"]
+        for line, cause in {
+            "endpoints = 8080": "is not an endpoint",
+            "endpoints = true": "write a text",
+            'endpoint = "a:1"': "did you mean 'endpoints'?",
+            "endpoints = a:1": "put a text in quotes",
+            'timeout = "soon"': "is not a duration",
+            'output = "xml"': "'xml'",
+            'token-file = "~/none"\nendpoints = "a:1"': "names no file",
+        }.items():
+            self.file.write_text(f"# settings\n{line}\n")
+            output = self.uring("get", "k", code=2)
+            self.assertRegex(output, rf"\Auring: .*{re.escape(str(self.file))}, line 2\b.*\n\Z")
+            self.assertIn(cause, output)
+
+    def test_help(self):
+        """The help works even if the file is wrong."""
+        self.file.write_text("wrong")
+        self.assertIn("Usage", self.uring("--help"))
+
+
+class VariableTests(CommandTestCase):
+    def test_wrong_value(self):
+        """An error names the variable."""
+        self.assertIn("for URING_TIMEOUT: 'x'", self.uring("get", "k", code=2, URING_TIMEOUT="x"))
+
+    def test_unknown(self):
+        """A misspelt variable gets a warning without its value, but that of an option does not."""
+        output = self.uring("get", "k", URING_TOKN="hunter2", URING_GET_STALE="1")
+        self.assertEqual(output.count("warning"), 1)
+        self.assertIn("'URING_TOKN' is unknown, and ignored; did you mean 'URING_TOKEN'?", output)
+        self.assertNotIn("hunter2", output)
+
+    def test_kubernetes(self):
+        """The variables that Kubernetes sets for a service get no warning."""
+        names = ["URING_PORT", "URING_PORT_8080_TCP_ADDR", "URING_PEERS_SERVICE_HOST", "PATH"]
+        self.assertEqual(unknown_variables(names), {})
+
+    def test_list_is_complete(self):
+        """The list has the options of nodes and commands, and all names in the source."""
+        used = set(variables(Options().configurable()))
+        used |= {each.envvar or f"URING_{each.name.upper()}" for each in OPTIONS}
+        for path in Path(uring.__file__).parent.rglob("*.py"):
+            used |= set(re.findall(r'"(URING_[A-Z_]+)"', path.read_text("utf-8")))
+        self.assertEqual(used - VARIABLES, set())
+
+
+class PipeTests(CommandTestCase):
+    def test_large_value(self):
+        """A value above the limit is refused before anything is sent."""
+        output = self.uring("put", "k", "-", stdin=bytes(VALUE_BYTES_MAX + 1), code=2)
+        self.assertIn("larger than the limit", output)
+
+    def test_wrong_transactions(self):
+        """A transaction of the wrong form is refused in one line."""
+        for text in ("[]", '{"then": 5}', '{"compar": []}', "{"):
+            self.assertRegex(
+                self.uring("txn", stdin=text, code=2), r"\Auring: standard input.*\n\Z"
+            )
+
+    def test_raw_value(self):
+        """In a pipe, a value keeps its escape sequences."""
+        self.assertEqual(self.uring("get", "k", "--text"), ODD + "\n")
+
+
+class Terminal(io.TextIOWrapper):
+    def __init__(self):
+        super().__init__(io.BytesIO(), "utf-8", write_through=True)
+
+    def isatty(self):
+        return True
+
+
+class TerminalTests(SynchronousTestCase):
+    def shown(self, show, *arguments, stream="stdout"):
+        terminal = Terminal()
+        patch = self.patch(sys, stream, terminal)
+        show(*arguments)
+        patch.restore()
+        return terminal.buffer.getvalue().decode()
+
+    def test_text(self):
+        """Control characters are escaped, but lines, tabs and letters remain."""
+        escaped = "a\\x1b[31m\\x1b]0;title\\x07\\r\\x9b\\u202eé\tb\nc\n"
+        self.assertEqual(self.shown(run.show_text, ODD), escaped)
+        self.assertEqual(self.shown(run.show, Settings(), {}, ODD), escaped)
+        self.assertEqual(self.shown(run.show_text, b"\xff\x1b"), "\\xff\\x1b\n")
+
+    def test_json(self):
+        """JSON also escapes the control characters that its strings may contain."""
+        self.assertEqual(self.shown(run.show_json, "\x9b\x7fé"), '"\\u009b\\u007fé"\n')
+
+    def test_progress(self):
+        """Progress ends with the whole count and a line end, also after an error."""
+
+        def work(length):
+            with self.assertRaises(OSError), progress_bar("copying", length, "keys") as advance:
+                advance(1500)
+                raise OSError
+
+        self.assertRegex(self.shown(work, None, stream="stderr"), r"copying  1,500 keys\n\Z")
+        self.assertRegex(self.shown(work, 3000, stream="stderr"), r"#-+\] +50%  1,500 keys\n\Z")
