@@ -103,6 +103,9 @@ class ConditionTests(ServiceTestCase):
         await self.request("POST", "/kv/a", {"value": "1"})
         same = await self.request("GET", "/kv/a", **{"If-None-Match": '"7", "2"'})
         self.assertEqual((same.code, same.body, same.headers["etag"]), (304, b"", '"2"'))
+        self.assertFalse({"content-length", "content-type"} & set(same.headers))
+        weak = await self.request("GET", "/kv/a", **{"If-None-Match": 'W/"2"'})
+        self.assertEqual(weak.code, 304)
         other = await self.request("GET", "/kv/a", **{"If-None-Match": '"7"'})
         self.assertEqual(other.code, 200)
 

@@ -81,7 +81,7 @@ def complete(received: bytes) -> bool:
     for line in head.lower().split(b"\r\n"):
         if line.startswith(b"content-length:"):
             return len(body) >= int(line.partition(b":")[2])
-    return head.startswith((b"HTTP/1.1 204", b"HTTP/1.1 101"))
+    return head.startswith((b"HTTP/1.1 204", b"HTTP/1.1 304", b"HTTP/1.1 101"))
 
 
 def has_head(received: bytes) -> bool:

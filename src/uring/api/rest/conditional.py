@@ -70,7 +70,14 @@ def _single(headers: Headers, name: bytes) -> str | None:
 
 
 def is_unchanged(headers: Headers, found: KeyValue) -> bool:
-    """Tell whether If-None-Match names the present revision of a key."""
+    """Tell whether If-None-Match names the present revision of a key.
+
+    The comparison is weak (RFC 9110, 13.1.2): a proxy that compresses puts W/ before an ETag.
+    """
     known = headers.getRawHeaders(b"if-none-match", [])
-    tags = {tag.strip() for value in known for tag in value.decode("latin-1").split(",")}
+    tags = {
+        tag.strip().removeprefix("W/")
+        for value in known
+        for tag in value.decode("latin-1").split(",")
+    }
     return "*" in tags or f'"{found.mod_revision}"' in tags

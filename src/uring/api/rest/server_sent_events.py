@@ -70,6 +70,7 @@ class EventStream:
 
     def subscribed(self, revision: int) -> None:
         self.request.setHeader(b"Content-Type", b"text/event-stream")
+        self.request.setHeader(b"X-Accel-Buffering", b"no")  # nginx would hold the events back
         # With this id, the client can resume even if the connection breaks before any event.
         is_live = self.watch.start is None and not self.watch.begins_with_snapshot
         is_kept = is_live and self.channel != "uring"

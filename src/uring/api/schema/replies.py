@@ -56,6 +56,8 @@ class Response(Struct, frozen=True, gc=False):
 
     def headers(self) -> list[tuple[bytes, bytes]]:
         found = [(b"Content-Type", self.kind), (b"Content-Length", b"%d" % len(self.body))]
+        if self.code == 304:  # they would describe the value that the client has (RFC 9110, 8.6)
+            found.clear()
         if self.etag is not None:
             found.append((b"ETag", b'"%d"' % self.etag))
         if self.retry_after is not None:
