@@ -251,6 +251,8 @@ class BadRequestTests(SiteTestCase):
         for byte in (b"\x0b", b"\x0c", b"\x1c", b"\x1d", b"\x1e", b"\x85"):
             data = b"GET /status HTTP/1.1\r\nHost: localhost\r\nX: a" + byte + b"b\r\n\r\n"
             self.assertEqual(await self.code(data), 400, byte)
+        data = "GET /status HTTP/1.1\r\nHost: localhost\r\nCookie: a=Åsa\r\n\r\n".encode()
+        self.assertEqual(await self.code(data), 200)
         await self.alive()
 
     async def test_other_protocols(self) -> None:

@@ -23,10 +23,21 @@ _SAFE = frozenset({b"GET", b"HEAD", b"OPTIONS"})
 CORS_HEADERS = b"Content-Type, Authorization, Idempotency-Key, If-Match, If-None-Match"
 """Headers that web pages of allowed origins may send."""
 # Bytes that no header may contain; autobahn takes some of them for line ends.
-_FORBIDDEN = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f\x85]")
+_FORBIDDEN = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
+_NEXT_LINE = b"\x85"
+"""Such a byte in Latin-1, but in UTF-8 a part of letters such as "Å"."""
 
 _LOCAL = frozenset({"localhost", "127.0.0.1", "::1"})
 _HOST = re.compile(r"(\[[0-9a-f:.]+\]|[a-z0-9._-]+)(?::([0-9]{1,5}))?", re.IGNORECASE)
+
+
+def _has_control_character(value: bytes) -> bool:
+    if _NEXT_LINE in value:
+        try:
+            value.decode()
+        except UnicodeDecodeError:
+            return True
+    return _FORBIDDEN.search(value) is not None
 
 
 def is_ours(header: str, allowed: frozenset[str], local: Callable[[], IAddress]) -> bool:
@@ -105,7 +116,15 @@ class UringRequest(Request):
             self.setResponseCode(204)
             self.finish()
         else:
+            if self.requestHeaders.hasHeader(b"upgrade"):
+                self._hide_from_autobahn()
             super().process()
+
+    def _hide_from_autobahn(self) -> None:
+        """Remove headers that autobahn would divide into lines.  Those that it needs are ASCII."""
+        for name, values in list(self.requestHeaders.getAllRawHeaders()):
+            if any(_NEXT_LINE in value for value in values):
+                self.requestHeaders.removeHeader(name)
 
     def refuse(self, error: UringError) -> None:
         self.answer(replies.refused(error))
@@ -158,7 +177,7 @@ class UringRequest(Request):
         except UnicodeDecodeError:  # klein would log a traceback
             return errors.BadRequest("the path is not UTF-8")
         for _, values in self.requestHeaders.getAllRawHeaders():
-            if any(_FORBIDDEN.search(value) for value in values):
+            if any(map(_has_control_character, values)):
                 return errors.BadRequest("a header contains a control character")
         encodings = self.requestHeaders.getRawHeaders(b"content-encoding", [])
         if any(each.strip().lower() != b"identity" for each in encodings):
