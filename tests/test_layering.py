@@ -250,6 +250,18 @@ class LayeringTests(SynchronousTestCase):
         allowed = ["uring.client.json_text", "uring.client.witness_program", "uring.server.logs"]
         self.assertEqual(found, allowed)
 
+    def test_private_parts(self) -> None:
+        """Only ``net`` uses private names of Twisted and autobahn, which mostly have mixed case."""
+        private = re.compile(
+            r"\b_[a-z]+[A-Z]|\._fail_connection|from (twisted|autobahn)(\S*\._|\S* import .*\b_)"
+        )
+        found = {
+            package_of(module)
+            for module, path in self.modules.items()
+            if private.search(path.read_text("utf-8"))
+        }
+        self.assertEqual(found, {"net"})
+
     def test_pure_packages(self) -> None:
         """Consensus, placement and keyspace import no Twisted, clock, disk or network."""
         wrong = [

@@ -88,6 +88,12 @@ class Calm:
                 what = f"{type(command).__name__} through {life.id}"
                 life.later(self.random.random() * 0.1, "", partial(ask, life, what, command))
         self.world.run_until(self.world.now + 0.1 + ANSWER_SECONDS)
+        leader = self.world.leader()
+        if leader is not None and self.world.trailing == 0 and leader.node.transfers._outgoing:
+            # The log keeps no applied entry, so a flush can leave any follower behind.
+            behind = tuple(f" through {each}" for each in leader.node.transfers._outgoing)
+            self._rest(self.world.now + CALM_SECONDS)
+            late = {what: why for what, why in late.items() if not what.endswith(behind)}
         if late:
             raise Violation(f"in the calm: {late}")
 
