@@ -6,7 +6,7 @@ needs all later changes undone.  Computing both for each page would take quadrat
 
 from __future__ import annotations
 
-import threading
+from contextlib import AbstractContextManager, nullcontext
 
 from attrs import define, field, frozen
 from msgspec.structs import replace
@@ -39,9 +39,10 @@ def is_page(query: Range) -> bool:
 class Cursors:
     """The cursors of one cluster's state, for any thread.  Without them, the answers are equal."""
 
+    _lock: AbstractContextManager[object] = field(factory=nullcontext)
+    """Is needed if several threads read."""
     _cursors: dict[tuple[bytes, bytes, int], _Cursor] = field(factory=dict, init=False)
     """By the rest of the range and the revision; the oldest one first."""
-    _lock: threading.Lock = field(factory=threading.Lock, init=False)
 
     def read(self, state: Readable, query: Range, present: int) -> RangeResult:
         """Return a page at a revision that can be read; ``present`` is that of ``state``."""

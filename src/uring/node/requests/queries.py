@@ -153,7 +153,7 @@ def _groups(reads: Sequence[WaitingRead]) -> Iterator[list[WaitingRead]]:
 @define(eq=False)
 class QueryRunner:
     context: Context
-    cursors: Cursors = field(factory=Cursors, init=False)
+    cursors: Cursors = field(factory=lambda: Cursors(threading.Lock()), init=False)
     _answered: int = field(default=0, init=False)
     """The size of the answers since the reactor was last given a pause."""
     _later: deque[WaitingRead] = field(factory=deque, init=False)
