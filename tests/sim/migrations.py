@@ -8,7 +8,6 @@ which takes over all addresses.  Consensus is not checked any more.
 from __future__ import annotations
 
 import io
-from base64 import b64decode, b64encode
 from contextlib import suppress
 from functools import partial
 from types import SimpleNamespace
@@ -316,12 +315,12 @@ class Migrations:
                 host.life, lambda done: host.life.node.engine.submit([command], single(done))
             )
 
-        def store(kind, prefix, puts):
+        def store(prefix, puts):
             for each in puts:
-                submit(Put(CLIENT + each["key"], b64decode(each["value"])))
+                submit(Put(CLIENT + each.key, each.value))
 
-        source = SimpleNamespace(pages=lambda prefix: [list(map(_as_json, items))])
-        Copy(source, SimpleNamespace(change=store), b"", b"").run()
+        source = SimpleNamespace(pages=lambda prefix: [items])
+        Copy(source, SimpleNamespace(put=store), b"", b"").run()
         submit(RaiseCounters(revision, clock_revision(self._wall_time())))
         self.world.entrance = host
 
@@ -343,9 +342,3 @@ class Migrations:
         world.begin(host)
         self._until(lambda: world.leader() is not None, "the new cluster has no leader")
         return host
-
-
-def _as_json(item):
-    """Return a key as the client of ``uring copy`` yields it."""
-    found = {"key": item.key, "value": b64encode(item.value), "mod_revision": item.mod_revision}
-    return found | ({"lease": item.lease} if item.lease else {})
