@@ -13,6 +13,7 @@ from typing import Any
 from twisted.internet.defer import DeferredList
 
 from uring.api.etcd.server import Publication
+from uring.auth.tokens import INITIAL, Token
 from uring.node.backup.directory import Archive
 from uring.node.backup.schedule import PeriodicBackups
 from uring.node.context import Context
@@ -26,8 +27,9 @@ from uring.peers.hello import NEWEST, OLDEST, Hello
 from uring.peers.mesh import Mesh
 from uring.raft.rawnode import RawNode
 from uring.ring.take_over import CHECK_SECONDS, TakeOver
-from uring.server import admin_token
+from uring.server import admin_token, initial_cluster
 from uring.server.api_service import ApiService
+from uring.server.cluster_options import initial_members, token_digest
 from uring.server.node_settings import node_settings, raft_settings
 from uring.server.options import Settings
 from uring.server.startup_checks import open_data
@@ -87,12 +89,7 @@ class NodeService(ApiService):
             url = client_url(settings.etcd, self._address, settings.etcd in self.security.https)
             publication = Publication(node.engine, settings.node_id, url)
             self._add(publication.start, publication.stop)
-        if settings.bootstrap and not directory.identity.cluster_id:
-            self._bootstrap = Bootstrap(
-                node.context, node.admission, node.founded, settings.peers, self._create_core
-            )
-            mesh.on_answer = self._bootstrap.answered
-            self._add(stop=self._bootstrap.stop)
+        self._create_formation(node, mesh)
         if settings.backup_dir is not None:
             backups = self._create_backups(Path(settings.backup_dir), node, threads["archive"])
             self._add(backups.start, backups.stop)
@@ -102,6 +99,27 @@ class NodeService(ApiService):
             self._add(admin_token.TokenRecovery(node.engine, reactor, path, token).start)
         if settings.ring_size is not None:
             self._add(partial(self._create_ring, node.engine, settings.ring_size))
+
+    def _create_formation(self, node: Node, mesh: Mesh) -> None:
+        """Create what founds a new cluster, and gives it its first token and its members."""
+        settings, founded = self.settings, node.founded
+        if settings.initial_token is not None:
+            token = Token(*token_digest(settings.initial_token), "admin", name=INITIAL)
+            first = initial_cluster.InitialToken(node, token)
+            founded = first.after(founded)
+            self._add_timer(initial_cluster.CHECK_SECONDS, first.check)
+        members = initial_members(settings.initial_cluster) if settings.initial_cluster else {}
+        if members:
+            adding = initial_cluster.InitialMembers(node, frozenset(members))
+            self._add_timer(initial_cluster.CHECK_SECONDS, adding.check)
+        is_founder = settings.bootstrap or settings.node_id == min(members, default=0)
+        if is_founder and not self._directory.identity.cluster_id:
+            bootstrap = self._bootstrap = Bootstrap(
+                node.context, node.admission, founded, settings.peers, self._create_core
+            )
+            founder = initial_cluster.Founder(bootstrap, len(members)) if members else bootstrap
+            mesh.on_answer = founder.answered
+            self._add(stop=bootstrap.stop)
 
     def _create_mesh(self) -> Mesh:
         mesh = Mesh(
