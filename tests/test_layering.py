@@ -42,10 +42,9 @@ PACKAGES: dict[str, str] = {
         ring watch""",
     "server": """api auth diagnosis engine errors etcd_engine format1 inputs keyspace net node
         partitions peers raft recipes ring store""",
-    "cli": """client diagnosis errors etcd_engine.address etcd_engine.grpc etcd_protocol inputs
-        keyspace.limits node.backup node.monitoring.disk_probe peers.address peers.certificate_names
-        recipes server
-        store""",
+    "cli": """auth.tokens client diagnosis errors etcd_engine.address etcd_engine.grpc etcd_protocol
+        inputs keyspace.limits node.backup node.monitoring.disk_probe peers.address
+        peers.certificate_names recipes server store""",
     "testing": "engine errors server",
     "pytest_plugin": "client errors testing",
     "service": "server",

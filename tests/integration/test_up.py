@@ -31,10 +31,10 @@ class UpTests(TestCase):
             "PYTHONPATH": str(SOURCE),
         }
 
-    def up(self, port: int) -> tuple[subprocess.Popen[str], str]:
+    def up(self, port: int, *options: str) -> tuple[subprocess.Popen[str], str]:
         """Start a cluster; return its process, and what it printed when it was ready."""
         process = subprocess.Popen(
-            [sys.executable, "-m", "uring", "up", "--port", str(port)],
+            [sys.executable, "-m", "uring", "up", "--port", str(port), *options],
             cwd=self.folder,
             env=self.environment,
             stdout=subprocess.PIPE,
@@ -111,6 +111,21 @@ class UpTests(TestCase):
         self.assertIn("hello", self.shell(get))
         process.terminate()
         self.assertEqual(process.wait(WAIT_SECONDS), 0)
+
+    def test_secure(self) -> None:
+        """Commands and programs find the authority and the token, also after a restart."""
+        port = free_ports(3)[0]
+        process, printed = self.up(port, "--secure")
+        self.assertIn(f"https://127.0.0.1:{port}/", printed)
+        put, get, _ = re.findall(r"^  (\S.* (?:put|get|watch) .*)$", printed, re.MULTILINE)
+        self.shell(put)
+        without_token = f"{get} -e https://127.0.0.1:{port} --ca uring-data/admin/ca.pem || true"
+        self.assertIn("a token is required", self.shell(without_token))
+        process.terminate()
+        self.assertEqual(process.wait(WAIT_SECONDS), 0)
+        self.up(port)
+        program = "from uring.client.sync import Client; print(Client().get('greeting'))"
+        self.assertIn("hello", self.shell(f'{sys.executable} -c "{program}"'))
 
     def test_killed(self) -> None:
         """When the process is killed, its nodes end as well."""

@@ -63,6 +63,7 @@ COMMANDS: dict[str, dict[str, tuple[str, str]]] = {
         "bench": ("bench.bench", "Measure how fast a cluster is."),
     },
     "Installation": {
+        "init": ("init.command.init", "Write the files of a secure cluster, or renew them."),
         "files": ("install.files", "Show where the systemd units and examples are."),
         "completion": ("install.completion", "Print the completion script for your shell."),
     },

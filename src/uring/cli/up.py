@@ -18,11 +18,20 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import deferLater
 
 from uring.cli import exit_codes
+from uring.cli.init.addresses import Address
+from uring.cli.init.certificates import NODE_LIFETIME
+from uring.cli.init.folders import ClusterFolder
 from uring.cli.local.cluster import Cluster, Node, PortTaken, require_free
+from uring.cli.local.secure_cluster import SecureCluster
 from uring.cli.local.server import NodeStopped, UringServer
+from uring.cli.parameters import UserPath
 from uring.cli.run import Stop, in_reactor
-from uring.client.discovery import announced, lock_ports, running
+from uring.cli.settings import Settings
+from uring.client.authorities import authorities
+from uring.client.discovery import Access, announced, lock_ports, running
+from uring.client.endpoints import SECURE
 from uring.errors import UringError
+from uring.inputs.files import read_text
 
 FAILED = 1
 HOST = "127.0.0.1"
@@ -40,12 +49,16 @@ _FIRST_PORT, _LAST_PORT = 8081, 9081
 @click.option(
     "--data-dir",
     "-d",
-    type=click.Path(file_okay=False, path_type=Path),
+    type=UserPath(file_okay=False, path_type=Path),
     default="uring-data",
     show_default=True,
     help="Folder for the data and the logs.  If it has data, the cluster continues with it.",
 )
-def up(port: int | None, data_dir: Path) -> None:
+@click.option(
+    "--secure", is_flag=True, help='Use TLS and tokens, with the files that "uring init" writes.'
+)
+@click.pass_obj
+def up(settings: Settings, port: int | None, data_dir: Path, secure: bool) -> None:
     """Start a cluster of three nodes on this machine, and keep it running until Ctrl-C.
 
     Other "uring" commands find this cluster without any options.  It listens on 127.0.0.1 only, and
@@ -53,24 +66,66 @@ def up(port: int | None, data_dir: Path) -> None:
     """
     data_dir = data_dir.absolute()
     if others := running(data_dir):
-        raise Stop(exit_codes.FAILED, f"this cluster is running already: http://{others[0]}/")
+        raise Stop(exit_codes.FAILED, f"this cluster is running already: {_url(others[0])}")
+    folder = ClusterFolder(data_dir)
     with ExitStack() as choosing:
         try:
-            if port is None:
-                with suppress(OSError):  # then two that start at once may choose the same ports
-                    choosing.callback(os.close, lock_ports())
-                port = _free_port()
-            require_free(HOST, range(port, port + NODES))
-        except PortTaken as error:
+            if folder.exists:
+                _continue_secure(folder, port)
+                port = 0  # the files have the ports
+            else:
+                if port is None:
+                    with suppress(OSError):  # then two that start at once may choose the same ports
+                        choosing.callback(os.close, lock_ports())
+                    port = _free_port()
+                require_free(HOST, range(port, port + NODES))
+                if secure:
+                    _create_secure(folder, port)
+        except (PortTaken, ValueError) as error:
             raise Stop(exit_codes.FAILED, str(error)) from None
+        except OSError as error:
+            text = f"{error.filename or data_dir}: {error.strerror}"
+            raise Stop(exit_codes.FAILED, text) from None
+
+        def make(reactor: Any) -> Cluster:
+            if folder.exists:
+                return SecureCluster(folder, reactor)
+            nodes = [Node(port + number, number + 1, number == 0) for number in range(NODES)]
+            return Cluster(nodes, data_dir, reactor=reactor)
 
         def formed(cluster: Cluster, seconds: float) -> None:
             choosing.close()
-            _explain(cluster)
+            _explain(cluster, settings)
 
         click.echo(f"Starting {NODES} nodes ...")
-        nodes = [Node(port + number, number + 1, number == 0) for number in range(NODES)]
-        run_cluster(lambda reactor: Cluster(nodes, data_dir, reactor=reactor), formed=formed)
+        run_cluster(make, formed=formed)
+
+
+def _create_secure(folder: ClusterFolder, port: int) -> None:
+    if folder.path.exists() and any(folder.path.iterdir()):
+        raise ValueError(
+            f"{folder.path} is not empty, and has no secure cluster; choose another --data-dir"
+        )
+    folder.create([Address(HOST, port + number) for number in range(NODES)], (), NODE_LIFETIME)
+
+
+def _continue_secure(folder: ClusterFolder, port: int | None) -> None:
+    """Check the files of an earlier start, and renew their certificates."""
+    addresses = list(folder.addresses().values())
+    if len(addresses) != NODES or any(each.host != HOST for each in addresses):
+        raise ValueError(
+            f'{folder.path} has a cluster that is not of "uring up"; choose another --data-dir'
+        )
+    if port not in (None, addresses[0].port):
+        raise ValueError(f"this cluster begins at the port {addresses[0].port}; leave --port out")
+    require_free(HOST, [each.port for each in addresses])
+    read_text(folder.admin / "token")
+    authorities(str(folder.admin / "ca.pem"))
+    folder.renew((), NODE_LIFETIME)
+
+
+def _url(endpoint: str) -> str:
+    return f"{endpoint}/" if endpoint.startswith(SECURE) else f"http://{endpoint}/"
 
 
 def _free_port() -> int:
@@ -82,18 +137,23 @@ def _free_port() -> int:
     raise PortTaken(f"there are no free ports from {_FIRST_PORT} to {_LAST_PORT}; choose a --port")
 
 
-def _explain(cluster: Cluster) -> None:
+def _explain(cluster: Cluster, settings: Settings) -> None:
     """Print what to do with the cluster."""
-    program = _program()
+    program, first = _program(), cluster.scheme + cluster.servers[0].address
+    files = {"--ca": cluster.ca, "--token-file": cluster.token_file}
+    if settings.endpoints:  # without options, the commands would go to another cluster
+        options = [word for name, file in files.items() if file for word in (name, file)]
+        program += " " + shlex.join(["-e", first, *options])
+    access = f"Authority:  {cluster.ca}\nToken:      {cluster.token_file}\n" if cluster.ca else ""
     nodes = "\n".join(
         f"Node {each.node_id}:     {each.address}, process {each.pid()}" for each in cluster.servers
     )
     click.echo(f"""
 A cluster of {NODES} nodes is running.  Ctrl-C stops it.
 
-Dashboard:  http://{cluster.servers[0].address}/
+Dashboard:  {_url(first)}
 Data:       {cluster.directory}
-{nodes}
+{access}{nodes}
 
 Try these commands in another terminal:
 
@@ -157,8 +217,9 @@ async def _run(cluster: Cluster, formed: Callable[[Cluster, float], None]) -> No
         server.on_exit = on_exit
     with ExitStack() as context:
         try:
-            addresses = [server.address for server in cluster.servers]
-            context.enter_context(announced(addresses, cluster.directory))
+            addresses = [cluster.scheme + server.address for server in cluster.servers]
+            access = Access(cluster.ca, cluster.token_file)
+            context.enter_context(announced(addresses, cluster.directory, access))
         except OSError as error:
             click.echo(f'"uring" will not find this cluster by itself: {error}')
         formed(cluster, time.monotonic() - began)

@@ -1,4 +1,4 @@
 """The command ``uring init``: the files of a secure cluster, their renewal, and further nodes.
 
-Start with ``certificates.py``.
+Start with ``folders.py``, which says which files there are.
 """

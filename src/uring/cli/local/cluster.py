@@ -72,6 +72,11 @@ async def wait_for(
 class Cluster:
     """A cluster on this machine.  Its data is in ``directory``/raft-leveldb-ID."""
 
+    scheme = ""
+    """What precedes the address of a node in an endpoint."""
+    ca: str | None = None
+    token_file: str | None = None
+
     def __init__(
         self,
         nodes: Sequence[Node],
@@ -133,13 +138,17 @@ class Cluster:
         for client in self.clients:
             await wait_for(self._reactor, client, accept, timeout)
 
-    async def _join(self, timeout: float) -> None:
+    async def _add_members(self, timeout: float) -> None:
         end = self._reactor.seconds() + timeout
         founder = self.clients[[server.bootstrap for server in self.servers].index(True)]
         await wait_for(self._reactor, founder, lambda status: bool(status.get("leader")), timeout)
         for server in self.servers:
             if not server.bootstrap:
                 await self._add(founder, server.node_id, server.advertise or server.address, end)
+
+    async def _join(self, timeout: float) -> None:
+        end = self._reactor.seconds() + timeout
+        await self._add_members(timeout)
         await self._wait(
             lambda status: (
                 bool(status.get("leader")) and len(status["members"]) >= len(self.servers)

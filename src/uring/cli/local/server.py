@@ -76,8 +76,11 @@ class UringServer(ProcessProtocol):
         return self._output.decode("utf-8", "replace")
 
     def command(self) -> list[str]:
-        words = [sys.executable, "-m", "uring.cli.local.node", "-n", "--pidfile=", "uring"]
-        words += ["-e", self.address, "-i", str(self.node_id), "-d", str(self.data_dir.absolute())]
+        program = [sys.executable, "-m", "uring.cli.local.node", "-n", "--pidfile=", "uring"]
+        return [*program, *self.arguments()]
+
+    def arguments(self) -> list[str]:
+        words = ["-e", self.address, "-i", str(self.node_id), "-d", str(self.data_dir.absolute())]
         for peer in self.peers:
             words += ["-p", peer]
         if self.advertise is not None:

@@ -1,0 +1,89 @@
+"""The addresses of nodes and the further names of their certificates, as users type them."""
+
+from __future__ import annotations
+
+import re
+from ipaddress import IPv4Address, IPv6Address, ip_address
+from typing import Self
+
+from attrs import frozen
+
+from uring.peers.address import ENDPOINT_KINDS, format_address
+
+DEFAULT_PORT = 8080
+_HOST_AND_PORT = re.compile(r"(?:\[([^\]]*)\]|([^:]*))(?::([0-9]{1,5}))?")
+_LABEL = r"(?!-)[a-z0-9_-]{1,63}(?<!-)"
+_DNS_NAME = re.compile(rf"(?:{_LABEL}\.)*(?![0-9]+$){_LABEL}")
+_NAME_MAX = 253
+_PEER_NAME = re.compile(r"node-[0-9]+\.uring")
+
+
+def _ip(host: str) -> IPv4Address | IPv6Address | None:
+    try:
+        return ip_address(host)
+    except ValueError:
+        return None
+
+
+def host_name(text: str) -> str:
+    """Return a host name or an IP address as a certificate has it.  Raises ValueError."""
+    address = _ip(text.removeprefix("[").removesuffix("]"))
+    if address is not None:
+        if address.is_unspecified or address.is_multicast or "%" in text:
+            raise ValueError(f"others cannot connect to {text}; write the address of the machine")
+        return str(address)
+    try:
+        name = text.removesuffix(".").encode("idna").decode().lower()
+    except UnicodeError:
+        name = ""
+    if not _DNS_NAME.fullmatch(name) or len(name) > _NAME_MAX:
+        raise ValueError(f"{text!r} is neither a host name nor an IP address")
+    if _PEER_NAME.fullmatch(name):
+        raise ValueError(f"{name} is reserved: such a name proves the ID of a node")
+    return name
+
+
+@frozen
+class Address:
+    """Where clients and other nodes reach a node."""
+
+    host: str
+    port: int
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Return the address HOST or HOST:PORT.  Raises ValueError."""
+        text = text.strip().removeprefix("https://").removesuffix("/")
+        if _ip(text) is not None:
+            return cls(host_name(text), DEFAULT_PORT)
+        found = _HOST_AND_PORT.fullmatch(text)
+        if found is None or not 0 < int(found[3] or DEFAULT_PORT) < 65536:
+            raise ValueError(f"{text!r} is no address; write HOST, HOST:PORT or [IPV6]:PORT")
+        host = host_name(found[1] or found[2] or "")
+        if host in ENDPOINT_KINDS:
+            raise ValueError(f"{host!r} would be read as a protocol; write the host's full name")
+        return cls(host, int(found[3] or DEFAULT_PORT))
+
+    def __str__(self) -> str:
+        return format_address(self.host, self.port)
+
+    @property
+    def is_loopback(self) -> bool:
+        address = _ip(self.host)
+        return self.host == "localhost" if address is None else address.is_loopback
+
+    @property
+    def interface(self) -> str:
+        """The IP address to listen at; empty for all of them.
+
+        A machine often resolves its own name to a loopback address, which others cannot reach.
+        """
+        if self.host == "localhost":
+            return "127.0.0.1"
+        return "" if _ip(self.host) is None else self.host
+
+    @property
+    def names(self) -> list[str]:
+        """The names by which clients reach the node, also on its own machine."""
+        is_local = self.interface in ("", "127.0.0.1")
+        return [self.host, "localhost", "127.0.0.1"] if is_local else [self.host]

@@ -1,0 +1,73 @@
+"""The texts of the files that ``uring init`` writes."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from importlib.resources import files
+
+from uring.cli.init.addresses import Address
+
+
+def node_configuration(node_id: int, address: Address, membership: str) -> str:
+    """``membership`` is the result of :func:`forming` or :func:`joining`."""
+    endpoint = f"ssl:{address.port}"
+    if address.interface:
+        endpoint += ":interface=" + address.interface.replace(":", r"\:")
+    return f"""\
+# Node {node_id}.  "twist uring --help" lists all options.
+id = {node_id}
+advertise = "{address}"
+# Clients and other nodes use this port, both with the certificate below.
+endpoint = '{endpoint}'
+# The systemd unit uses /var/lib/uring instead.
+data-dir = "${{config_dir}}/data"
+
+peer-ca = "${{config_dir}}/ca.pem"
+peer-cert = "${{config_dir}}/node.pem"
+peer-key = "${{config_dir}}/node.key"
+
+{membership}"""
+
+
+def forming(members: Mapping[int, Address], token_digest: str) -> str:
+    """Return the options with which the first nodes form their cluster."""
+    cluster = ",".join(f"{node_id}={address}" for node_id, address in members.items())
+    return f"""\
+# These have no effect once the cluster has formed, and can stay.
+initial-cluster = "{cluster}"
+initial-token = "{token_digest}"
+"""
+
+
+def joining(peers: Sequence[Address]) -> str:
+    """Return the options of a node that is added to a running cluster."""
+    return "peers = [{}]\n".format(", ".join(f'"{each}"' for each in peers))
+
+
+def admin_settings(addresses: Sequence[Address]) -> str:
+    endpoints = ", ".join(f'"https://{each}"' for each in addresses)
+    return f"""\
+# Settings of the command uring.  The token has the role admin: keep it secret.
+endpoints = [{endpoints}]
+ca = "${{config_dir}}/ca.pem"
+token-file = "${{config_dir}}/token"
+"""
+
+
+def systemd_unit() -> str:
+    """Return the unit of ``uring files``, changed for a key that only root can read."""
+    unit = (files("uring") / "deployment/systemd/uring.service").read_text("utf-8")
+    # The check needs the key, too, which ExecStartPre= does not get in all versions of systemd.
+    unit = re.sub(r"(?m)^ExecStartPre=.*\n", "", unit[unit.index("[Unit]") :])
+    unit = re.sub(r"(?m)^# (?:The secret that nodes share).*\n(?:#.*\n)*", "", unit)
+    unit = re.sub(
+        r"(?m)^ExecStart=.*",
+        r"LoadCredential=node.key:/etc/uring/node.key\n"
+        r"\g<0> --peer-key ${CREDENTIALS_DIRECTORY}/node.key",
+        unit,
+    )
+    return f"""\
+# One node of uring.  It expects uring in the virtual environment /opt/uring, and the other files of
+# this folder in /etc/uring.
+{unit}"""

@@ -1,0 +1,134 @@
+"""The files that ``uring init`` writes, and what it refuses."""
+
+import os
+import shutil
+import stat
+import subprocess
+from datetime import timedelta
+from pathlib import Path
+
+from click.testing import CliRunner
+from cryptography import x509
+from twisted.internet.testing import MemoryReactorClock
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
+
+from uring.cli.init.addresses import Address
+from uring.cli.main import main
+from uring.peers.certificate_names import host_names
+from uring.server.certificate_checks import objections
+from uring.server.options import Options
+from uring.server.security import secure
+
+
+class AddressTests(SynchronousTestCase):
+    def test_forms(self):
+        for text, expected in {
+            "DB1.Example.": "db1.example:8080",
+            "https://db1:9/": "db1:9",
+            "2001:DB8::1": "[2001:db8::1]:8080",
+            "[::1]:9": "[::1]:9",
+            "bücher.example": "xn--bcher-kva.example:8080",
+        }.items():
+            self.assertEqual(str(Address.parse(text)), expected)
+
+    def test_refused(self):
+        wrong = 'a:0 a:65536 a:b a..b a"b a,b 0.0.0.0 :: 10.0.0.256 node-2.uring ssl http://a *.a'
+        for text in ("", *wrong.split()):
+            self.assertRaises(ValueError, Address.parse, text)
+
+
+class InitTests(SynchronousTestCase):
+    def setUp(self):
+        self.home = Path(self.mktemp()).absolute()
+        self.folder = self.home / "cluster"
+        self.settings = self.home / "settings" / "uring"
+
+    def init(self, *words, code=0):
+        variables = {"XDG_CONFIG_HOME": str(self.settings.parent), "URING_SETTINGS": None}
+        result = CliRunner().invoke(main, ["init", f"-d{self.folder}", *words], env=variables)
+        self.assertIsInstance(result.exception, SystemExit | None)
+        self.assertEqual(result.exit_code, code, result.output)
+        return result.output
+
+    def contents(self):
+        return {each: each.read_bytes() for each in self.home.rglob("*") if each.is_file()}
+
+    def certificate(self, node_id):
+        pem = (self.folder / f"node-{node_id}" / "node.pem").read_bytes()
+        return x509.load_pem_x509_certificate(pem)
+
+    def test_nodes_accept_their_files(self):
+        self.init("db1.example", "10.0.0.2:9000", "2001:db8::3")
+        self.init("--add", "db4")
+        for node_id in (1, 2, 3, 4):
+            options = Options()
+            options.parseOptions(["--config", str(self.folder / f"node-{node_id}" / "uring.toml")])
+            settings = options.settings
+            self.assertEqual(objections(settings, secure(settings, MemoryReactorClock())), [])
+            self.assertEqual(len(settings.peers), 3 if node_id == 4 else 2)
+
+    def test_permissions(self):
+        """Secrets are private, and the user of a node can read the rest, whatever the umask is."""
+        self.addCleanup(os.umask, os.umask(0o077))
+        self.init("a", "b", "c")
+        secret = (self.folder / "admin" / "token").read_bytes().strip().partition(b".")[2]
+        for path, content in self.contents().items():
+            is_secret = b"PRIVATE KEY" in content or secret in content
+            self.assertEqual(stat.S_IMODE(path.stat().st_mode), 0o600 if is_secret else 0o644, path)
+            self.assertFalse(secret in content and "node-" in path.parent.name)
+        self.assertEqual(stat.S_IMODE(self.folder.stat().st_mode), 0o700)
+        self.assertEqual(stat.S_IMODE((self.folder / "node-1").stat().st_mode), 0o755)
+
+    def test_nothing_is_overwritten(self):
+        self.init("a", "b", "c")
+        before = self.contents()
+        self.init("d", "e", "f", code=6)
+        self.init("--add", "a", code=6)
+        self.init("--add", "d", "--id=2", code=6)
+        self.assertEqual(self.contents(), before)
+        self.folder = self.home / "second"
+        self.assertIn("export URING_SETTINGS=", self.init("d", "e", "f"))
+        self.assertEqual(self.contents() | before, self.contents())
+
+    def test_errors_leave_nothing(self):
+        self.init("a", "a", "b", code=6)
+        self.init("a", "localhost", code=6)
+        self.assertIn("--dir", self.init("--renew", code=6))
+        self.init("--renew", "a", code=2)
+        self.assertFalse(self.home.exists())
+
+    def test_renewal(self):
+        """Only the certificates change.  They keep their names and their keys."""
+        self.init("10.0.0.1", "10.0.0.2", "--name=lb", "--valid-for=1h", "--no-settings")
+        self.assertFalse(self.settings.exists())
+        before, old = self.contents(), self.certificate(2)
+        self.init("--renew", "--name=other")
+        changed = [path.name for path, text in self.contents().items() if before[path] != text]
+        self.assertEqual(changed, ["node.pem"] * 2)
+        new = self.certificate(2)
+        self.assertEqual(host_names(new), ["node-2.uring", "10.0.0.2", "lb", "other"])
+        self.assertEqual(new.public_key(), old.public_key())
+        self.assertGreater(new.not_valid_after_utc - old.not_valid_after_utc, timedelta(days=364))
+
+    def test_renewal_of_a_foreign_certificate(self):
+        self.init("a", "b")
+        first, self.folder = self.folder, self.home / "second"
+        self.init("a", "b")
+        shutil.copy(first / "node-2" / "node.pem", self.folder / "node-2")
+        before = self.contents()
+        self.assertIn("node-2/node.pem: it is no certificate of", self.init("--renew", code=6))
+        self.assertEqual(self.contents(), before)
+
+    def test_unit(self):
+        self.init("a")
+        unit = self.folder / "node-1" / "uring.service"
+        text = unit.read_text()
+        self.assertIn("\nLoadCredential=node.key:", text)
+        self.assertIn("--peer-key ${CREDENTIALS_DIRECTORY}/node.key\n", text)
+        self.assertNotIn("SupplementaryGroups", text)
+        if shutil.which("systemd-analyze") is None:
+            raise SkipTest("systemd-analyze is not installed")
+        unit.write_text(text.replace("/opt/uring/bin/twist", "/bin/true"))
+        done = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertNotIn(str(unit), done.stderr)
