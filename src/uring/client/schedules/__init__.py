@@ -1,6 +1,9 @@
 """Jobs that run at fixed times, once for all processes that offer to run them.
 
-Start with ``schedule.py``, the recipe.  ``timetable`` computes due times, ``state`` is what the
-cluster stores, ``scheduler`` has the lease and the watch that the schedules of a client share, and
-``control`` changes a schedule from outside.  docs/RECIPES.md describes the keys.
+Start with ``schedule.py``, the recipe: wait until a run is due, claim it, call the job, record it.
+
+- ``timetable`` computes due times, and ``state`` is what the cluster stores.
+- ``scheduler`` has the lease and the watch that the schedules of a client share.  ``turns`` spreads
+  them over the processes, and ``writes`` joins their transactions.
+- ``control`` changes a schedule from outside.
 """

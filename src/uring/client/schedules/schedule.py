@@ -14,16 +14,18 @@ from uring.client.arguments import check_number, check_ttl
 from uring.client.errors import InvalidValue
 from uring.client.fencing import FencedKey
 from uring.client.key_calls import KeyCalls
-from uring.client.keyspace import Item, TxnResult, compare, delete_op, get_op, put_op
+from uring.client.keyspace import Item, compare, delete_op, put_op
 from uring.client.lease import HeldLease
 from uring.client.lock_queue import check_name
 from uring.client.recipes import RETRY_SECONDS, is_transient, process_name
 from uring.client.runtime.base import Condition, Runtime, Task
 from uring.client.schedules import control
 from uring.client.schedules.control import PastRun
-from uring.client.schedules.scheduler import Offer, Scheduler, digest, newest_digest
+from uring.client.schedules.scheduler import Scheduler
 from uring.client.schedules.state import RUN, STATE, Attempt, Missed, State, encode, history_key
 from uring.client.schedules.timetable import make_timetable
+from uring.client.schedules.turns import Offer, Order, digest
+from uring.client.schedules.writes import Outcome
 from uring.errors import UringError
 
 if TYPE_CHECKING:
@@ -31,6 +33,9 @@ if TYPE_CHECKING:
 
 LOOK_SECONDS = 30.0
 """The longest wait without a look at the clock, which may have been set."""
+FEW_SCHEDULES, EARLY_MS = 20, 4000
+"""A client with more schedules claims each run so long before it is due, and then needs no node to
+start it: many runs are due at the full minute."""
 HURRY_SECONDS = 2.0
 """The time for handing a run over after a cancellation."""
 ERROR_LENGTH = 500
@@ -223,46 +228,43 @@ class Schedule:
         await scheduler.remove(self)
 
     async def _step(self, job: Callable[[Run], Any]) -> float:
-        """Do what the keys ask of this process; return the seconds until it may have to do more."""
+        """Do what the keys ask of this process; return the seconds until it may have to do more.
+
+        After a write, the watch tells of this change, or of a faster one.
+        """
         scheduler, now = self._scheduler, self._now()
+        order = scheduler.order(self.name)
+        if order is None:
+            return LOOK_SECONDS
         item = scheduler.keys.get(STATE + self.name)
         state = None if item is None else State.decode(item.value)
-        wait = LOOK_SECONDS
-        if state is None or state.timetable != self._timetable:
-            offers = scheduler.offers(self)
-            if offers and newest_digest(offers.values()) == self._offer.digest:
-                wait = scheduler.wait_for_turn(self.name, offers, now - self._offer.since)
-                if not wait:
-                    new = self._timetable
-                    state = state.with_timetable(new, now) if state else State(new, new.after(now))
-                    await self._store(item, state)
-                    return LOOK_SECONDS  # the watch tells of this change, or of a faster one
+        wait, own = LOOK_SECONDS, self._timetable
+        if order.newest == self._offer.digest and (state is None or state.timetable != own):
+            wait = scheduler.wait_for_turn(scheduler.rank(order), now - self._offer.since)
+            if not wait:
+                state = state.with_timetable(own, now) if state else State(own, own.after(now))
+                await self._store(item, state)
+                return LOOK_SECONDS
         if state is None or RUN + self.name in scheduler.keys:
             return wait
-        return min(wait, await self._run_if_due(job, item, state))
+        return min(wait, await self._run_if_due(job, item, state, order))
 
     async def _run_if_due(
-        self, job: Callable[[Run], Any], item: Item | None, state: State
+        self, job: Callable[[Run], Any], item: Item | None, state: State, order: Order
     ) -> float:
         scheduler, now, current = self._scheduler, self._now(), state.current
+        rank = scheduler.rank(order, state.failures)
         if state.is_early and current is not None and current.started > now:
             await self._store(item, state.take_back())  # its process has ended in the meantime
             return LOOK_SECONDS
-        if state.pending is None:
+        if (start := state.pending) is None:
             return LOOK_SECONDS
-        early = 0
-        if current is None and not state.former:
+        if not rank and scheduler.count > FEW_SCHEDULES and current is None and not state.former:
             # A frequent schedule would otherwise be claimed all the time.
-            early = min(scheduler.early_ms(self.name), (state.next - state.begun) // 2)
-        if state.pending - early > now:
-            return (state.pending - early - now) / 1000
-        offers = scheduler.offers(self)
-        if not offers:
-            return LOOK_SECONDS
-        if turn := scheduler.wait_for_turn(self.name, offers, now - state.pending, state.failures):
-            return turn
-        since = min(each.since for each in offers.values())
-        begun = state.begin(now, process_name(), self._missed, since)
+            start -= min(EARLY_MS, (state.next - state.begun) // 2)
+        if wait := scheduler.wait_for_turn(rank, now - start):
+            return wait
+        begun = state.begin(now, process_name(), self._missed, order.since)
         if begun.current is None:
             await self._store(item, begun)
         else:
@@ -272,7 +274,7 @@ class Schedule:
     async def _store(self, read: Item | None, state: State) -> None:
         """Replace the state, unless another process was faster."""
         put = put_op(STATE + self.name, encode(state))
-        await self._scheduler.txn([self._unchanged(read)], [put])
+        await self._scheduler.writer.write(self.name, [self._unchanged(read)], [put])
 
     def _unchanged(self, read: Item | None) -> dict[str, Any]:
         return compare(STATE + self.name, "revision", 0 if read is None else read.revision)
@@ -292,6 +294,8 @@ class Schedule:
         if state.is_early and not await self._until_due(run, attempt.due):
             await self._record(run, state, None)
             return
+        if state.is_early:
+            attempt = evolve(attempt, started=self._now())
         started, error = self._runtime.seconds(), await self._call(job, run)
         if run._loss is not None:
             self._runtime.log.warn("{loss}; it will be repeated", loss=run._loss)
@@ -310,10 +314,12 @@ class Schedule:
             interrupted = encode(evolve(before.current, error=INTERRUPTED))
             changes.append(put_op(history_key(self.name, before.count), interrupted))
         is_free = [self._unchanged(item), compare(key, "created", 0)]
-        done = await self._insist(lease, is_free, changes, key)
-        if done is None or done.succeeded:
+        done = await self._insist(lease, is_free, changes)
+        if done is None or done.revision:
             return 0 if done is None else done.revision
-        found = done.results[0]  # an earlier request, whose answer was lost, may have created it
+        found = done.found.get(
+            key
+        )  # an earlier request, whose answer was lost, may have created it
         return found.created if found is not None and found.value == claim else 0
 
     async def _until_due(self, run: Run, due: int) -> bool:
@@ -369,10 +375,10 @@ class Schedule:
             if ended is not None:
                 changes.append(put_op(history_key(self.name, state.count), encode(ended)))
             is_same = [compare(key, "revision", revision)]
-            done = await self._insist(None, is_same, changes, key)
-            if done is None or done.succeeded:
+            done = await self._insist(None, is_same, changes)
+            if done is None or done.revision:
                 return
-            found = done.results[0]  # it was paused, for example
+            found = done.found.get(key)  # it was paused, for example
             if found is None:
                 break
             state, revision = State.decode(found.value), found.revision
@@ -383,18 +389,16 @@ class Schedule:
         lease: HeldLease | None,
         comparisons: list[dict[str, Any]],
         changes: list[dict[str, Any]],
-        read: str | None = None,
-    ) -> TxnResult | None:
+    ) -> Outcome | None:
         """Repeat a transaction until it has an outcome; return None if that no longer matters.
 
         It matters only while ``lease`` lasts, whose key would block the schedule.  A process that
         is stopping tries for one TTL.
         """
-        scheduler, otherwise = self._scheduler, [] if read is None else [get_op(read)]
-        give_up_at = self._runtime.seconds() + self._ttl
+        scheduler, give_up_at = self._scheduler, self._runtime.seconds() + self._ttl
         while scheduler.error is None:
             try:
-                return await scheduler.txn(comparisons, changes, otherwise)
+                return await scheduler.writer.write(self.name, comparisons, changes)
             except UringError as error:
                 if not is_transient(error):
                     raise

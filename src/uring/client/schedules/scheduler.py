@@ -1,47 +1,28 @@
-"""The lease and the watch that all schedules of a client share.
-
-Each client stores which schedules it offers to run.  From these offers, all clients compute the
-same order for each schedule, in which they try to start a run.  The order only spreads the work and
-saves requests: a transaction decides who runs.
-"""
+"""The lease, the watch and the offers that all schedules of a client share."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from contextlib import suppress
-from hashlib import blake2b
-from itertools import islice
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
-
-import msgspec
+from typing import TYPE_CHECKING, Protocol
 
 from uring.client.followed_keys import FollowedKeys
-from uring.client.keyspace import Item, TxnResult
+from uring.client.keyspace import Item
 from uring.client.lease import HeldLease
 from uring.client.locks import RELEASE_SECONDS
-from uring.client.recipes import RETRY_SECONDS, is_transient, process_name
-from uring.client.runtime.base import Cancellable, Condition, Task
+from uring.client.recipes import RETRY_SECONDS, is_transient
+from uring.client.runtime.base import Condition, Task
 from uring.client.schedules.state import LIVE, RUN, STATE, WORKER
+from uring.client.schedules.turns import TURN_SECONDS, Offer, Order, Turns, encode_offers
+from uring.client.schedules.writes import Writer
 from uring.errors import Conflict, UringError
 
 if TYPE_CHECKING:
     from uring.client.core import CoreClient
 
-TURN_SECONDS = 1.0
-"""The time that each process has for starting a run, before the next one tries as well."""
-STAND_INS_MAX = 20
-"""How often within that time a process acts in place of others."""
-REQUESTS_MAX = 16
-"""More transactions at a time would only run into time-outs, and delay the renewals."""
-FEW_SCHEDULES = 20
-EARLY_MS_MIN, EARLY_MS_MAX = 3000, 15_000
-
-
-class Offer(NamedTuple):
-    """A process runs a schedule ``since`` some time, with the timetable that has this digest."""
-
-    digest: str
-    since: int
+PAUSE_PER_SCHEDULE, PAUSE_SECONDS_MAX = 0.001, 0.5
+"""The time between two reactions to changed offers.  Processes often start or stop together, and
+each reaction concerns all schedules."""
 
 
 class Participant(Protocol):
@@ -60,6 +41,7 @@ class Scheduler:
 
     def __init__(self, client: CoreClient, ttl: float) -> None:
         self.calls = client._lease_calls(ttl)
+        self.writer = Writer(self.calls, client._runtime)
         self.keys: dict[str, Item] = {}
         self.revision = 0
         """The revision of ``keys``."""
@@ -70,15 +52,9 @@ class Scheduler:
         self._state = client._state
         self._participants: dict[str, dict[Participant, bool]] = {}
         """By name, each with whether it still offers to run."""
-        self._contenders: dict[Participant, None] = {}
-        """Those that wait for a change of the offers."""
-        self._offers: dict[str, dict[str, Offer]] = {}
-        """By the key of each process, and by the name of the schedule."""
-        self._stand_ins, self._stand_ins_until = 0, 0.0
-        self._requests: dict[Condition, None] = {}
-        """The transactions in their order, of which the first ones are under way."""
+        self._turns = Turns()
         self._joined_at = 0
-        self._reordering: Cancellable | None = None
+        self._have_offers_changed = False
         self._is_published = False
         self._changed = Condition(self._runtime)
         self._tasks: list[Task[None]] = []
@@ -90,7 +66,7 @@ class Scheduler:
         self._publish_soon()
         if not self._tasks:
             self._state.resources[self] = None
-            for work in (self._follow(), self._stay_joined()):
+            for work in (self._follow(), self._stay_joined(), self._reorder()):
                 self._tasks.append(self._runtime.start(work, self._check_tasks))
             self._check_tasks()
 
@@ -102,7 +78,6 @@ class Scheduler:
 
     async def remove(self, participant: Participant) -> None:
         self.withdraw(participant)
-        self._contenders.pop(participant, None)
         del self._participants[participant.name][participant]
         if not self._participants[participant.name]:
             del self._participants[participant.name]
@@ -124,8 +99,9 @@ class Scheduler:
         if self._state.shared(Scheduler).get(self._ttl) is self:
             del self._state.shared(Scheduler)[self._ttl]
         self._lose_lease("the client was closed")
-        for task in (*self._tasks, *filter(None, [self._reordering])):
+        for task in self._tasks:
             task.cancel()
+        self.writer.close()
         for each in self._all():
             each._wake()
 
@@ -137,61 +113,36 @@ class Scheduler:
     def _all(self) -> list[Participant]:
         return [each for named in self._participants.values() for each in named]
 
-    async def txn(self, *parts: list[dict[str, Any]]) -> TxnResult:
-        """Run a transaction that can be repeated, after those that have come earlier."""
-        own, requests = Condition(self._runtime), self._requests
-        requests[own] = None
-        try:
-            await own.until(lambda: own in islice(requests, REQUESTS_MAX))
-            return await self.calls.txn(*parts, repeatable=True)
-        finally:
-            del requests[own]
-            for last in list(islice(requests, REQUESTS_MAX - 1, REQUESTS_MAX)):
-                last.notify()
+    @property
+    def count(self) -> int:
+        """The number of schedules."""
+        return len(self._participants)
 
     # -- the order of the processes --------------------------------------------------------------
 
-    def offers(self, participant: Participant) -> dict[str, Offer]:
-        """Return the offers for a schedule by process; none until that of this client is stored.
+    def order(self, name: str) -> Order | None:
+        """Return the order of the processes of a schedule; None until this one is among them."""
+        return self._turns.order(name, self.key)
 
-        The participant is woken when they change.
-        """
-        self._contenders[participant] = None
-        name = participant.name
-        if name not in self._offers.get(self.key, ()):
-            return {}
-        return {key: offers[name] for key, offers in self._offers.items() if name in offers}
+    def rank(self, order: Order, failures: int = 0) -> int:
+        """Return the number of processes before this one.  A failed run goes to the next one."""
+        return (order.processes.index(self.key) - failures) % len(order.processes)
 
-    def early_ms(self, name: str) -> int:
-        """Return how long before its due time a run should be claimed.
-
-        Many runs are due at the full minute, and would have to wait for each other's transactions.
-        """
-        if len(self._participants) <= FEW_SCHEDULES:
-            return 0
-        return EARLY_MS_MIN + int(digest(name), 16) % (EARLY_MS_MAX - EARLY_MS_MIN)
-
-    def wait_for_turn(
-        self, name: str, offers: dict[str, Offer], late_ms: int, failures: int = 0
-    ) -> float:
-        """Return 0 if this process should act on a schedule now, or else the seconds to wait.
-
-        The processes take turns in an order by rendezvous hashing, those with the newest timetable
-        first.  A failed run goes to the next process.
-        """
-        newest = newest_digest(offers.values())
-        order = sorted(offers, key=lambda key: (offers[key].digest != newest, digest(key + name)))
-        rank = (order.index(self.key) - failures) % len(order)
-        if not rank:
-            return 0
+    def wait_for_turn(self, rank: int, late_ms: int) -> float:
+        """Return 0 if this process should act on a schedule now, or else the seconds to wait."""
         if (left := rank * TURN_SECONDS - late_ms / 1000) > 0:
             return left
-        # If the cluster is only slow, requests of all processes for all runs would overwhelm it.
-        now = self._runtime.seconds()
-        if now >= self._stand_ins_until:
-            self._stand_ins, self._stand_ins_until = 0, now + TURN_SECONDS
-        self._stand_ins += 1
-        return 0 if self._stand_ins <= STAND_INS_MAX else rank * TURN_SECONDS
+        if not rank or self._turns.may_stand_in(self._runtime.seconds()):
+            return 0
+        return rank * TURN_SECONDS
+
+    async def _reorder(self) -> None:
+        while True:
+            await self._changed.until(lambda: self._have_offers_changed)
+            self._have_offers_changed = False
+            for each in self._all():
+                each._wake()
+            await self._runtime.sleep(min(self.count * PAUSE_PER_SCHEDULE, PAUSE_SECONDS_MAX))
 
     # -- the watch -------------------------------------------------------------------------------
 
@@ -202,12 +153,11 @@ class Scheduler:
                 self._apply(changed)
 
     def _apply(self, changed: Iterable[str]) -> None:
-        names, woken = dict[str, None](), dict[Participant, None]()
-        have_offers_changed = False
+        names = dict[str, None]()
         for key in changed:
             if key.startswith(WORKER):
-                self._read_offers(key)
-                have_offers_changed = True
+                self._turns.read(key, self.keys.get(key))
+                self._have_offers_changed = True
             else:
                 names[key.removeprefix(STATE if key.startswith(STATE) else RUN)] = None
         self._check_key()
@@ -215,28 +165,9 @@ class Scheduler:
             for each in list(self._participants.get(name, ())):
                 each._check_run()
                 if RUN + name not in self.keys:
-                    woken[each] = None
-        for each in woken:
-            each._wake()
-        if self._reordering is not None and have_offers_changed:
-            self._reordering.cancel()
-        if have_offers_changed and len(self._contenders) > FEW_SCHEDULES:
-            # Processes often start together, and the order of many schedules takes long to compute.
-            self._reordering = self._runtime.call_later(TURN_SECONDS, self._wake_contenders)
-        elif have_offers_changed:
-            self._wake_contenders()
-
-    def _wake_contenders(self) -> None:
-        contenders, self._contenders = self._contenders, {}
-        for each in contenders:
-            each._wake()
-
-    def _read_offers(self, key: str) -> None:
-        self._offers.pop(key, None)
-        if key in self.keys:
-            with suppress(AttributeError, KeyError, TypeError, ValueError):  # a foreign key
-                found = msgspec.json.decode(self.keys[key].value)["schedules"]
-                self._offers[key] = {name: Offer(*each[:2]) for name, each in found.items()}
+                    each._wake()
+        if self._have_offers_changed:
+            self._changed.notify()
 
     # -- the lease -------------------------------------------------------------------------------
 
@@ -260,8 +191,7 @@ class Scheduler:
                     self._runtime.log.warn("schedules wait for the cluster: {error}", error=error)
                 has_failed = True
             # Further schedules that start meanwhile are then stored together.
-            is_large = len(self._participants) > FEW_SCHEDULES
-            await self._runtime.sleep(TURN_SECONDS if is_large else RETRY_SECONDS)
+            await self._runtime.sleep(RETRY_SECONDS)
 
     async def _publish(self) -> None:
         lease = self.lease
@@ -272,14 +202,13 @@ class Scheduler:
             self.lease = lease
         self._is_published = True
         offers = {
-            name: tuple(each._offer)
+            name: each._offer
             for name, named in self._participants.items()
             for each, is_offered in named.items()
             if is_offered
         }
-        value = msgspec.json.encode({"process": process_name(), "schedules": offers}).decode()
         try:
-            revision = await self.calls.put(self.key, value, lease=lease.id)
+            revision = await self.calls.put(self.key, encode_offers(offers), lease=lease.id)
         except Conflict:
             self._lose_lease("the lease has ended")
             return
@@ -304,18 +233,3 @@ class Scheduler:
             for each in self._all():
                 each._check_run()
             self._publish_soon()
-
-
-def digest(text: str) -> str:
-    return blake2b(text.encode(), digest_size=4).hexdigest()
-
-
-def newest_digest(offers: Iterable[Offer]) -> str:
-    """Return the digest of the timetable that has appeared last.
-
-    Its oldest offer counts, so that the restart of one old process does not undo a deployment.
-    """
-    appeared: dict[str, int] = {}
-    for each in offers:
-        appeared[each.digest] = min(each.since, appeared.get(each.digest, each.since))
-    return max(appeared, key=lambda each: (appeared[each], each))

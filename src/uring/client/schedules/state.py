@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Any, Literal, Self, TypeVar
+from typing import Literal, Self
 
 import msgspec
-from attrs import asdict, evolve, fields_dict, frozen
+from attrs import evolve, frozen
 
 from uring.client.errors import InvalidValue
 from uring.client.keyspace import Value
@@ -24,7 +24,6 @@ LATE_MS = 60_000
 """With ``missed="none"``, a run does not start later than this."""
 
 Missed = Literal["all", "last", "none"]
-T = TypeVar("T")
 
 
 @frozen
@@ -64,15 +63,10 @@ class State:
 
     @classmethod
     def decode(cls, value: Value) -> Self:
-        """Raises InvalidValue."""
+        """Ignores the fields of later releases.  Raises InvalidValue."""
         try:
-            found = msgspec.json.decode(value)
-            found["timetable"] = _make(Timetable, found["timetable"])
-            found["former"] = tuple((_make(Timetable, it), end) for it, end in found["former"])
-            for name in ("current", "last"):
-                found[name] = found[name] and _make(Attempt, found[name])
-            return _make(cls, found)
-        except (KeyError, TypeError, ValueError) as error:
+            return msgspec.json.decode(value, type=cls)
+        except (msgspec.DecodeError, UnicodeError) as error:
             raise InvalidValue(f"this is not the state of a schedule: {value!r:.100}") from error
 
     @property
@@ -152,18 +146,13 @@ class State:
 
 
 def encode(value: State | Attempt) -> str:
-    return msgspec.json.encode(asdict(value)).decode()
+    return msgspec.json.encode(value).decode()
 
 
 def decode_attempt(value: Value) -> Attempt:
-    return _make(Attempt, msgspec.json.decode(value))
+    return msgspec.json.decode(value, type=Attempt)
 
 
 def history_key(name: str, count: int) -> str:
     """Return the key of an attempt, which a later one overwrites."""
     return f"{HISTORY}{name}/{count % HISTORY_LENGTH:02}"
-
-
-def _make(kind: type[T], found: dict[str, Any]) -> T:
-    """Ignore the fields of later releases."""
-    return kind(**{name: found[name] for name in fields_dict(kind) if name in found})  # type: ignore[arg-type]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
+from functools import lru_cache
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from attrs import frozen
@@ -34,18 +35,8 @@ class Timetable:
         """Return the first due time after ``time``.  Raises InvalidValue if there is none."""
         if self.every is not None:
             return (time // self.every + 1) * self.every
-        from cronsim import CronSim  # every blocking client imports this module
-
         assert self.cron is not None
-        fields = self.cron.split()
-        # cronsim runs a job once on the days on which clocks change, but only with five fields.
-        before = datetime.fromtimestamp(time // 60_000 * 60 - 1, _zone(self.zone))
-        seconds = sorted(CronSim(self.cron, before).seconds)
-        for minute in CronSim(" ".join(fields[-5:]), before):
-            for second in seconds:
-                if (due := (int(minute.timestamp()) + second) * 1000) > time:
-                    return due
-        raise InvalidValue(f"the cron expression {self.cron!r} matches no date")
+        return _cron_after(self.cron, self.zone, time // 1000) * 1000
 
     def as_datetime(self, time: int) -> datetime:
         """Return the local time with a fixed offset.
@@ -81,6 +72,21 @@ def make_timetable(
             "minute, hour, day of the month, month and day of the week, as in '0 3 * * MON-FRI'"
         ) from None
     return timetable
+
+
+@lru_cache(maxsize=256)  # many schedules have the same expression
+def _cron_after(cron: str, zone: str, time: int) -> int:
+    """Return the first due time after ``time``, both in seconds."""
+    from cronsim import CronSim  # every blocking client imports this module
+
+    # cronsim runs a job once on the days on which clocks change, but only with five fields.
+    before = datetime.fromtimestamp(time // 60 * 60 - 1, _zone(zone))
+    seconds = sorted(CronSim(cron, before).seconds)
+    for minute in CronSim(" ".join(cron.split()[-5:]), before):
+        for second in seconds:
+            if (due := int(minute.timestamp()) + second) > time:
+                return due
+    raise InvalidValue(f"the cron expression {cron!r} matches no date")
 
 
 def _zone(name: str) -> tzinfo:

@@ -1,0 +1,101 @@
+"""The order in which the processes of a schedule try to start a run.
+
+Each client stores which schedules it offers to run.  From these offers, all clients compute the
+same order, so a later release must not compute another one.  The order only spreads the work and
+saves requests: a transaction decides who runs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from hashlib import blake2b
+from typing import NamedTuple
+
+import msgspec
+
+from uring.client.keyspace import Item
+from uring.client.recipes import process_name
+
+TURN_SECONDS = 1.0
+"""The time that each process has for starting a run, before the next one tries as well."""
+STAND_INS_MAX = 20
+"""How often within that time a process acts in place of others."""
+
+
+class Offer(NamedTuple):
+    """A process runs a schedule ``since`` some time, with the timetable that has this digest."""
+
+    digest: str
+    since: int
+
+
+class Order(NamedTuple):
+    """What the offers of all processes say about one schedule."""
+
+    processes: list[str]
+    """Their keys, by rendezvous hashing; those with the newest timetable come first."""
+    newest: str
+    """The digest of the timetable that applies."""
+    since: int
+    """The time of the oldest offer."""
+
+
+class Turns:
+    def __init__(self) -> None:
+        self._offers: dict[str, dict[str, Offer]] = {}
+        """By the key of each process, and by the name of the schedule."""
+        self._orders: dict[str, Order] = {}
+        """A cache: each process needs the order of each schedule after each run."""
+        self._stand_ins, self._stand_ins_until = 0, 0.0
+
+    def read(self, key: str, item: Item | None) -> None:
+        """Take the new offers of the process with this key."""
+        self._orders.clear()
+        self._offers.pop(key, None)
+        if item is not None:
+            with suppress(AttributeError, KeyError, TypeError, ValueError):  # a foreign key
+                found = msgspec.json.decode(item.value)["schedules"]
+                self._offers[key] = {
+                    name: Offer(str(each[0]), int(each[1])) for name, each in found.items()
+                }
+
+    def order(self, name: str, own: str) -> Order | None:
+        """Return the order of a schedule; None until the process with the key ``own`` is in it."""
+        if name not in self._offers.get(own, ()):
+            return None
+        if name not in self._orders:
+            offers = {key: each[name] for key, each in self._offers.items() if name in each}
+            newest = _newest_digest(offers.values())
+            keys = sorted(offers, key=lambda it: (offers[it].digest != newest, digest(it + name)))
+            self._orders[name] = Order(keys, newest, min(each.since for each in offers.values()))
+        return self._orders[name]
+
+    def may_stand_in(self, now: float) -> bool:
+        """Count one action in place of another process; return False if there are too many.
+
+        If the cluster is only slow, requests of all processes for all runs would overwhelm it.
+        """
+        if now >= self._stand_ins_until:
+            self._stand_ins, self._stand_ins_until = 0, now + TURN_SECONDS
+        self._stand_ins += 1
+        return self._stand_ins <= STAND_INS_MAX
+
+
+def encode_offers(offers: Mapping[str, Offer]) -> str:
+    return msgspec.json.encode({"process": process_name(), "schedules": offers}).decode()
+
+
+def digest(text: str) -> str:
+    return blake2b(text.encode(), digest_size=4).hexdigest()
+
+
+def _newest_digest(offers: Iterable[Offer]) -> str:
+    """Return the digest of the timetable that has appeared last.
+
+    Its oldest offer counts, so that the restart of one old process does not undo a deployment.
+    """
+    appeared: dict[str, int] = {}
+    for each in offers:
+        appeared[each.digest] = min(each.since, appeared.get(each.digest, each.since))
+    return max(appeared, key=lambda each: (appeared[each], each))

@@ -1,0 +1,131 @@
+"""Sends the writes of many schedules in few transactions, because many are due at the same time."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from copy import copy
+from typing import Any, NamedTuple
+
+from attrs import define
+
+from uring.client.key_calls import KeyCalls
+from uring.client.keyspace import Item, get_op
+from uring.client.recipes import is_transient
+from uring.client.runtime.base import Condition, Runtime, Task
+from uring.errors import Unavailable, UringError
+
+OPERATIONS_MAX = 128
+"""The comparisons, and the changes, that a transaction can have at our nodes and in etcd."""
+_CLOSED = "the client was closed"
+
+
+class Outcome(NamedTuple):
+    revision: int
+    """That of the changes; 0 if a comparison has failed."""
+    found: dict[str, Item]
+    """After a failure, those of the compared keys that exist."""
+
+
+@define(eq=False)
+class _Write:
+    name: str
+    comparisons: list[dict[str, Any]]
+    changes: list[dict[str, Any]]
+    ended: Condition
+    result: Outcome | BaseException | None = None
+
+    def holds(self, found: dict[str, Item]) -> bool:
+        return all(
+            getattr(found.get(each["key"]), each["target"], 0) == each["to"]
+            for each in self.comparisons
+        )
+
+
+class Writer:
+    """Has one transaction under way at a time; the writes that come meanwhile share the next."""
+
+    def __init__(self, calls: KeyCalls, runtime: Runtime) -> None:
+        self._calls, self._runtime = calls, runtime
+        self._waiting: dict[_Write, None] = {}
+        self._sending: Task[None] | None = None
+        self._is_closed = False
+
+    async def write(
+        self, name: str, comparisons: list[dict[str, Any]], changes: list[dict[str, Any]]
+    ) -> Outcome:
+        """Change keys of the schedule ``name`` if the comparisons hold.  Raises UringError.
+
+        They must compare revisions for equality, and fail after the changes, so that a request
+        can be repeated.
+        """
+        if self._is_closed:
+            raise Unavailable(_CLOSED)
+        own = _Write(name, comparisons, changes, Condition(self._runtime))
+        self._waiting[own] = None
+        if self._sending is None:
+            self._sending = self._runtime.start(self._send_all())
+        try:
+            while own.result is None:
+                await own.ended.wait()
+        finally:
+            self._waiting.pop(own, None)
+        if isinstance(own.result, BaseException):
+            raise copy(own.result) from own.result.__cause__  # each has its own traceback
+        return own.result
+
+    def close(self) -> None:
+        self._is_closed = True
+        if self._sending is not None:
+            self._sending.cancel()
+        self._end(self._waiting, Unavailable(_CLOSED))
+
+    async def _send_all(self) -> None:
+        await self._runtime.sleep(0)  # other schedules whose timers have fired add their writes
+        while self._waiting:
+            try:
+                await self._send(self._next_batch())
+            except self._runtime.Cancelled:
+                raise
+            except Exception as error:  # the other writes would only wait for the same time-out
+                self._end(self._waiting, error)
+        self._sending = None  # in asyncio, the task counts as done only later
+
+    def _next_batch(self) -> list[_Write]:
+        batch: dict[str, _Write] = {}  # a transaction cannot change a key twice
+        operations = 0
+        for each in self._waiting:
+            operations += max(len(each.comparisons), len(each.changes))
+            if operations > OPERATIONS_MAX:
+                break
+            batch.setdefault(each.name, each)
+        return list(batch.values())
+
+    async def _send(self, batch: list[_Write]) -> None:
+        """End the writes of ``batch``, but for those that have failed only because of others."""
+        comparisons = [each for write in batch for each in write.comparisons]
+        changes = [each for write in batch for each in write.changes]
+        reads = [get_op(each["key"]) for each in comparisons]
+        try:
+            done = await self._calls.txn(comparisons, changes, reads, repeatable=True)
+        except UringError as error:
+            if is_transient(error):
+                raise
+            if len(batch) == 1:
+                self._end(batch, error)
+                return
+            for write in batch:  # the refusal may concern only one of them
+                await self._send([write])
+            return
+        if done.succeeded:
+            self._end(batch, Outcome(done.revision, {}))
+        else:
+            found = {item.key: item for item in done.results if item is not None}
+            self._end([each for each in batch if not each.holds(found)], Outcome(0, found))
+
+    def _end(self, writes: Iterable[_Write], result: Outcome | BaseException) -> None:
+        ended = list(writes)
+        for each in ended:
+            self._waiting.pop(each, None)
+            each.result = each.result or result
+        for each in ended:  # in Twisted, the waiter continues within this call
+            each.ended.notify()
