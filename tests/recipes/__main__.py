@@ -1,22 +1,17 @@
-"""``python -m tests.recipes [faults] [many] [election]`` prints figures, and checks promises."""
+"""``python -m tests.recipes [RUN...]`` prints figures, and checks promises."""
 
 import argparse
-import os
 import random
 import signal
 import sqlite3
-import subprocess
 import sys
 import time
+from bisect import bisect
 from collections import Counter
-from contextlib import ExitStack, closing, suppress
-from itertools import pairwise
-from pathlib import Path
-from tempfile import TemporaryDirectory
+from contextlib import closing
+from itertools import cycle, pairwise
 
-from tests.integration.base import free_ports
-from uring.client.sync import Client
-from uring.errors import UringError
+from tests.recipes.cluster import Site, wait_until
 
 TABLES = """
 CREATE TABLE fences (name, token); INSERT INTO fences VALUES ('tick', 0);
@@ -25,82 +20,13 @@ CREATE TABLE effects (due); CREATE TABLE unprotected (due);
 """
 
 
-def wait_until(holds, seconds=90):
-    deadline = time.monotonic() + seconds
-    while not (found := holds()):
-        assert time.monotonic() < deadline, "waited too long"
-        time.sleep(0.01)
-    return found
-
-
-class Site(ExitStack):
-    """Three nodes, and workers."""
-
-    def __enter__(self):
-        self.directory = Path(self.enter_context(TemporaryDirectory(prefix="uring-recipes-")))
-        self.addresses = [f"127.0.0.1:{port}" for port in free_ports(3)]
-        self.errors = self.enter_context((self.directory / "errors").open("a"))
-        self.nodes = {}
-        try:
-            for number in (1, 2, 3):
-                self.start_node(number)
-            self.client = self.enter_context(Client(*self.addresses, timeout=60))
-            for number in (2, 3):
-                self.client.add_member(number, self.addresses[number - 1])
-        except BaseException:
-            self.close()
-            raise
-        return self
-
-    def start(self, *command, **options):
-        environment = {**os.environ, "URING_ENDPOINTS": ",".join(self.addresses)}
-        process = subprocess.Popen(command, env=environment, **options)
-        self.callback(process.wait)
-        self.callback(process.kill)
-        return process
-
-    def start_node(self, number):
-        own = self.addresses[number - 1]
-        self.nodes[number] = self.start(
-            *(Path(sys.executable).with_name("twistd"), "-n", "--pidfile=", "uring"),
-            *(f"--id={number}", f"--endpoint={own}", f"--data-dir={self.directory}/{number}"),
-            *(f"--peer={each}" for each in self.addresses if each != own),
-            *["--bootstrap"] * (not self.nodes),
-            stdout=subprocess.DEVNULL,
-        )
-
-    def worker(self, role):
-        command = (sys.executable, "-m", "tests.recipes.worker", role, self.directory)
-        return self.start(*command, stderr=self.errors)
-
-    def events(self, role, *kinds):
-        """Return (kind, process, time, ...) for the lines of a log."""
-        path = self.directory / role
-        lines = map(str.split, path.read_text().split("\n")[:-1]) if path.exists() else ()
-        return [(it[0], int(it[1]), float(it[2]), *it[3:]) for it in lines if it[0] in kinds]
-
-    def wait_ready(self, role, workers):
-        wanted = {each.pid for each in workers}
-        wait_until(lambda: wanted <= {each[1] for each in self.events(role, "ready")})
-
-    def kill_leader(self):
-        def leader():
-            with suppress(UringError):
-                self.client.get("any")
-                return self.client.status()["leader"]
-            return None
-
-        number = wait_until(leader)
-        self.nodes[number].kill()
-        self.nodes[number].wait()
-        self.start_node(number)
-
-
-def faults(site, kills):
+def faults(site, given):
     """Kill the processes of a schedule, the holders of locks, and the leader."""
     with closing(sqlite3.connect(site.directory / "db")) as db:
         db.executescript(TABLES)
-    workers = {each.pid: each for each in (site.worker("schedule") for _ in range(3))}
+    kills, pythons = given.kills, cycle([sys.executable, given.beside])
+    first = [site.worker("schedule", python=next(pythons)) for _ in range(3)]
+    workers = {each.pid: each for each in first}
     holders = [site.worker("holder") for _ in range(9)]
     killed, leader_kills = {}, []
     for count in range(1, kills + 1):
@@ -114,12 +40,12 @@ def faults(site, kills):
             killed[victim.pid] = time.time()
         victim.send_signal(number)
         holders.pop(random.randrange(len(holders))).send_signal(number)
-        if count % max(1, kills // 10) == 0:
+        if count % max(1, kills // 10) == count * 10 // kills % 2:  # after both kinds of signals
             leader_kills.append(time.time())
             site.kill_leader()
         time.sleep(0.2)
         holders.append(site.worker("holder"))
-        new = site.worker("schedule")
+        new = site.worker("schedule", python=next(pythons))
         workers[new.pid] = new
     end = time.time()
     wait_until(lambda: float(site.events("schedule", "began")[-1][3]) > end + 1)
@@ -134,18 +60,32 @@ def check_schedule(site, killed, leader_kills):
             sorted(due for (due,) in db.execute(f"SELECT due FROM {table}"))
             for table in ("effects", "unprotected")
         )
-    repeats = [(a, b) for a, b in pairwise(site.events("schedule", "began")) if a[3] == b[3]]
-    delays = [
-        b[2] - killed[a[1]]
-        for a, b in repeats
-        if a[1] in killed and not any(-1 < killed[a[1]] - each < 5 for each in leader_kills)
-    ]
+    began = site.events("schedule", "began")
+    repeats = [(a, b) for a, b in pairwise(began) if a[3] == b[3]]
+
+    def has_leader(time):
+        """Exempt an election, and the runs that are made up for after it."""
+        return not any(-1 < time - each < 5 for each in leader_kills)
+
+    delays = [b[2] - killed[a[1]] for a, b in repeats if a[1] in killed and has_leader(a[2])]
+    held = {it[3]: it[2] for it in site.events("schedule", "held")}  # the last time, by token
+    starts = [it[2] for it in began]
     print(f"{len(once)} due times; without the protection, {len(unprotected)} effects")
-    print(f"{len(repeats)} repeated runs; after SIGKILL: {spread(delays)}")
-    yield "each due time has one effect", {b - a for a, b in pairwise(once)} == {1}
-    yield "the protection is needed", len(unprotected) > len(once)
+    print(f"{len(repeats)} repeated runs; {len(delays)} of them, while the nodes had a leader,")
+    print(f"began {spread(delays)} after SIGKILL")
+    yield "each due time has one effect", is_each_second_once(once)
+    yield "that check fails without the protection", not is_each_second_once(unprotected)
     yield "only runs of killed processes are repeated", all(a[1] in killed for a, _ in repeats)
     yield "they start again within 0.5 s", max(delays) < 0.5
+    yield "tokens grow", all(int(a[4]) < int(b[4]) for a, b in pairwise(began))
+    yield (
+        "runs never overlap",
+        all(began[bisect(starts, at) - 1][4] == it for it, at in held.items()),
+    )
+
+
+def is_each_second_once(dues):
+    return {b - a for a, b in pairwise(dues)} == {1}
 
 
 def check_holders(site):
@@ -161,27 +101,35 @@ def check_holders(site):
     yield "readers share, and a writer is alone", is_alone and most["reader"] > 1
 
 
-def many(site, kills):
-    """Run 1000 schedules of a minute in 10 processes, for two due times."""
-    deadline = time.time() + 120
-    site.wait_ready("many", [site.worker("many") for _ in range(10)])
-    while sum(each["processes"] for each in site.client.all_schedules()) < 10_000:
-        assert time.time() < deadline, "the schedules were not created"
-        time.sleep(1)
-    first = (time.time() + 15) // 60 * 60 + 60
-    time.sleep(first + 65 - time.time())
-    runs = [each for each in site.events("many", "began") if float(each[3]) >= first]
+def many(site, given, role="many"):
+    """Run 1000 schedules that are due at the same time in 10 blocking processes."""
+    site.wait_ready(role, [site.worker(role, str(given.every)) for _ in range(10)])
+
+    def are_created():
+        time.sleep(0.5)
+        return sum(each["processes"] for each in site.client.all_schedules()) == 10_000
+
+    wait_until(are_created)
+    first = ((time.time() + 1) // given.every + 1) * given.every
+    last = first + (given.times - 1) * given.every
+    time.sleep(last + 5 - time.time())
+    runs = [each for each in site.events(role, "began") if first <= float(each[3]) <= last]
     delays = sorted(each[2] - float(each[3]) for each in runs)
     shares = sorted(Counter(each[1] for each in runs).values())
     print(f"{len(runs)} runs, {shares[0]} to {shares[-1]} in a process; late by {spread(delays)}")
-    yield "each runs once", len(runs) == len({each[3:] for each in runs}) == 2000
+    yield "each runs once", len(runs) == len({each[3:] for each in runs}) == 1000 * given.times
     yield "99 % start within a second", delays[len(delays) * 99 // 100] < 1
 
 
-def election(site, kills):
+def many_asyncio(site, given):
+    """The same with asyncio."""
+    return many(site, given, "many_asyncio")
+
+
+def election(site, given):
     """Stop the leader of an election with SIGTERM."""
     workers, delays = {}, []
-    for _ in range(20):
+    for _ in range(given.kills // 10):
         while len(workers) < 3:
             new = site.worker("leader")
             workers[new.pid] = new
@@ -202,15 +150,23 @@ def spread(seconds):
 
 
 def main():
-    runs = {each.__name__: each for each in (faults, many, election)}
+    runs = {each.__name__: each for each in (faults, many, many_asyncio, election)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("runs", nargs="*", default=list(runs), help=", ".join(runs))
-    parser.add_argument("--kills", type=int, default=200)
+    parser.add_argument("--kills", type=int, default=200, help="the number of signals")
+    parser.add_argument(
+        "--beside",
+        metavar="PYTHON",
+        default=sys.executable,
+        help="faults: an interpreter with another release, for every second process",
+    )
+    parser.add_argument("--every", type=int, default=60, help="many: a divisor of 60 seconds")
+    parser.add_argument("--times", type=int, default=2, help="many: the number of due times")
     given, has_failed = parser.parse_args(), False
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     for name in given.runs:
         with Site() as site:
-            for promise, holds in runs[name](site, given.kills):
+            for promise, holds in runs[name](site, given):
                 print("ok:" if holds else "FAILED:", promise, flush=True)
                 has_failed |= not holds
     return int(has_failed)

@@ -1,4 +1,4 @@
-"""A process that the runs start: ``worker ROLE DIRECTORY``.  It logs what it does."""
+"""A process that the runs start: ``worker ROLE DIRECTORY [ARGUMENT]``.  It logs what it does."""
 
 import os
 import random
@@ -11,19 +11,20 @@ from pathlib import Path
 from uring.client.sync import Client
 from uring.errors import UringError
 
-role, directory = sys.argv[1:]
+role, directory, *arguments = sys.argv[1:]
 _log = os.open(Path(directory, role), os.O_WRONLY | os.O_APPEND | os.O_CREAT)
 client = Client()
 
 
-def log(event, *fields):
-    os.write(_log, " ".join(map(str, (event, os.getpid(), time.time(), *fields, "\n"))).encode())
+def log(event, *fields, at=None):
+    line = (event, os.getpid(), at or time.time(), *fields, "\n")
+    os.write(_log, " ".join(map(str, line)).encode())
 
 
 def schedule():
     def job(run):
         due = run.due.timestamp()
-        log("began", due, run.attempt)
+        log("began", due, run.token)
         time.sleep(0.1)
         with closing(sqlite3.connect(Path(directory, "db"), timeout=30)) as db, db:
             db.execute("INSERT INTO unprotected VALUES (?)", [due])
@@ -35,20 +36,43 @@ def schedule():
             done = "INSERT INTO runs (name, due) VALUES (?, ?) ON CONFLICT DO NOTHING"
             if fenced.rowcount and db.execute(done, [run.name, run.due.isoformat()]).rowcount:
                 db.execute("INSERT INTO effects VALUES (?)", [due])
-        time.sleep(0.3)
+        for _ in range(10):
+            time.sleep(0.03)
+            now = time.time()
+            if run.is_held:
+                log("held", run.token, at=now)
 
     log("ready")
     client.schedule("tick", every=1, missed="all").run(job)
 
 
-def many():
-    def job(run):
+def start_many(client, job, seconds):
+    cron = "* * * * *" if seconds == "60" else f"*/{seconds} * * * * *"
+    timetables = [{"cron": cron}, {"every": int(seconds)}]
+    for number in range(1000):
+        client.schedule(f"job-{number}", **timetables[number % 2]).start(job)
+    log("ready")
+
+
+def many(seconds):
+    start_many(client, lambda run: log("began", run.due.timestamp(), run.name), seconds)
+    client.run_schedules()
+
+
+def many_asyncio(seconds):
+    import asyncio
+
+    from uring.client.asyncio import Client
+
+    async def job(run):
         log("began", run.due.timestamp(), run.name)
 
-    for number in range(1000):
-        client.schedule(f"job-{number}", cron="* * * * *").start(job)
-    log("ready")
-    client.run_schedules()
+    async def main():
+        async with Client() as client:
+            start_many(client, job, seconds)
+            await client.run_schedules()
+
+    asyncio.run(main())
 
 
 def holder():
@@ -76,4 +100,4 @@ def leader():
     client.election("boss").run(lead)
 
 
-{each.__name__: each for each in (schedule, many, holder, leader)}[role]()
+{each.__name__: each for each in (schedule, many, many_asyncio, holder, leader)}[role](*arguments)

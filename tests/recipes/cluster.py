@@ -1,0 +1,89 @@
+"""Three nodes and the workers of a run, which write what they do to logs."""
+
+import os
+import subprocess
+import sys
+import time
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from tests.integration.base import free_ports
+from uring.client.sync import Client
+from uring.errors import UringError
+
+
+def wait_until(holds, seconds=90):
+    deadline = time.monotonic() + seconds
+    while not (found := holds()):
+        assert time.monotonic() < deadline, "waited too long"
+        time.sleep(0.01)
+    return found
+
+
+class Site(ExitStack):
+    """Three nodes, and workers."""
+
+    def __enter__(self):
+        self.directory = Path(self.enter_context(TemporaryDirectory(prefix="uring-recipes-")))
+        self.addresses = [f"127.0.0.1:{port}" for port in free_ports(3)]
+        self.errors = self.enter_context((self.directory / "errors").open("a"))
+        self.nodes = {}
+        try:
+            for number in (1, 2, 3):
+                self.start_node(number)
+            self.client = self.enter_context(Client(*self.addresses, timeout=60))
+            for number in (2, 3):
+                self.client.add_member(number, self.addresses[number - 1])
+        except BaseException:
+            self.close()
+            raise
+        return self
+
+    def __exit__(self, kind, *raised):
+        if kind is not None:
+            print("The workers have said:", (self.directory / "errors").read_text()[-5000:])
+        return super().__exit__(kind, *raised)
+
+    def start(self, *command, **options):
+        environment = {**os.environ, "URING_ENDPOINTS": ",".join(self.addresses)}
+        process = subprocess.Popen(command, env=environment, **options)
+        self.callback(process.wait)
+        self.callback(process.kill)
+        return process
+
+    def start_node(self, number):
+        own = self.addresses[number - 1]
+        self.nodes[number] = self.start(
+            *(Path(sys.executable).with_name("twistd"), "-n", "--pidfile=", "uring"),
+            *(f"--id={number}", f"--endpoint={own}", f"--data-dir={self.directory}/{number}"),
+            *(f"--peer={each}" for each in self.addresses if each != own),
+            *["--bootstrap"] * (not self.nodes),
+            stdout=subprocess.DEVNULL,
+        )
+
+    def worker(self, role, *arguments, python=sys.executable):
+        command = (python, Path(__file__).with_name("worker.py"), role, self.directory, *arguments)
+        return self.start(*command, stderr=self.errors)
+
+    def events(self, role, *kinds):
+        """Return (kind, process, time, ...) for the lines of a log."""
+        path = self.directory / role
+        lines = map(str.split, path.read_text().split("\n")[:-1]) if path.exists() else ()
+        return [(it[0], int(it[1]), float(it[2]), *it[3:]) for it in lines if it[0] in kinds]
+
+    def wait_ready(self, role, workers):
+        wanted = {each.pid for each in workers}
+        wait_until(lambda: wanted <= {each[1] for each in self.events(role, "ready")})
+
+    def kill_leader(self):
+        def leader():
+            with suppress(UringError):
+                self.client.get("any")
+                return self.client.status()["leader"]
+            return None
+
+        number = wait_until(leader)
+        self.nodes[number].kill()
+        self.nodes[number].wait()
+        self.start_node(number)
