@@ -30,18 +30,35 @@ def run_all(state, now, missed="all", offered_since=0):
 
 class TimetableTests(SynchronousTestCase):
     def test_clock_changes(self):
-        """A job at 02:30 runs once on both days, however often its processes look."""
-        expected = {
-            "2027-03-28": "2027-03-28T03:00:00+02:00",
-            "2026-10-25": "2026-10-25T02:30:00+02:00",
-        }
-        for cron in ("30 2 * * *", "0 30 2 * * *"):
-            timetable = make_timetable(cron, None, "Europe/Berlin", 0)
-            for day, due in expected.items():
-                begin = ms(f"{day}T00:00+02:00")
-                found = {timetable.after(begin + minute * 60_000) for minute in range(360)}
-                times = [timetable.as_datetime(each).isoformat() for each in found]
-                self.assertEqual([each for each in times if each.startswith(day)], [due])
+        """A daily job in the changed hour runs once on both days, whenever its processes look."""
+        for zone, cron, due in (
+            ("Europe/Berlin", "30 2 * * *", "2027-03-28T03:00:00+02:00"),
+            ("Europe/Berlin", "30 2 * * *", "2026-10-25T02:30:00+02:00"),
+            ("Europe/Berlin", "0 30 2 * * *", "2027-03-28T03:00:00+02:00"),
+            ("Europe/Berlin", "0 30 2 * * *", "2026-10-25T02:30:00+02:00"),
+            ("America/New_York", "30 2 * * *", "2027-03-14T03:00:00-04:00"),
+            ("America/New_York", "30 2 * * *", "2027-11-07T02:30:00-05:00"),
+            ("America/New_York", "30 1 * * *", "2027-11-07T01:30:00-04:00"),
+            ("Australia/Sydney", "30 2 * * *", "2027-10-03T03:00:00+11:00"),
+            ("Australia/Sydney", "30 2 * * *", "2027-04-04T02:30:00+11:00"),
+            ("Australia/Lord_Howe", "15 2 * * *", "2027-10-03T02:30:00+11:00"),
+            ("Australia/Lord_Howe", "45 1 * * *", "2027-04-04T01:45:00+11:00"),
+            ("America/Havana", "@daily", "2027-03-14T01:00:00-04:00"),
+            ("America/Havana", "@daily", "2027-11-07T00:00:00-04:00"),
+        ):
+            timetable = make_timetable(cron, None, zone, 0)
+            found = {timetable.after(ms(due) + minute * 60_000) for minute in range(-150, 150, 5)}
+            times = [timetable.as_datetime(each).isoformat() for each in found]
+            self.assertEqual([each for each in times if each[:10] == due[:10]], [due])
+
+    def test_change_of_half_an_hour(self):
+        for cron, after, due in (
+            ("30 * * * *", "2027-04-04T01:30+11:00", "2027-04-04T01:30+10:30"),
+            ("30 * * * *", "2027-10-03T01:30+10:30", "2027-10-03T02:30+11:00"),
+            ("0 */3 * * *", "2027-10-03T00:00+10:30", "2027-10-03T03:00+11:00"),
+        ):
+            timetable = make_timetable(cron, None, "Australia/Lord_Howe", 0)
+            self.assertEqual(timetable.after(ms(after)), ms(due))
 
     def test_repeated_hour(self):
         """An hourly job runs in both hours, whose times differ."""

@@ -1,4 +1,4 @@
-"""Schedules as JSON, for the API.  Clients run them; docs/RECIPES.md describes their keys."""
+"""What the keys of schedules say.  Clients run them; docs/RECIPES.md describes the keys."""
 
 from __future__ import annotations
 
@@ -42,6 +42,8 @@ class _State(Struct):
     requested: int | None
     current: _Attempt | None
     last: _Attempt | None
+    begun: int = 0
+    count: int = 0
 
 
 class _Worker(Struct):
@@ -62,6 +64,21 @@ def view_all(items: Iterable[KeyValue], now: float) -> list[dict[str, Any]]:
             elif kind == "worker":
                 processes.update(msgspec.json.decode(item.value, type=_Worker).schedules.keys())
     return [_view(name, it, name in running, processes[name], now) for name, it in states.items()]
+
+
+def progress(key: str, value: str | bytes) -> tuple[int, ...] | None:
+    """Return how far a schedule has come by a key of its state or history; None for other keys.
+
+    A value must not replace one with a greater result, or runs that are over would be repeated.
+    """
+    with suppress(ValueError, msgspec.DecodeError):
+        if key.startswith("schedules/history/"):
+            return (msgspec.json.decode(value, type=_Attempt).started,)
+        if key.startswith("schedules/live/state/"):
+            state = msgspec.json.decode(value, type=_State)
+            has_ended = state.current is None or state.current.ended is not None
+            return state.begun, state.count, has_ended
+    return None
 
 
 def _view(name: str, state: _State, is_running: bool, processes: int, now: float) -> dict[str, Any]:

@@ -44,8 +44,7 @@ class Timetable:
         With a ZoneInfo, the two times 02:30 of a night in autumn would compare as equal.
         """
         exact = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=time)
-        offset = exact.astimezone(_zone(self.zone)).utcoffset()
-        return exact.astimezone(timezone(offset or timedelta()))
+        return exact.astimezone(_offset(_zone(self.zone), time // 1000))
 
 
 def make_timetable(
@@ -77,16 +76,35 @@ def make_timetable(
 @lru_cache(maxsize=256)  # many schedules have the same expression
 def _cron_after(cron: str, zone: str, time: int) -> int:
     """Return the first due time after ``time``, both in seconds."""
+    local = _zone(zone)
+    due = _first_match(cron, local, time)
+    if any(field.startswith("*") for field in cron.split()[-5:-3]):
+        # cronsim steps by whole hours, and misses times after a clock change of half an hour.
+        offsets = {_offset(local, time), _offset(local, due)}
+        for offset in offsets if len(offsets) > 1 else ():
+            match = time
+            while (match := _first_match(cron, offset, match)) < due:
+                if _offset(local, match) == offset:
+                    due = match
+    return due
+
+
+def _first_match(cron: str, zone: tzinfo, time: int) -> int:
     from cronsim import CronSim  # every blocking client imports this module
 
     # cronsim runs a job once on the days on which clocks change, but only with five fields.
-    before = datetime.fromtimestamp(time // 60 * 60 - 1, _zone(zone))
+    before = datetime.fromtimestamp(time // 60 * 60 - 1, zone)
     seconds = sorted(CronSim(cron, before).seconds)
     for minute in CronSim(" ".join(cron.split()[-5:]), before):
         for second in seconds:
             if (due := int(minute.timestamp()) + second) > time:
                 return due
     raise InvalidValue(f"the cron expression {cron!r} matches no date")
+
+
+def _offset(zone: tzinfo, time: float) -> timezone:
+    """Return a zone that always has the offset that ``zone`` has at ``time``, in seconds."""
+    return timezone(datetime.fromtimestamp(time, zone).utcoffset() or timedelta())
 
 
 def _zone(name: str) -> tzinfo:
