@@ -114,6 +114,7 @@ class Schedule:
         self._changed = Condition(self._runtime)
         self._scheduler: Scheduler
         self._offer: Offer
+        self._order: Order | None = None
         self._serving: Task[None] | None = None
         self._run: Run | None = None
         self._is_awake = self._is_stopping = self._is_cancelled = False
@@ -233,14 +234,14 @@ class Schedule:
         After a write, the watch tells of this change, or of a faster one.
         """
         scheduler, now = self._scheduler, self._now()
-        order = scheduler.order(self.name)
+        order = self._order = scheduler.order(self.name)
         if order is None:
             return LOOK_SECONDS
         item = scheduler.keys.get(STATE + self.name)
         state = None if item is None else State.decode(item.value)
         wait, own = LOOK_SECONDS, self._timetable
         if order.newest == self._offer.digest and (state is None or state.timetable != own):
-            wait = scheduler.wait_for_turn(scheduler.rank(order), now - self._offer.since)
+            wait = scheduler.wait_for_turn(order.rank, now - self._offer.since)
             if not wait:
                 state = state.with_timetable(own, now) if state else State(own, own.after(now))
                 await self._store(item, state)
@@ -253,7 +254,7 @@ class Schedule:
         self, job: Callable[[Run], Any], item: Item | None, state: State, order: Order
     ) -> float:
         scheduler, now, current = self._scheduler, self._now(), state.current
-        rank = scheduler.rank(order, state.failures)
+        rank = (order.rank - state.failures) % order.processes  # a retry goes to the next one
         if state.is_early and current is not None and current.started > now:
             await self._store(item, state.take_back())  # its process has ended in the meantime
             return LOOK_SECONDS

@@ -13,21 +13,22 @@ from uring.client.locks import RELEASE_SECONDS
 from uring.client.recipes import RETRY_SECONDS, is_transient
 from uring.client.runtime.base import Condition, Task
 from uring.client.schedules.state import LIVE, RUN, STATE, WORKER
-from uring.client.schedules.turns import TURN_SECONDS, Offer, Order, Turns, encode_offers
+from uring.client.schedules.turns import Offer, Order, Turns, encode_offers
 from uring.client.schedules.writes import Writer
 from uring.errors import Conflict, UringError
 
 if TYPE_CHECKING:
     from uring.client.core import CoreClient
 
-PAUSE_PER_SCHEDULE, PAUSE_SECONDS_MAX = 0.001, 0.5
-"""The time between two reactions to changed offers.  Processes often start or stop together, and
-each reaction concerns all schedules."""
+SLICE = 50
+"""The number of schedules that are looked at without a break, in which the lease is renewed."""
 
 
 class Participant(Protocol):
     name: str
     _offer: Offer
+    _order: Order | None
+    """The order by which it has planned its wait."""
 
     def _wake(self) -> None:
         """Look at the keys again."""
@@ -124,25 +125,24 @@ class Scheduler:
         """Return the order of the processes of a schedule; None until this one is among them."""
         return self._turns.order(name, self.key)
 
-    def rank(self, order: Order, failures: int = 0) -> int:
-        """Return the number of processes before this one.  A failed run goes to the next one."""
-        return (order.processes.index(self.key) - failures) % len(order.processes)
-
     def wait_for_turn(self, rank: int, late_ms: int) -> float:
         """Return 0 if this process should act on a schedule now, or else the seconds to wait."""
-        if (left := rank * TURN_SECONDS - late_ms / 1000) > 0:
-            return left
-        if not rank or self._turns.may_stand_in(self._runtime.seconds()):
-            return 0
-        return rank * TURN_SECONDS
+        return self._turns.wait(rank, late_ms / 1000, self._runtime.seconds())
 
     async def _reorder(self) -> None:
+        """Wake the schedules whose turn has come closer by a change of the offers."""
+        runtime = self._runtime
         while True:
             await self._changed.until(lambda: self._have_offers_changed)
-            self._have_offers_changed = False
-            for each in self._all():
-                each._wake()
-            await self._runtime.sleep(min(self.count * PAUSE_PER_SCHEDULE, PAUSE_SECONDS_MAX))
+            self._have_offers_changed, began = False, runtime.seconds()
+            for count, each in enumerate(self._all(), 1):
+                order = self.order(each.name)
+                if order is not None and order.is_more_urgent(each._order):
+                    each._wake()
+                if count % SLICE == 0:
+                    await runtime.sleep(0)
+            # Processes often start or stop together, and this must not take all the time.
+            await runtime.sleep(runtime.seconds() - began)
 
     # -- the watch -------------------------------------------------------------------------------
 
@@ -231,5 +231,6 @@ class Scheduler:
                 self._runtime.log.warn("schedules get a new lease: {reason}", reason=reason)
             lease.stop()
             for each in self._all():
+                each._order = None
                 each._check_run()
             self._publish_soon()

@@ -7,7 +7,7 @@ saves requests: a transaction decides who runs.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from contextlib import suppress
 from hashlib import blake2b
 from typing import NamedTuple
@@ -21,31 +21,42 @@ TURN_SECONDS = 1.0
 """The time that each process has for starting a run, before the next one tries as well."""
 STAND_INS_MAX = 20
 """How often within that time a process acts in place of others."""
+STAND_IN_WAIT_MAX = 10.0
 
 
-class Offer(NamedTuple):
+class Offer(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """A process runs a schedule ``since`` some time, with the timetable that has this digest."""
 
     digest: str
     since: int
 
 
+class _Worker(msgspec.Struct):
+    process: str
+    schedules: dict[str, Offer]
+
+
 class Order(NamedTuple):
     """What the offers of all processes say about one schedule."""
 
-    processes: list[str]
-    """Their keys, by rendezvous hashing; those with the newest timetable come first."""
+    rank: int
+    """The number of processes before this one."""
+    processes: int
     newest: str
     """The digest of the timetable that applies."""
     since: int
     """The time of the oldest offer."""
+
+    def is_more_urgent(self, before: Order | None) -> bool:
+        """Tell whether this process may have to act earlier than it has planned."""
+        return before is None or self.rank < before.rank or self.newest != before.newest
 
 
 class Turns:
     def __init__(self) -> None:
         self._offers: dict[str, dict[str, Offer]] = {}
         """By the key of each process, and by the name of the schedule."""
-        self._orders: dict[str, Order] = {}
+        self._orders: dict[tuple[str, str], Order] = {}
         """A cache: each process needs the order of each schedule after each run."""
         self._stand_ins, self._stand_ins_until = 0, 0.0
 
@@ -54,36 +65,37 @@ class Turns:
         self._orders.clear()
         self._offers.pop(key, None)
         if item is not None:
-            with suppress(AttributeError, KeyError, TypeError, ValueError):  # a foreign key
-                found = msgspec.json.decode(item.value)["schedules"]
-                self._offers[key] = {
-                    name: Offer(str(each[0]), int(each[1])) for name, each in found.items()
-                }
+            with suppress(msgspec.DecodeError, UnicodeError):  # a foreign key
+                self._offers[key] = msgspec.json.decode(item.value, type=_Worker).schedules
 
     def order(self, name: str, own: str) -> Order | None:
-        """Return the order of a schedule; None until the process with the key ``own`` is in it."""
+        """Return the order of a schedule; None until the process with the key ``own`` is in it.
+
+        The processes with the newest timetable come first, and then rendezvous hashing decides.
+        """
         if name not in self._offers.get(own, ()):
             return None
-        if name not in self._orders:
+        if (name, own) not in self._orders:
             offers = {key: each[name] for key, each in self._offers.items() if name in each}
             newest = _newest_digest(offers.values())
             keys = sorted(offers, key=lambda it: (offers[it].digest != newest, digest(it + name)))
-            self._orders[name] = Order(keys, newest, min(each.since for each in offers.values()))
-        return self._orders[name]
+            since = min(each.since for each in offers.values())
+            self._orders[name, own] = Order(keys.index(own), len(keys), newest, since)
+        return self._orders[name, own]
 
-    def may_stand_in(self, now: float) -> bool:
-        """Count one action in place of another process; return False if there are too many.
-
-        If the cluster is only slow, requests of all processes for all runs would overwhelm it.
-        """
+    def wait(self, rank: int, late: float, now: float) -> float:
+        """Return 0 if a process should do now what is ``late`` by some seconds, else its wait."""
+        if (left := rank * TURN_SECONDS - late) > 0 or not rank:
+            return max(0, left)
+        # If the cluster is only slow, requests of all processes for all runs would overwhelm it.
         if now >= self._stand_ins_until:
             self._stand_ins, self._stand_ins_until = 0, now + TURN_SECONDS
         self._stand_ins += 1
-        return self._stand_ins <= STAND_INS_MAX
+        return 0 if self._stand_ins <= STAND_INS_MAX else min(late, STAND_IN_WAIT_MAX)
 
 
-def encode_offers(offers: Mapping[str, Offer]) -> str:
-    return msgspec.json.encode({"process": process_name(), "schedules": offers}).decode()
+def encode_offers(offers: dict[str, Offer]) -> str:
+    return msgspec.json.encode(_Worker(process_name(), offers)).decode()
 
 
 def digest(text: str) -> str:
