@@ -22,6 +22,7 @@ from uring.cli.locks import NAME, TTL
 from uring.cli.run import Settings, with_client
 from uring.client import Client, Run
 from uring.client.schedules.state import Missed
+from uring.inputs.units import parse_duration
 
 _STOPPED = {BY_SIGNAL + each for each in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)}
 """Exit codes of a command that has got the signal which also ends this process."""
@@ -60,15 +61,17 @@ async def cron(
 
     For example: uring cron backup "0 3 * * *" -- ./backup.sh
 
-    EXPRESSION is that of cron, with an optional first field for seconds, or an interval in seconds.
+    EXPRESSION is that of cron, with an optional first field for seconds, or an interval like 5m.
     A run has failed if the exit code is not 0.  If this process dies during a run, COMMAND is
     stopped, and another process repeats the run.  SIGTERM waits for COMMAND.
 
     COMMAND gets the variables URING_DUE (ISO 8601), URING_ATTEMPT, URING_LOCK_TOKEN and
     URING_LOCK_KEY.
     """
-    is_interval = expression.replace(".", "", 1).isdecimal()
-    options |= {"every": float(expression)} if is_interval else {"cron": expression}
+    try:
+        options["every"] = parse_duration(expression)
+    except ValueError:
+        options["cron"] = expression
     schedule = client.schedule(name, **options)
     require_executable(command[0])
     _print_warnings()
