@@ -117,6 +117,8 @@ def many(site, given, role="many"):
     delays = sorted(each[2] - float(each[3]) for each in runs)
     shares = sorted(Counter(each[1] for each in runs).values())
     print(f"{len(runs)} runs, {shares[0]} to {shares[-1]} in a process; late by {spread(delays)}")
+    for due in sorted({each[3] for each in runs}):
+        print("  one due time:", spread([it[2] - float(due) for it in runs if it[3] == due]))
     yield "each runs once", len(runs) == len({each[3:] for each in runs}) == 1000 * given.times
     yield "99 % start within a second", delays[len(delays) * 99 // 100] < 1
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, get_args
 from zoneinfo import ZoneInfo
@@ -292,12 +293,12 @@ class Schedule:
         if not token:
             return
         run = Run(scheduler.calls, self._runtime, lease, self.name, due, attempt.attempt, token)
-        if state.is_early and not await self._until_due(run, attempt.due):
-            await self._record(run, state, None)
-            return
-        if state.is_early:
+        with self._runtime.expecting_work() if state.is_early else nullcontext():
+            if state.is_early and not await self._until_due(run, attempt.due):
+                await self._record(run, state, None)
+                return
             attempt = evolve(attempt, started=self._now())
-        started, error = self._runtime.seconds(), await self._call(job, run)
+            started, error = self._runtime.seconds(), await self._call(job, run)
         if run._loss is not None:
             self._runtime.log.warn("{loss}; it will be repeated", loss=run._loss)
             await self._insist(lease, [run.fence], [delete_op(run.key)])

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol
 
 from uring.client.followed_keys import FollowedKeys
-from uring.client.keyspace import Item
+from uring.client.keyspace import Item, put_op
 from uring.client.lease import HeldLease
 from uring.client.locks import RELEASE_SECONDS
 from uring.client.recipes import RETRY_SECONDS, is_transient
@@ -207,8 +207,9 @@ class Scheduler:
             for each, is_offered in named.items()
             if is_offered
         }
+        put = put_op(self.key, encode_offers(offers), lease.id)
         try:
-            revision = await self.calls.put(self.key, encode_offers(offers), lease=lease.id)
+            revision = (await self.calls.txn(then=[put], repeatable=True)).revision
         except Conflict:
             self._lose_lease("the lease has ended")
             return
