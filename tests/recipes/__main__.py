@@ -29,24 +29,27 @@ def faults(site, given):
     workers = {each.pid: each for each in first}
     holders = [site.worker("holder") for _ in range(9)]
     killed, leader_kills = {}, []
-    for count in range(1, kills + 1):
+    rounds, signals = kills // 2, [signal.SIGKILL, signal.SIGTERM]
+    for count in range(1, rounds + 1):
         site.wait_ready("schedule", workers.values())
         seen = len(site.events("schedule", "began"))
         began = wait_until(lambda seen=seen: site.events("schedule", "began")[seen:])
         time.sleep(random.uniform(0, 0.45))  # mostly during the run
-        victim = workers.pop(began[-1][1], None) or workers.popitem()[1]
-        number = signal.SIGKILL if count % 2 else signal.SIGTERM
-        if number == signal.SIGKILL:
-            killed[victim.pid] = time.time()
-        victim.send_signal(number)
-        holders.pop(random.randrange(len(holders))).send_signal(number)
-        if count % max(1, kills // 10) == count * 10 // kills % 2:  # after both kinds of signals
+        running = workers.pop(began[-1][1], None) or workers.popitem()[1]
+        victims = running, workers.pop(random.choice(list(workers)))
+        for victim, number in zip(victims, random.sample(signals, 2), strict=True):
+            if number == signal.SIGKILL:
+                killed[victim.pid] = time.time()
+            victim.send_signal(number)
+            holders.pop(random.randrange(len(holders))).send_signal(number)
+        if count % max(1, rounds // 10) == 0:
             leader_kills.append(time.time())
             site.kill_leader()
         time.sleep(0.2)
-        holders.append(site.worker("holder"))
-        new = site.worker("schedule", python=next(pythons))
-        workers[new.pid] = new
+        for _ in victims:
+            holders.append(site.worker("holder"))
+            new = site.worker("schedule", python=next(pythons))
+            workers[new.pid] = new
     end = time.time()
     wait_until(lambda: float(site.events("schedule", "began")[-1][3]) > end + 1)
     print(f"{kills} signals each to schedules and holders, {len(leader_kills)} kills of the leader")
