@@ -336,6 +336,7 @@ class Schedule:
         """Call the job, unless the run is lost already; return its error."""
         runtime, self._run = self._runtime, run
         try:
+            run._check()  # the process may have been stopped since its claim
             self._check_run()
             if run._loss is None:
                 await run.run(runtime.call_work(job, run))
