@@ -51,6 +51,8 @@ class Settings(Mapping[str, Any]):
         self._is_filled = False
         self._readers: dict[object, set[str]] = {}
         """For each iteration over the changes, the names that it has not yielded yet."""
+        self._unseen: set[str] = set()
+        """The names that have changed since the program has last looked."""
         self._changed = Condition(self._runtime)
         self._keys: FollowedKeys | None = None
         self._following: Task[None] | None = None
@@ -82,11 +84,13 @@ class Settings(Mapping[str, Any]):
         if not self._is_filled:
             raise RuntimeError("settings are read within `with`, or after start()")
         self._follow_after_fork()
+        self._unseen.clear()
         return MappingProxyType(self._values)
 
     @property
     def revision(self) -> int:
         """The revision of the values."""
+        self._unseen.clear()
         return self._revision
 
     @property
@@ -98,11 +102,12 @@ class Settings(Mapping[str, Any]):
     async def changes(self) -> AsyncIterator[set[str]]:
         """Iterate over the sets of names that have changed, until the settings are closed.
 
-        A slow reader gets the names of several transactions together.
+        It begins with those that have changed since the values were last read.  A slow reader gets
+        the names of several transactions together.
         """
+        reader, unread = object(), set(self._unseen)
         self.snapshot()
-        reader = object()
-        unread = self._readers[reader] = set[str]()
+        self._readers[reader] = unread
         try:
             while await self._changed.until(lambda: unread or self._is_over()) and unread:
                 names = set(unread)
@@ -188,6 +193,8 @@ class Settings(Mapping[str, Any]):
             if is_new and (value := self._decoded(item)) is not _MISSING:
                 values[name] = value
                 names.add(name)
+        if self._is_filled:
+            self._unseen |= names
         self._values, self._is_filled = values, True
         for unread in self._readers.values():
             unread |= names

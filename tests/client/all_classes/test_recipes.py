@@ -193,6 +193,17 @@ class SettingsTests:
                 self.assertLess(len(set(settings.values())), 2)
             self.assertEqual(first.result(), names)
 
+    def test_change_before_the_iteration(self):
+        """A change after the last look at the values is not lost, and an earlier one is old."""
+        with self.client.settings("config/") as settings:
+            self.client.put("config/seen", "1")
+            self.wait_until(lambda: settings.get("seen"))
+            self.client.put("config/unseen", "2")
+            with self.client.settings("config/") as later:  # so the change has arrived by now
+                self.assertEqual(later.get("unseen"), "2")
+            first = self.in_thread(next, iter(settings.changes()))
+            self.assertEqual(first.result(WAIT_SECONDS), {"unseen"})
+
     def test_keeps_values_without_a_node(self):
         self.client.put("config/a", "1")
         with self.client.settings("config/") as settings:
