@@ -1,7 +1,9 @@
 """``python -m tests.recipes [RUN...]`` prints figures, and checks promises."""
 
 import argparse
+import json
 import random
+import shutil
 import signal
 import sqlite3
 import sys
@@ -20,49 +22,64 @@ CREATE TABLE effects (due); CREATE TABLE unprotected (due);
 """
 
 
-def faults(site, given):
-    """Kill the processes of a schedule, the holders of locks, and the leader."""
+def create_tables(site):
     with closing(sqlite3.connect(site.directory / "db")) as db:
         db.executescript(TABLES)
+
+
+def read_table(site, table):
+    with closing(sqlite3.connect(site.directory / "db", timeout=30)) as db:
+        return sorted(due for (due,) in db.execute(f"SELECT due FROM {table}"))
+
+
+def joined(site):
+    """Return the IDs of the processes that offer to run the schedule."""
+    offers = [json.loads(each.value) for each in site.client.keys("schedules/live/worker/")]
+    return {int(each["process"].split()[-1]) for each in offers if each["schedules"]}
+
+
+def next_run(site):
+    seen = len(site.events("schedule", "began"))
+    return wait_until(lambda: site.events("schedule", "began")[seen:])[-1]
+
+
+def catch_up(site):
+    now = time.time()
+    wait_until(lambda: float(next_run(site)[3]) > now + 1)
+
+
+def faults(site, given):
+    """Kill the processes of a schedule, and the leader."""
+    create_tables(site)
     kills, pythons = given.kills, cycle([sys.executable, given.beside])
     first = [site.worker("schedule", python=next(pythons)) for _ in range(3)]
     workers = {each.pid: each for each in first}
-    holders = [site.worker("holder") for _ in range(9)]
     killed, leader_kills = {}, []
     rounds, signals = kills // 2, [signal.SIGKILL, signal.SIGTERM]
     for count in range(1, rounds + 1):
-        site.wait_ready("schedule", workers.values())
-        seen = len(site.events("schedule", "began"))
-        began = wait_until(lambda seen=seen: site.events("schedule", "began")[seen:])
+        wait_until(lambda: joined(site) == set(workers))
+        began = next_run(site)
         time.sleep(random.uniform(0, 0.45))  # mostly during the run
-        running = workers.pop(began[-1][1], None) or workers.popitem()[1]
+        running = workers.pop(began[1], None) or workers.popitem()[1]
         victims = running, workers.pop(random.choice(list(workers)))
         for victim, number in zip(victims, random.sample(signals, 2), strict=True):
             if number == signal.SIGKILL:
                 killed[victim.pid] = time.time()
             victim.send_signal(number)
-            holders.pop(random.randrange(len(holders))).send_signal(number)
         if count % max(1, rounds // 10) == 0:
             leader_kills.append(time.time())
             site.kill_leader()
         time.sleep(0.2)
         for _ in victims:
-            holders.append(site.worker("holder"))
             new = site.worker("schedule", python=next(pythons))
             workers[new.pid] = new
-    end = time.time()
-    wait_until(lambda: float(site.events("schedule", "began")[-1][3]) > end + 1)
-    print(f"{kills} signals each to schedules and holders, {len(leader_kills)} kills of the leader")
+    catch_up(site)
+    print(f"{kills} signals, {len(leader_kills)} kills of the leader")
     yield from check_schedule(site, killed, leader_kills)
-    yield from check_holders(site)
 
 
 def check_schedule(site, killed, leader_kills):
-    with closing(sqlite3.connect(site.directory / "db", timeout=30)) as db:
-        once, unprotected = (
-            sorted(due for (due,) in db.execute(f"SELECT due FROM {table}"))
-            for table in ("effects", "unprotected")
-        )
+    once, unprotected = read_table(site, "effects"), read_table(site, "unprotected")
     began = site.events("schedule", "began")
     repeats = [(a, b) for a, b in pairwise(began) if a[3] == b[3]]
 
@@ -71,8 +88,6 @@ def check_schedule(site, killed, leader_kills):
         return not any(-1 < time - each < 5 for each in leader_kills)
 
     delays = [b[2] - killed[a[1]] for a, b in repeats if a[1] in killed and has_leader(a[2])]
-    held = {it[3]: it[2] for it in site.events("schedule", "held")}  # the last time, by token
-    starts = [it[2] for it in began]
     print(f"{len(once)} due times; without the protection, {len(unprotected)} effects")
     print(f"{len(repeats)} repeated runs; {len(delays)} of them, while the nodes had a leader,")
     print(f"began {spread(delays)} after SIGKILL")
@@ -80,6 +95,13 @@ def check_schedule(site, killed, leader_kills):
     yield "that check fails without the protection", not is_each_second_once(unprotected)
     yield "only runs of killed processes are repeated", all(a[1] in killed for a, _ in repeats)
     yield "they start again within 0.5 s", max(delays) < 0.5
+    yield from check_tokens(site)
+
+
+def check_tokens(site):
+    began = site.events("schedule", "began")
+    held = {it[3]: it[2] for it in site.events("schedule", "held")}  # the last time, by token
+    starts = [it[2] for it in began]
     yield "tokens grow", all(int(a[4]) < int(b[4]) for a, b in pairwise(began))
     yield (
         "runs never overlap",
@@ -91,7 +113,17 @@ def is_each_second_once(dues):
     return {b - a for a, b in pairwise(dues)} == {1}
 
 
-def check_holders(site):
+def locks(site, given):
+    """Kill the holders of a semaphore and of a shared lock, and the leader."""
+    holders = [site.worker("holder") for _ in range(9)]
+    for count in range(1, given.kills + 1):
+        site.wait_ready("holder", holders[:-1])
+        time.sleep(random.uniform(0, 0.3))
+        victim = holders.pop(random.randrange(len(holders)))
+        victim.send_signal(random.choice([signal.SIGKILL, signal.SIGTERM]))
+        holders.append(site.worker("holder"))
+        if count % max(1, given.kills // 10) == 0:
+            site.kill_leader()
     turns = {it[3]: it for it in site.events("holder", "limit", "reader", "writer")}.values()
     steps = [(float(it[at]), step, it[0]) for it in turns for at, step in ((4, 1), (5, -1))]
     held, most, is_alone = Counter(), Counter(), True
@@ -102,6 +134,33 @@ def check_holders(site):
     print(f"{len(turns)} turns at locks; the most holders at a time: {dict(most)}")
     yield "a limit of 5 is reached, and never exceeded", most["limit"] == 5
     yield "readers share, and a writer is alone", is_alone and most["reader"] > 1
+
+
+def restore(site, given):
+    """Stop a process during its run, and then restore an earlier backup while all keep running."""
+    create_tables(site)
+    workers = {each.pid: each for each in (site.worker("schedule") for _ in range(2))}
+    site.wait_ready("schedule", workers.values())
+    stopped = workers[next_run(site)[1]]
+    stopped.send_signal(signal.SIGSTOP)
+    backup = site.directory / "backup"
+    site.uring("backup", backup)
+    history = site.client.schedule("tick", every=1).history
+    before = history()
+    next_run(site)
+    stopped.send_signal(signal.SIGCONT)
+    catch_up(site)
+    for node in site.nodes.values():
+        node.kill()
+        node.wait()
+    shutil.rmtree(site.directory / "1")
+    own = f"--advertise={site.addresses[0]}", f"--data-dir={site.directory}/1"
+    site.uring("restore", backup, "--id=1", *own)
+    site.start_node(1)
+    yield "the history is that of the backup", history() == before
+    catch_up(site)
+    yield "each due time has one effect", is_each_second_once(read_table(site, "effects"))
+    yield from check_tokens(site)
 
 
 def many(site, given, role="many"):
@@ -155,7 +214,7 @@ def spread(seconds):
 
 
 def main():
-    runs = {each.__name__: each for each in (faults, many, many_asyncio, election)}
+    runs = {each.__name__: each for each in (faults, locks, restore, many, many_asyncio, election)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("runs", nargs="*", default=list(runs), help=", ".join(runs))
     parser.add_argument("--kills", type=int, default=200, help="the number of signals")

@@ -17,7 +17,7 @@ def wait_until(holds, seconds=90):
     deadline = time.monotonic() + seconds
     while not (found := holds()):
         assert time.monotonic() < deadline, "waited too long"
-        time.sleep(0.01)
+        time.sleep(0.025)
     return found
 
 
@@ -61,6 +61,10 @@ class Site(ExitStack):
             *["--bootstrap"] * (not self.nodes),
             stdout=subprocess.DEVNULL,
         )
+
+    def uring(self, *arguments):
+        command = (sys.executable, "-m", "uring", *arguments)
+        assert self.start(*command, stdout=subprocess.DEVNULL).wait() == 0
 
     def worker(self, role, *arguments, python=sys.executable):
         command = (python, Path(__file__).with_name("worker.py"), role, self.directory, *arguments)

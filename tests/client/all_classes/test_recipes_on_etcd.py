@@ -20,5 +20,6 @@ class OnEtcd(BlockingTestCase):
 class RecipeTests(recipes.SeveralHoldersTests, recipes.ElectionRunTests, recipes.GroupTests):
     test_schedule = recipes.ScheduleTests.test_each_time_once
     test_lost_run = recipes.ScheduleTests.test_lost_run_is_repeated
+    test_many_schedules = recipes.ScheduleTests.test_early_claims
     test_settings = recipes.SettingsTests.test_follows
     test_settings_together = recipes.SettingsTests.test_transaction_is_one_change
