@@ -625,7 +625,8 @@ class Settings(Facade, Mapping[str, Any], core="uring.client.settings.Settings")
     def changes(self) -> Iterator[set[str]]:
         """Iterate over the sets of names that have changed, until the settings are closed.
 
-        A slow reader gets the names of several transactions together.
+        It begins with those that have changed since the values were last read.  A slow reader gets
+        the names of several transactions together.
         """
         return self._iterate("changes")
 
