@@ -150,13 +150,13 @@ def restore(site, given):
     next_run(site)
     stopped.send_signal(signal.SIGCONT)
     catch_up(site)
-    for node in site.nodes.values():
+    for node in site.nodes:
         node.kill()
-        node.wait()
-    shutil.rmtree(site.directory / "1")
-    own = f"--advertise={site.addresses[0]}", f"--data-dir={site.directory}/1"
+    data = site.nodes[0].server.data_dir
+    shutil.rmtree(data)
+    own = f"--advertise={site.addresses[0]}", f"--data-dir={data}"
     site.uring("restore", backup, "--id=1", *own)
-    site.start_node(1)
+    site.nodes[0].start()
     yield "the history is that of the backup", history() == before
     catch_up(site)
     yield "each due time has one effect", is_each_second_once(read_table(site, "effects"))

@@ -8,6 +8,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from contrib.blocking_cluster import BlockingCluster
 from tests.integration.base import free_ports
 from uring.client.sync import Client
 from uring.errors import UringError
@@ -26,15 +27,11 @@ class Site(ExitStack):
 
     def __enter__(self):
         self.directory = Path(self.enter_context(TemporaryDirectory(prefix="uring-recipes-")))
-        self.addresses = [f"127.0.0.1:{port}" for port in free_ports(3)]
         self.errors = self.enter_context((self.directory / "errors").open("a"))
-        self.nodes = {}
         try:
-            for number in (1, 2, 3):
-                self.start_node(number)
+            cluster = self.enter_context(BlockingCluster(self.directory, free_ports(3)))
+            self.nodes, self.addresses = cluster.nodes, cluster.endpoints
             self.client = self.enter_context(Client(*self.addresses, timeout=60))
-            for number in (2, 3):
-                self.client.add_member(number, self.addresses[number - 1])
         except BaseException:
             self.close()
             raise
@@ -51,16 +48,6 @@ class Site(ExitStack):
         self.callback(process.wait)
         self.callback(process.kill)
         return process
-
-    def start_node(self, number):
-        own = self.addresses[number - 1]
-        self.nodes[number] = self.start(
-            *(Path(sys.executable).with_name("twistd"), "-n", "--pidfile=", "uring"),
-            *(f"--id={number}", f"--endpoint={own}", f"--data-dir={self.directory}/{number}"),
-            *(f"--peer={each}" for each in self.addresses if each != own),
-            *["--bootstrap"] * (not self.nodes),
-            stdout=subprocess.DEVNULL,
-        )
 
     def uring(self, *arguments):
         command = (sys.executable, "-m", "uring", *arguments)
@@ -87,7 +74,6 @@ class Site(ExitStack):
                 return self.client.status()["leader"]
             return None
 
-        number = wait_until(leader)
-        self.nodes[number].kill()
-        self.nodes[number].wait()
-        self.start_node(number)
+        node = self.nodes[wait_until(leader) - 1]
+        node.kill()
+        node.start()
