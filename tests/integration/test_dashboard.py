@@ -7,9 +7,8 @@ from base64 import b64encode
 import treq
 
 from tests.integration.base import free_ports
-from tests.integration.browsing import DESKTOP, PHONE, BrowserTestCase
+from tests.integration.browsing import DESKTOP, EVIL, PHONE, BrowserTestCase
 
-EVIL = "<img src=x onerror=document.title='owned'>"
 CONTRAST_MIN = 4.5
 """What WCAG 2 asks for texts at level AA."""
 CONTRASTS = """(() => {
@@ -65,15 +64,6 @@ class PageTests(BrowserTestCase):
         self.assertEqual(await page.evaluate("document.images.length"), 0)
         self.assertEqual(await page.evaluate("document.querySelectorAll('#ring path').length"), 2)
 
-    async def test_partitions(self) -> None:
-        """Partitions are listed with their workers, and with a notice if nobody serves them."""
-        cluster = await self.formed(1)
-        client = self.client(cluster.servers[0].address)
-        page = await self.opened(cluster.servers[0].address)
-        async with client.partitions("mail", 12, name=EVIL[:20], grace=30):
-            await page.until_text("mail", "12 partitions", EVIL[:20], "0-11")
-        await page.until_text(f"they wait for {EVIL[:20]} to start again")
-
     async def test_nothing_from_elsewhere(self) -> None:
         """All that the page loads and asks comes from the node that it was loaded from."""
         cluster = await self.formed(1)
@@ -86,36 +76,33 @@ class PageTests(BrowserTestCase):
         icon = await page.evaluate("document.querySelector('link[rel=icon]').href")
         self.assertTrue(icon.startswith("data:image/svg+xml,"))
 
-    async def test_first_screen(self) -> None:
-        """Members, timeline and ring are in view without scrolling."""
-        cluster = await self.formed(3)
-        client = self.client(cluster.servers[0].address)
-        await client.set_ring_size(64)
-        for name in ("n1", "n2", "n3"):
-            await client.add_ring_node(name)
-        page = await self.opened(cluster.servers[0].address)
-        await page.until_text("n3", "3 of 3")
-        for part in ("members", "timeline", "ring"):
-            bottom = f"document.getElementById('{part}').getBoundingClientRect().bottom"
-            self.assertLess(await page.evaluate(bottom), DESKTOP[1], part)
-
     async def test_phone_and_contrast(self) -> None:
-        """On a narrow screen nothing sticks out, and texts have contrast in the light and dark."""
+        """Nothing sticks out, and texts have contrast, also while all panels are out of date."""
         cluster = await self.formed(2)
         client = self.client(cluster.servers[0].address)
         await client.put("a" * 80, "b" * 300)
-        lock = client.lock("c" * 80, value="d" * 80)
-        await lock.acquire()
-        self.addCleanup(lock.release)
-        page = await self.opened(cluster.servers[0].address)
-        await self.choose(page, "a" * 80)
-        await cluster.servers[1].die()
-        await page.until_text("No quorum", "What to do", "c" * 80)
+        await self.held(client.lock("c" * 80, 600, value="d" * 80))
+        about = {"name": "f" * 60, "zone": "g" * 60, "value": "h" * 80, "ttl": 600}
+        async with client.partitions("e" * 60, 8, **about):
+            page = await self.opened(cluster.servers[0].address)
+            await self.choose(page, "a" * 80)
+            await page.click(".map")
+            await page.until_text("All served", "c" * 80, "All leases belong to")
+            await self.check_looks(page)
+            await cluster.servers[1].die()
+            await page.until_text("No quorum", "What to do", "State unknown")
+            self.assertNotIn("All served", await page.text())
+            for panel in ("#partitions", "#locks", "#leases", "#key-card"):
+                await self.until_in(page, panel, "Out of date: no leader")
+            await self.check_looks(page)
+            cluster.servers[1].start()
+            await page.until("!document.body.innerText.includes('Out of date')")
+
+    async def check_looks(self, page) -> None:
         for size in (PHONE, DESKTOP):
             for dark in (False, True):
                 await page.look_like(*size, dark=dark, mobile=size == PHONE)
-                width = await page.evaluate("document.documentElement.scrollWidth")
-                self.assertLessEqual(width, size[0])
+                await page.until(f"document.documentElement.scrollWidth <= {size[0]}")
                 contrasts = await page.evaluate(CONTRASTS)
                 self.assertGreater(len(contrasts), 50)
                 self.assertGreaterEqual(contrasts[0][0], CONTRAST_MIN, (dark, contrasts[:5]))
@@ -291,13 +278,15 @@ class TokenTests(BrowserTestCase):
         await page.until_text(f"node 2 is not a member of the cluster any more; ask {first}")
 
     async def test_prefixes(self) -> None:
-        """A token with prefixes is shown where its keys are."""
+        """A token with prefixes is shown where its keys are, and what it cannot see or do."""
         cluster = await self.formed(1)
         address = cluster.servers[0].address
         admin = (await self.client(address).add_token("admin"))["token"]
         client = self.client(address, token=admin)
         await client.put("app/a", "mine")
         await client.put("other", "not mine")
+        for name in ("app/job", "other-job"):
+            await self.held(client.lock(name, 600))
         token = (await client.add_token("read", "app", ["app/"]))["token"]
         page = await self.opened(address)
         await page.until_text("Sign in")
@@ -306,3 +295,7 @@ class TokenTests(BrowserTestCase):
         await self.choose(page, "app/")
         await page.until_text("mine")
         self.assertNotIn("other", await page.evaluate("document.getElementById('keys').innerText"))
+        await self.until_in(page, "#partitions", "This token does not give access")
+        self.assertNotIn("other-job", await self.until_in(page, "#locks", "app/job"))
+        await page.click("#lock-list button[aria-disabled]")
+        await self.until_in(page, "#toast", "This token can only read.")

@@ -5,8 +5,6 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from twisted.internet.defer import Deferred
-
 from tests.integration.base import free_ports
 from tests.integration.browsing import DESKTOP, BrowserTestCase
 
@@ -61,7 +59,7 @@ class TroubleTests(BrowserTestCase):
         banner = "document.querySelector('.finding.urgent').getBoundingClientRect().width"
         self.assertEqual(await page.evaluate(banner), DESKTOP[0])
         # What was read before is still there, and said to be old.
-        await page.until_text("boop", "Not up to date: the cluster has no leader")
+        await self.until_in(page, "#key-card", "boop", "Out of date: no leader")
         cluster.servers[0].start()
         await page.until_text("2 of 3", "Member down: node 3")
 
@@ -113,7 +111,8 @@ class TroubleTests(BrowserTestCase):
         cluster = await self.formed(1)
         client = cluster.clients[0]
         page = await self.opened(cluster.servers[0].address)
-        await page.until_text("The ring is not in use")
+        await page.until_text("Nobody holds", "There are no keys yet.")
+        self.assertTrue(await self.is_hidden(page, "ring-card"))
         await client.mring_set_size(8)
         await page.until_text("The ring has no nodes yet")
         leases = {name: (await self.join(client, name))["lease"] for name in ("n1", "n2")}
@@ -129,24 +128,6 @@ class TroubleTests(BrowserTestCase):
         await page.until_text("n1 → n2: 3 waiting")
         await page.click("#ring-log summary")
         await page.until_text(f"vnode {vnode}: owned", "n2 takes part, at 127.0.0.1:1")
-
-    async def test_holders(self) -> None:
-        """Who has a lock, who waits for it, and since when."""
-        cluster = await self.formed(1)
-        client = self.client(cluster.servers[0].address)
-        first, second = (client.lock("jobs", 600, value=name) for name in ("anna", "berta"))
-        await first.acquire()
-        self.addCleanup(second.release)
-        page = await self.opened(cluster.servers[0].address)
-        await page.until_text("jobs", "anna", "since")
-        acquired = Deferred.fromCoroutine(second.acquire())
-        await page.until_text("anna · 1 waiting")
-        await first.release()
-        await acquired
-        await page.until_text("berta")
-        self.assertNotIn(
-            "anna", await page.evaluate("document.getElementById('holders').innerText")
-        )
 
     async def test_node_that_is_gone(self) -> None:
         """When the node that is asked dies, the page says so and leads to the others."""
@@ -165,7 +146,9 @@ class TroubleTests(BrowserTestCase):
         cluster = await self.formed(1)
         (server,) = cluster.servers
         page = await self.opened(server.address)
-        await page.until_text("1 of 1")
+        await page.until_text("1 of 1", "Nobody holds", "There are no keys yet.")
         server.signal("STOP")
         self.addCleanup(server.signal, "CONT")
+        for panel in ("#locks", "#cluster", "#key-card"):
+            await self.until_in(page, panel, "Out of date: no answer")
         await page.until_text(f"nothing answers at {server.address}")

@@ -16,27 +16,18 @@ from uring.api.rest.routes import Routes, sized
 from uring.engine.interface import Engine
 from uring.errors import NotFound
 
-SCRIPTS = (
-    "app",
-    "findings",
-    "holders",
-    "keys",
-    "members",
-    "page",
-    "partitions",
-    "ring",
-    "schedules",
-    "timeline",
-)
 POLICY = (
     b"default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; "
     b"connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 )
 """The page may load only its own files, and other pages cannot put it into a frame."""
 
+_TYPES = {".css": b"text/css; charset=utf-8", ".js": b"text/javascript; charset=utf-8"}
 ASSETS = {
-    "style.css": b"text/css; charset=utf-8",
-    **{f"{name}.js": b"text/javascript; charset=utf-8" for name in SCRIPTS},
+    each.name: kind
+    for each in files(__package__).iterdir()
+    for suffix, kind in _TYPES.items()
+    if each.name.endswith(suffix)
 }
 """The files that the page loads, with their types."""
 

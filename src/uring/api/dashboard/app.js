@@ -1,19 +1,24 @@
 // The dashboard: asks its node once a second, and hears of changes over the WebSocket.
-// No build step, and nothing from elsewhere.
+// No build step, and nothing from elsewhere.  Each panel registers itself when it is imported.
 
-import { drawFindings } from "./findings.js";
-import { drawHolders } from "./holders.js";
-import { allow, list } from "./keys.js";
+import "./leases.js";
+import "./locks.js";
+import "./partitions.js";
+import "./schedules.js";
+import { drawFindings, drawHealth } from "./findings.js";
+import { keyText, roleText, shown } from "./formats.js";
+import { keysChanged } from "./keys.js";
 import { drawMembers, drawSummary, measure } from "./members.js";
-import { $, ask, keyText, log, roleText, shown, SignInNeeded, token, Unreachable, write } from "./page.js";
-import { drawPartitions, partitionProblems } from "./partitions.js";
-import { drawSchedules, scheduleProblems } from "./schedules.js";
-import { drawRing, ringChanged, ringProblems } from "./ring.js";
+import { $, log, write } from "./page.js";
+import { markOutdated, problemsOfPanels, refreshPanels, tickPanels } from "./panels.js";
+import { accepted, ask, Refused, rights, SignInNeeded, token, Unreachable } from "./requests.js";
+import { ringChanged } from "./ring.js";
 import { drawTimeline, span } from "./timeline.js";
 
 const EVERY_MS = 1000;
 const HIDDEN_MS = 5000;
-const SLOW_ROUNDS = 5; // what changes seldom, or is heard of by the WebSocket, is asked for less often
+const TICK_MS = 250;
+const SILENT_MS = 4000;
 const CHANGES_MAX = 50;
 let socket = null;
 let pause = 500;
@@ -34,6 +39,12 @@ function watchKeys() {
   socket.send(JSON.stringify($("live").open ? { Subscribe: { channel: "kv" } } : { Unsubscribe: { channel: "kv" } }));
 }
 
+function learnRights({ role, prefixes }) {
+  Object.assign(rights, { role: role ?? "admin", prefixes: prefixes ?? [] });
+  $("read-only").hidden = role !== "read";
+  refreshPanels();
+}
+
 function connect() {
   const scheme = location.protocol === "https:" ? "wss:" : "ws:";
   socket = new WebSocket(`${scheme}//${location.host}/uring`);
@@ -46,7 +57,7 @@ function connect() {
   socket.onmessage = ({ data }) => {
     const message = JSON.parse(data);
     if (message.Msg) heard(message.Msg);
-    else if (message.rid === 0 && message.data) allow(message.data.prefixes ?? []);
+    else if (message.rid === 0 && message.data) learnRights(message.data);
   };
   socket.onclose = () => {
     setTimeout(connect, pause);
@@ -58,8 +69,11 @@ function connect() {
 
 let next = 0;
 let looking = false;
-let round = 0;
 let revision = -1;
+let askedAt = 0;
+let answeredAt = 0;
+let obstacle = ""; // why the node cannot tell the present state of the keys
+let silence = ""; // why it does not even tell its own state
 
 // An election, or a process that stands still for a moment, is no reason for a banner.
 let before = null;
@@ -71,27 +85,33 @@ function lasting(findings) {
   return found;
 }
 
-function drawAll([status, cluster, findings, timeline]) {
-  const { body: it } = status;
-  write("name", it.cluster_name ?? "uring");
-  document.title = it.cluster_name ?? "uring";
-  write("node", `seen by node ${it.id} (${roleText(it.role)})`);
-  $("node").title = it.unavailable ?? "";
-  write("footer", `uring ${it.version} · ${it.cluster ? `cluster ${it.cluster.slice(0, 8)}` : "no cluster"} · revision ${it.revision}`);
-  $("content").classList.toggle("stranger", !it.cluster); // which has nothing else to show
-  drawFindings(lasting(findings.body.findings), ringProblems() + partitionProblems() + scheduleProblems());
-  $("content").classList.toggle("without-members", Boolean(it.engine)); // the data is in etcd
-  if (!it.engine) {
-    drawMembers(cluster.body);
-    drawSummary(cluster.body, timeline.body);
-    drawTimeline(timeline.body);
-    measure(cluster.body);
+function drawAll([status, cluster, { findings }, timeline]) {
+  write("name", status.cluster_name ?? "uring");
+  document.title = status.cluster_name ?? "uring";
+  write("node", status.engine ? "the data is in etcd" : `seen by node ${status.id} (${roleText(status.role)})`);
+  $("node").title = status.unavailable ?? "";
+  write("footer", `uring ${status.version} · ${status.cluster ? `cluster ${status.cluster.slice(0, 8)}` : "no cluster"} · revision ${status.revision}`);
+  document.body.classList.toggle("stranger", !status.cluster); // which has nothing else to show
+  document.body.classList.toggle("without-members", Boolean(status.engine));
+  drawFindings(lasting(findings));
+  if (!status.engine) {
+    drawMembers(cluster);
+    drawSummary(cluster, timeline);
+    drawTimeline(timeline);
+    measure(cluster);
   }
-  const isTurn = round % SLOW_ROUNDS === 0;
-  if (isTurn) { drawRing(); drawPartitions(); drawSchedules(); drawHolders(); }
-  if (isTurn || it.revision !== revision) list();
-  revision = it.revision;
-  round += 1;
+  obstacle = !status.unavailable ? "" : status.engine ? "etcd cannot serve" : status.leader ? "the node cannot serve" : "no leader";
+  if (status.revision !== revision) keysChanged();
+  revision = status.revision;
+}
+
+// This goes on while a request hangs.
+function tick() {
+  if ($("content").hidden) return;
+  const reason = silence || (looking && Date.now() - askedAt > SILENT_MS ? "no answer" : "");
+  markOutdated($("cluster"), reason, answeredAt);
+  tickPanels(reason || obstacle, !document.hidden);
+  drawHealth(problemsOfPanels(), reason || obstacle);
 }
 
 // What a node tells everybody: whether it serves.
@@ -111,23 +131,30 @@ function signedOut(error) {
   write("name", document.title);
   if (token()) write("refused", error.message);
   sessionStorage.removeItem("token");
-  round = 0;
+  $("sign-out").hidden = $("read-only").hidden = true;
   drawReadiness().catch(() => {}); // asked again in a second
 }
 
-function unreachable() {
+function unreachable(error) {
+  silence = "no answer";
   drawFindings([{
-    name: "unreachable", title: "unreachable", subject: location.host, text: `nothing answers at ${location.host}`,
-    evidence: ["What is below is as it was last."], next: ["Open the dashboard of another member: the table below has links."],
+    name: "unreachable", title: "unreachable", subject: location.host,
+    text: error instanceof Refused ? error.message : `nothing answers at ${location.host}`,
+    evidence: ["The panels show what was read last."], next: [],
+    advice: "Open the dashboard of another member. The table of members has links.",
   }]);
+  if ($("content").hidden) drawHealth(0, silence);
 }
 
 async function look() {
   if (looking) return;
   looking = true;
+  askedAt = Date.now();
   clearTimeout(next);
   try {
-    const answers = await Promise.all(["/status", "/cluster", "/cluster/findings", `/cluster/timeline?last=${span()}`].map((path) => ask(path)));
+    const answers = await Promise.all(["/status", "/cluster", "/cluster/findings", `/cluster/timeline?last=${span()}`].map((path) => ask(path).then(accepted)));
+    answeredAt = Date.now();
+    silence = "";
     $("sign-in").hidden = true;
     $("content").hidden = false;
     $("sign-out").hidden = !token();
@@ -135,10 +162,11 @@ async function look() {
     for (const text of changes.splice(0)) log("changes", text);
   } catch (error) {
     if (error instanceof SignInNeeded) signedOut(error);
-    else if (error instanceof Unreachable) unreachable();
+    else if (error instanceof Unreachable || error instanceof Refused) unreachable(error);
     else throw error;
   } finally {
     looking = false;
+    tick();
     next = setTimeout(look, document.hidden ? HIDDEN_MS : EVERY_MS);
   }
 }
@@ -155,5 +183,6 @@ $("sign-out").addEventListener("click", () => { sessionStorage.removeItem("token
 $("span").addEventListener("change", look);
 $("live").addEventListener("toggle", watchKeys);
 document.addEventListener("visibilitychange", look);
+setInterval(tick, TICK_MS);
 connect();
 look();

@@ -1,11 +1,12 @@
 // What is wrong with the cluster and what to do about it, in the words of `uring doctor`.
 
-import { $, element, icon, write } from "./page.js";
+import { capital, counted } from "./formats.js";
+import { $, element, icon, update, write } from "./page.js";
 
 const URGENT = new Set(["no-quorum", "no-leader", "not-a-member", "wiped-member", "wrong-cluster", "id-taken", "unreachable"]);
 const SHOWN_MAX = 5;
-const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 const made = new Map(); // by what is found: the element, so that it stays open and its text selected
+let current = [];
 
 async function copy(code, button) {
   const range = document.createRange();
@@ -46,27 +47,27 @@ function make(finding) {
       element("div", null, element("h3", null, "What shows it"), evidence),
       element("div", null, element("h3", null, "What to do"), next)),
   );
-  return { details, text, evidence, next, told: "" };
+  return { details, text, evidence, next, told: null };
 }
 
-function update(parts, finding) {
-  if (parts.text.textContent !== finding.text) parts.text.textContent = finding.text;
+function fill(parts, finding) {
+  update(parts.text, finding.text);
   parts.evidence.parentElement.hidden = !finding.evidence.length;
-  parts.evidence.replaceChildren(...finding.evidence.map((each) => element("li", null, each)));
+  update(parts.evidence, ...finding.evidence.map((each) => element("li", null, each)));
   const told = finding.next.join("\n");
   if (parts.told === told) return;
   parts.told = told;
-  parts.next.replaceChildren(...finding.next.map(command));
+  parts.next.replaceChildren(...finding.advice ? [element("li", null, finding.advice)] : finding.next.map(command));
 }
 
-// The ring's problems are shown beside the ring; they count where the whole is judged.
-export function drawFindings(findings, others = 0) {
+export function drawFindings(findings) {
+  current = findings;
   const keys = new Set();
   const elements = findings.slice(0, SHOWN_MAX).map((finding) => {
     const key = `${finding.name} ${finding.subject}`;
     keys.add(key);
     if (!made.has(key)) made.set(key, make(finding));
-    update(made.get(key), finding);
+    fill(made.get(key), finding);
     return made.get(key).details;
   });
   for (const key of made.keys()) if (!keys.has(key)) made.delete(key);
@@ -75,13 +76,15 @@ export function drawFindings(findings, others = 0) {
   if (there.length !== elements.length || there.some((each, place) => each !== elements[place])) {
     $("findings").replaceChildren(...elements);
   }
-  drawHealth(findings, findings.length + others);
 }
 
-function drawHealth(findings, number) {
-  const urgent = findings.find((finding) => URGENT.has(finding.name));
-  const count = `${number} problem${number === 1 ? "" : "s"}`;
-  const [kind, sign, text] = urgent ? ["bad", "bad", capital(urgent.title)] : number ? ["warn", "warn", count] : ["good", "ok", "Healthy"];
+// Panels show their own problems, which count here, too.  An obstacle keeps them from being up to date.
+export function drawHealth(problemsOfPanels, obstacle) {
+  const urgent = current.find((finding) => URGENT.has(finding.name));
+  const count = current.length + problemsOfPanels;
+  const [kind, sign, text] = urgent ? ["bad", "bad", capital(urgent.title)]
+    : obstacle ? ["warn", "warn", capital(obstacle)]
+      : count ? ["warn", "warn", counted(count, "problem")] : ["good", "ok", "Healthy"];
   if ($("health").textContent === text) return;
   write("health", "", `pill ${kind}`);
   $("health").append(icon(sign), text);

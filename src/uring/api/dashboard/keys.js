@@ -1,11 +1,13 @@
 // Keys by folders, with an editor.  A change names the revision that it replaces, so nobody's
 // change is overwritten without being seen.
 
-import { $, ask, element, empty, icon, keyText, look, moment, outdated, paced, shown, write } from "./page.js";
+import { keyText, moment, shown } from "./formats.js";
+import { $, button, element, empty, having, icon, update, write } from "./page.js";
+import { Panel } from "./panels.js";
+import { ask, look, read, rights } from "./requests.js";
 
 const PAGE = 50;
 let folder = "";
-let roots = []; // what a token with prefixes may see; empty for everything
 let cursors = [""]; // of this page and those before it
 let isSaving = false;
 let opened = null; // the item in the editor as it was read; a revision of 0 for a new key
@@ -17,15 +19,13 @@ let lineEnd = "\n"; // in the stored value
 function drawPath() {
   const parts = folder.split("/").slice(0, -1);
   const buttons = ["", ...parts.map((_, place) => `${parts.slice(0, place + 1).join("/")}/`)].map((path, place) => {
-    const button = element("button", null, place ? parts[place - 1] || "(empty)" : "All keys");
-    button.type = "button";
-    button.addEventListener("click", () => open(path));
-    return place > 1 ? ["/", button] : [button];
+    const made = button(null, () => open(path), place ? parts[place - 1] || "(empty)" : "All keys");
+    return place > 1 ? ["/", made] : [made];
   });
-  $("path").replaceChildren(...buttons.flat());
+  update($("path"), ...buttons.flat());
 }
 
-export function open(path) {
+function open(path) {
   folder = path;
   cursors = [""];
   $("prefix").value = "";
@@ -34,51 +34,44 @@ export function open(path) {
 }
 
 function entry(kind, name, value, act, isOpen) {
-  const button = element("button", kind, icon(kind), element("span", null, name), element("span", "muted mono", value));
-  button.type = "button";
-  button.title = name;
-  if (isOpen) button.setAttribute("aria-current", "true");
-  button.addEventListener("click", act);
-  return element("li", null, button);
+  const made = button(kind, act, icon(kind), element("span", null, name), element("span", "muted mono", value));
+  return element("li", null, having(made, { title: name, "aria-current": isOpen ? "true" : null }));
 }
 
-function draw(items, folders) {
+function drawEntries({ items, folders = [], parent }) {
   const names = [...folders.map((name) => [name, null]), ...items.map((item) => [item.key, item])];
-  $("keys").replaceChildren(...names.map(([name, item]) => {
+  update($("keys"), ...names.map(([name, item]) => {
     const text = keyText(name);
-    const short = text.startsWith(folder) ? text.slice(folder.length) : text;
+    const short = text.startsWith(parent) ? text.slice(parent.length) : text;
     const made = item
       ? entry("key", short || "(the folder's own name)", shown(item.value).slice(0, 80), () => edit(item), opened?.key === name)
-      : entry("folder", short, "", () => open(name));
+      : entry("folder", short, "", () => { open(name); $("path").lastChild.focus(); }); // this entry is about to vanish
     made.firstChild.disabled = text !== name; // the editor and the path take texts only
-    return made;
+    return having(made, { "data-key": text });
   }));
 }
 
-export const list = paced(async () => {
-  const prefix = folder + $("prefix").value;
-  if (roots.length && !roots.some((root) => prefix.startsWith(root))) {
-    draw([], roots);
-    return;
-  }
+async function readPage() {
+  const parent = folder, prefix = folder + $("prefix").value, roots = rights.prefixes;
+  if (roots.length && !roots.some((root) => prefix.startsWith(root))) return { items: [], folders: roots, parent, prefix };
   const query = new URLSearchParams({ prefix, delimiter: "/", limit: PAGE, cursor: cursors.at(-1) });
-  const answer = await look(`/kv?${query}`);
-  if (answer.code !== 200) { outdated("keys-note", answer); return; }
-  const { body } = answer;
-  const folders = body.folders ?? [];
-  draw(body.items, folders);
-  const isEmpty = !body.items.length && !folders.length;
-  empty("keys-note", !isEmpty ? "" : prefix ? `No key begins with ${prefix}` : "There are no keys yet.");
-  $("more").hidden = !body.cursor;
-  $("more").dataset.cursor = body.cursor ?? "";
-  $("back").hidden = cursors.length < 2;
+  const page = await read(`/kv?${query}`);
   await follow();
-}, 500);
-
-export function allow(prefixes) {
-  roots = prefixes;
-  list();
+  return { ...page, parent, prefix };
 }
+
+function draw(page) {
+  drawEntries(page ?? { items: [] });
+  const isEmpty = !$("keys").childElementCount;
+  empty("keys-note", !page ? panel.absence : !isEmpty ? "" : page.prefix ? `No key begins with ${page.prefix}` : "There are no keys yet.");
+  $("more").hidden = !page?.cursor;
+  $("more").dataset.cursor = page?.cursor ?? "";
+  $("back").hidden = cursors.length < 2;
+}
+
+const panel = new Panel("key-card", 5000, readPage, draw);
+const list = () => panel.refresh();
+export const keysChanged = () => panel.hurry();
 
 // -- the editor ----------------------------------------------------------------------------------
 
@@ -104,7 +97,6 @@ function edit(item) {
   if (!isText(item)) parts.push("its bytes are no text, and cannot be edited here");
   else if (!isEditable) parts.push("its line ends are mixed, and it cannot be edited here");
   write("about", parts.join(" · "));
-  for (const each of $("keys").querySelectorAll("[aria-current]")) each.removeAttribute("aria-current");
   list();
 }
 

@@ -1,6 +1,7 @@
 // The members, and how fast they write.
 
-import { $, bytes, duration, element, icon, moment, roleText, shape, write } from "./page.js";
+import { bytes, duration, figure, moment, roleText, whole } from "./formats.js";
+import { $, element, icon, shape, update, write } from "./page.js";
 
 const HEARD_SECONDS = 3;
 const POINTS = 120;
@@ -49,7 +50,7 @@ function row(node, versions) {
   if (state === "away") node = { disk_free: node.disk_free }; // what it last said of the rest is over
   return element("tr", state === "away" ? "old" : null,
     name, role,
-    cell("Behind", node.applied_index === undefined ? undefined : behind(node).toLocaleString(), "Entries of the log that it has not applied yet"),
+    cell("Behind", node.applied_index === undefined ? undefined : whole(behind(node)), "Entries of the log that it has not applied yet"),
     cell("Log write", ms(node.log_write_ms, 1), "What its last synced write took"),
     cell("Round trip", ms(node.round_trip_ms, 1), "From this node and back"),
     cell("Longest stall", ms(node.reactor_delay_ms, 0), "The longest time in the last minute in which its process did nothing else"),
@@ -62,7 +63,7 @@ export function drawMembers(nodes) {
   const reports = nodes.filter((node) => node.applied_index !== undefined);
   points = [...points, ...reports.map((node) => [now - 1000 * node.age, node.applied_index])].filter(([at]) => now - at < 10_000);
   const versions = new Set(nodes.map((node) => node.version).filter(Boolean)).size;
-  $("members").tBodies[0].replaceChildren(...nodes.map((node) => row(node, versions)));
+  update($("members").tBodies[0], ...nodes.map((node) => row(node, versions)));
 }
 
 export function drawSummary(nodes, told) {
@@ -83,8 +84,6 @@ export function drawSummary(nodes, told) {
 let before = null;
 const rates = [];
 const latencies = [];
-
-const figure = (value) => !value ? "0" : value < 10 ? value.toFixed(value < 1 ? 2 : 1) : Math.round(value).toLocaleString();
 
 function drawCurve(id, values, unit) {
   const top = Math.max(...values);

@@ -1,37 +1,97 @@
-// What the parts of the page share: making elements, asking the node, writing times and sizes.
+// Making elements, and changing them in place.
 // Whatever comes from the cluster is only ever set as text, never as markup.
+
+import { moment } from "./formats.js";
 
 export const $ = (id) => document.getElementById(id);
 const SVG = "http://www.w3.org/2000/svg";
 const LINES_MAX = 100;
-const ANSWER_MS = 10_000;
+const HANDLERS = ["onclick", "onpointerenter", "onpointerleave"];
+// Control characters, and those that reverse the text after them, with which a name could pose as another.
+const INVISIBLE = /[\0-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]/g;
 
-// element("td", "number", "1", icon("ok")): a name, a class or null, and what is in it.
+const visible = (text) => text.replace(INVISIBLE, (each) => `\\u${each.charCodeAt(0).toString(16).padStart(4, "0")}`);
+const present = (children) => children.filter((child) => child || child === 0).map((child) => child instanceof Node ? child : visible(`${child}`));
+
+// element("td", "number", "1", icon("ok")): a name, a class or null, and the children; null, false and "" are left out.
 export function element(name, kind, ...children) {
   const made = document.createElement(name);
   if (kind) made.className = kind;
-  made.append(...children.filter((child) => child !== null && child !== undefined));
+  made.append(...present(children));
   return made;
 }
 
+// Sets attributes and handlers, and returns the element.  Null and undefined are left out.
+export function having(made, attributes) {
+  for (const [name, value] of Object.entries(attributes)) {
+    if (HANDLERS.includes(name)) made[name] = value;
+    else if (name === "style") made.style.cssText = value; // the content security policy forbids the attribute
+    else if (value !== null && value !== undefined) made.setAttribute(name, value);
+  }
+  return made;
+}
+
+export const button = (kind, onclick, ...children) => having(element("button", kind, ...children), { type: "button", onclick });
+
+// A text of one line that is cut off where it is too long.
+export const clipped = (kind, text) => having(element("span", kind ? `clip ${kind}` : "clip", text), { title: text });
+
 export function shape(name, attributes, title) {
-  const made = document.createElementNS(SVG, name);
-  for (const [key, value] of Object.entries(attributes)) made.setAttribute(key, value);
+  const made = having(document.createElementNS(SVG, name), attributes);
   if (title) made.append(Object.assign(document.createElementNS(SVG, "title"), { textContent: title }));
   return made;
 }
 
-export function icon(name, title) {
-  const made = shape("svg", { class: "icon", ...(title ? { role: "img", "aria-label": title } : { "aria-hidden": "true" }) });
+export function icon(name, kind) {
+  const made = shape("svg", { class: kind ? `icon ${kind}` : "icon", "aria-hidden": "true" });
   made.append(shape("use", { href: `#i-${name}` }));
   return made;
 }
 
+// Gives parent these children.  The elements that it has are kept where possible, so that the focus, a
+// selection and an open <details> survive.  Elements with the same data-key stand for the same thing.
+export function update(parent, ...children) {
+  const focused = document.activeElement;
+  merge(parent, present(children).map((child) => child instanceof Node ? child : new Text(child)));
+  if (focused !== document.activeElement && focused?.isConnected) focused.focus({ preventScroll: true });
+}
+
+const identity = (node) => `${node.nodeName} ${node.dataset?.key ?? ""}`;
+
+function merge(parent, wanted) {
+  const unused = new Map();
+  for (const node of parent.childNodes) {
+    if (!unused.has(identity(node))) unused.set(identity(node), []);
+    unused.get(identity(node)).push(node);
+  }
+  const kept = wanted.map((node) => {
+    const old = unused.get(identity(node))?.shift();
+    return old && old !== node ? imitate(old, node) : node;
+  });
+  for (const node of [...unused.values()].flat()) node.remove();
+  let next = parent.firstChild;
+  for (const node of kept) {
+    if (node === next) next = next.nextSibling;
+    else parent.insertBefore(node, next);
+  }
+}
+
+function imitate(old, model) {
+  if (old instanceof Text) {
+    if (old.data !== model.data) old.data = model.data;
+    return old;
+  }
+  for (const name of old.getAttributeNames()) if (name !== "open" && !model.hasAttribute(name)) old.removeAttribute(name);
+  for (const { name, value } of model.attributes) if (old.getAttribute(name) !== value) having(old, { [name]: value });
+  for (const name of HANDLERS) if (old[name] !== model[name]) old[name] = model[name];
+  merge(old, [...model.childNodes]);
+  return old;
+}
+
 // Sets a text only where it changes: what a reader has selected stays selected.
 export function write(id, text, kind) {
-  const there = $(id);
-  if (there.textContent !== text) there.textContent = text;
-  if (kind !== undefined && there.className !== kind) there.className = kind;
+  update($(id), text);
+  if (kind !== undefined && $(id).className !== kind) $(id).className = kind;
 }
 
 // Shows an empty state in the place of what there is none of; nothing for a text of "".
@@ -40,90 +100,11 @@ export function empty(id, text) {
   $(id).hidden = !text;
 }
 
-export function bytes(value) {
-  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
-  let unit = 0;
-  while (value >= 1024 && unit < units.length - 1) { value /= 1024; unit += 1; }
-  return `${value.toFixed(value < 10 && unit ? 1 : 0)} ${units[unit]}`;
-}
-
-export function duration(seconds) {
-  const units = [[86400, "d"], [3600, "h"], [60, "min"]];
-  const [length, name] = units.find(([each]) => seconds >= 1.5 * each) ?? [1, "s"];
-  return `${Math.round(seconds / length)} ${name}`;
-}
-
-// When that was, on the clock of this machine; with the day where that is not today.
-export function moment(secondsAgo) {
-  const at = new Date(Date.now() - 1000 * secondsAgo);
-  const time = at.toLocaleTimeString([], { hourCycle: "h23" });
-  if (at.toDateString() === new Date().toDateString()) return time;
-  return `${at.toLocaleDateString([], { day: "numeric", month: "short" })} ${time}`;
-}
-
-export function shown(value) {
-  if (value === null || value === undefined) return "-";
-  if (typeof value.base64 === "string") return `${Math.floor(value.base64.replace(/=+$/, "").length * 0.75).toLocaleString()} bytes that are no text`;
-  return typeof value === "string" ? value : JSON.stringify(value);
-}
-
-// Keys that are not UTF-8 come as base64.
-export const keyText = (key) => typeof key === "string" ? key : `base64 ${key.base64}`;
-
-// "PreCandidate" as people write it.
-export const roleText = (role) => role.replace(/([a-z])([A-Z])/g, (_, one, other) => `${one}-${other.toLowerCase()}`);
-
 export function line(secondsAgo, text, sign) {
-  return element("li", null, element("time", null, moment(secondsAgo)), sign ?? null, element("span", null, text));
+  return element("li", null, element("time", null, moment(secondsAgo)), sign, element("span", null, text));
 }
 
 export function log(id, text) {
   $(id).prepend(line(0, text.slice(0, 300)));
   while ($(id).childElementCount > LINES_MAX) $(id).lastElementChild.remove();
-}
-
-// The token is forgotten when the tab is closed.
-export const token = () => sessionStorage.getItem("token");
-
-export class SignInNeeded extends Error {}
-export class Unreachable extends Error {}
-
-export async function ask(path, options = {}) {
-  const headers = { ...options.headers };
-  if (token()) headers.Authorization = `Bearer ${token()}`;
-  let response, text;
-  try {
-    response = await fetch(path, { cache: "no-store", signal: AbortSignal.timeout(ANSWER_MS), ...options, headers });
-    text = await response.text();
-  } catch (error) {
-    throw new Unreachable(error.message);
-  }
-  let body = text;
-  try { body = text ? JSON.parse(text) : null; } catch { /* no JSON: shown as it is */ }
-  if (response.status === 401 || response.status === 429) throw new SignInNeeded(body?.detail ?? "");
-  return { code: response.status, body };
-}
-
-// What this node has applied: good enough to look at, and no work for the leader.
-export const look = (path) => ask(`${path}${path.includes("?") ? "&" : "?"}consistency=stale`);
-
-// Says in the place of an empty state why something cannot be read now.  What was read before stays.
-export function outdated(id, { code, body }) {
-  empty(id, code === 503 ? `Not up to date: ${body?.detail ?? "try again"}` : body?.detail ?? `${code}`);
-}
-
-// Run work at once, and again when asked to meanwhile; but no more often than every so many
-// milliseconds, nor more than a tenth of the time.
-export function paced(work, every) {
-  let busy = false, again = false;
-  return async function run() {
-    if (busy) { again = true; return; }
-    busy = true;
-    const began = performance.now();
-    try { await work(); } catch { /* the node is away, or wants a token: app.js says so */ }
-    setTimeout(() => {
-      busy = false;
-      if (again) { again = false; run(); }
-    }, Math.max(every, 9 * (performance.now() - began)));
-  };
 }

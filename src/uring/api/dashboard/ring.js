@@ -1,6 +1,9 @@
 // The ring as a picture: to whom each vnode is assigned, who still owns it, what nobody serves.
 
-import { $, element, empty, icon, log, look, outdated, paced, shape, shown, write } from "./page.js";
+import { shown } from "./formats.js";
+import { $, element, empty, icon, log, shape, write } from "./page.js";
+import { Panel } from "./panels.js";
+import { accepted, look, read } from "./requests.js";
 
 const SLICES = 1440; // a larger ring is drawn by so many samples
 const HANDOFFS = 1000;
@@ -106,13 +109,11 @@ function drawLoads(ring, sessions) {
   }));
 }
 
-// How many things are wrong with the ring.
-export const ringProblems = () => $("unserved").hidden ? 0 : 1;
-
 function drawUnserved(sessions) {
   const gone = [...sessions.values()].filter((session) => !session.alive && session.vnodes);
   const count = gone.reduce((sum, session) => sum + session.vnodes, 0);
   $("unserved").hidden = !count;
+  panel.problems = count ? 1 : 0;
   if (!count) return;
   const names = gone.slice(0, 3).map((session) => session.node).join(", ") + (gone.length > 3 ? ` and ${gone.length - 3} more` : "");
   const them = gone.length > 1 ? "their leases have expired" : "its lease has expired";
@@ -131,29 +132,29 @@ function drawHandoffs({ waiting, handoffs }) {
   $("handoffs").replaceChildren(...lines);
 }
 
-export const drawRing = paced(async () => {
-  const [ring, under] = await Promise.all([look("/mring/node?format=ranges"), look(`/mring/handoff?count=${HANDOFFS}`)]);
-  const problem = [ring, under].find(({ code }) => code !== 200 && code !== 412);
-  if (problem) { outdated("ring-empty", problem); return; }
-  const isThere = ring.code === 200 && under.code === 200 && ring.body.nodes.length + under.body.nodes.length > 0;
+// A ring without a size is not in use.
+async function readRing() {
+  const answer = await look("/mring/node?format=ranges");
+  return answer.code === 412 ? {} : { ring: accepted(answer), under: await read(`/mring/handoff?count=${HANDOFFS}`) };
+}
+
+function draw(data) {
+  const { ring, under } = data ?? {};
+  panel.root.hidden = !ring;
+  const isThere = ring && ring.nodes.length + under.nodes.length > 0;
+  const sessions = new Map(under?.nodes.map((node) => [node.node, node]));
   $("ring-body").hidden = !isThere;
-  if (!isThere) {
-    $("unserved").hidden = true;
-    $("handoffs").replaceChildren();
-    write("ring-note", "");
-    empty("ring-empty", ring.code === 200 ? "The ring has no nodes yet: uring ring add NAME" : "The ring is not in use. It divides work among your processes: uring ring size 64");
-    return;
-  }
-  empty("ring-empty", "");
-  const sessions = new Map(under.body.nodes.map((node) => [node.node, node]));
-  const gone = new Set(under.body.nodes.filter((node) => !node.alive).map((node) => node.node));
-  drawArcs(ring.body, under.body.handoffs, gone);
-  drawLoads(ring.body, sessions);
+  empty("ring-empty", isThere ? "" : "The ring has no nodes yet: uring ring add NAME");
   drawUnserved(sessions);
-  drawHandoffs(under.body);
-  const replicas = ring.body.replicas > 1 ? `, ${ring.body.replicas} replicas` : "";
-  write("ring-note", `${ring.body.strategy}${replicas}`);
-}, 500);
+  if (!ring) return;
+  drawHandoffs(under);
+  write("ring-note", `${ring.strategy}${ring.replicas > 1 ? `, ${ring.replicas} replicas` : ""}`);
+  if (!isThere) return;
+  drawArcs(ring, under.handoffs, new Set(under.nodes.filter((node) => !node.alive).map((node) => node.node)));
+  drawLoads(ring, sessions);
+}
+
+const panel = new Panel("ring-card", 5000, readRing, draw);
 
 function count(relocations) {
   const targets = Object.values(relocations).flatMap(({ destinations }) => Object.values(destinations));
@@ -175,5 +176,5 @@ export function ringChanged(event) {
   const [kind, about] = Object.entries(event)[0];
   $("ring-log").hidden = false;
   log("moves", NEWS[kind]?.(about) ?? `${kind} ${shown(about)}`);
-  drawRing();
+  panel.hurry();
 }

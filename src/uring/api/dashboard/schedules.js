@@ -1,45 +1,62 @@
 // Schedules: their last and next runs, and those that are overdue or have failed.
 
-import { $, duration, element, icon, look, moment, paced } from "./page.js";
+import { byName, counted, duration, figure, moment, shortened, whole } from "./formats.js";
+import { $, button, clipped, element, empty, having, icon, update, write } from "./page.js";
+import { Panel } from "./panels.js";
+import { read } from "./requests.js";
 
-const SHOWN_MAX = 50;
-const NOTICES_MAX = 5;
-let problems = 0;
+const FEW = 5;
+const SHOWN_MAX = 200;
+const ERROR_CHARACTERS = 200;
+let showsAll = false;
 
-// How many things are wrong with the schedules.
-export const scheduleProblems = () => problems;
+const ago = (time) => Date.now() / 1000 - time;
+const took = (seconds) => seconds < 1 ? `${whole(1000 * seconds)} ms` : seconds < 10 ? `${figure(seconds)} s` : duration(seconds);
 
-const at = (time) => moment(Date.now() / 1000 - time);
-
-function* wrong({ name, overdue, running, processes, last, paused }) {
-  if (overdue) {
-    const reason = running ? "the previous run has not ended"
-      : processes ? "its processes do not start it" : "no process runs it";
-    yield `${name} is overdue by ${duration(overdue)}: ${reason}.`;
-  }
-  if (last?.error && !paused) yield `The last run of ${name} has failed in ${last.process}: ${last.error}`;
+function problemsOf({ overdue, running, processes, last, paused }) {
+  const reason = running ? "the previous run has not ended" : processes ? "its processes do not start it" : "no process runs it";
+  return [
+    overdue && `Overdue by ${duration(overdue)}: ${reason}.`,
+    last?.error && !paused && `The last run has failed in ${shortened(last.process)}: ${shortened(last.error, ERROR_CHARACTERS)}`,
+  ].filter(Boolean);
 }
 
-function row(each) {
-  const when = each.cron ? `${each.cron} (${each.zone})` : `every ${each.every} s`;
-  const last = each.last ? `${at(each.last.started)}, ${each.last.error ? "failed" : `${each.last.duration} s`}` : "";
-  const cells = [each.name, when, last, each.paused ? "paused" : at(each.next), each.running?.process ?? ""];
-  return element("tr", null, ...cells.map((text) => element("td", null, text)), element("td", "number", `${each.processes}`));
+function stateOf(schedule) {
+  if (schedule.running) return element("span", "tag busy", `running for ${duration(ago(schedule.running.started))}`);
+  if (schedule.paused) return element("span", "tag", "paused");
+  if (schedule.overdue) return element("span", "tag warn", "overdue");
+  const next = element("span", "muted number", ago(schedule.next) > -1 ? "due now" : `next in ${duration(-ago(schedule.next))}`);
+  return having(next, { title: moment(ago(schedule.next)) });
 }
 
-function table(schedules) {
-  const heads = ["Name", "When", "Last run", "Next run", "Running in"].map((name) => element("th", null, name));
-  const head = element("tr", null, ...heads, element("th", "number", "Processes"));
-  return element("div", "scroll", element("table", null, element("thead", null, head), element("tbody", null, ...schedules.map(row))));
+function lastRun({ running, last }) {
+  if (running) return `in ${running.process}${running.attempt > 1 ? `, attempt ${running.attempt}` : ""}`;
+  if (!last) return "has not run yet";
+  return `last run ${moment(ago(last.started))}${last.duration === null ? "" : `, took ${took(last.duration)}`}`;
 }
 
-export const drawSchedules = paced(async () => {
-  const { code, body } = await look("/schedules");
-  if (code !== 200) return; // the token has prefixes, or the node is not up to date
-  const lines = body.flatMap((each) => [...wrong(each)]);
-  problems = lines.length;
-  const notices = lines.slice(0, NOTICES_MAX).map((line) => element("p", "notice", icon("warn"), element("span", null, line)));
-  const more = body.length > SHOWN_MAX ? [element("p", "muted", `"uring schedules" lists all ${body.length}.`)] : [];
-  $("schedule-list").replaceChildren(...notices, table(body.slice(0, SHOWN_MAX)), ...more);
-  $("schedules").hidden = !body.length;
-}, 1000);
+function row(schedule) {
+  const problems = problemsOf(schedule);
+  const when = schedule.cron ? `${schedule.cron} ${schedule.zone}` : `every ${schedule.every % 60 ? `${schedule.every} s` : `${schedule.every / 60} min`}`;
+  const made = element("li", null,
+    problems.length ? icon("warn", "warn") : icon(schedule.paused ? "pause" : "clock"),
+    element("div", "title", clipped("strong", schedule.name), stateOf(schedule)),
+    clipped("muted", `${when} · ${counted(schedule.processes, "process", "processes")}`),
+    clipped("muted", lastRun(schedule)),
+    ...problems.map((text) => element("p", "warn", text)));
+  return having(made, { "data-key": schedule.name });
+}
+
+function draw(data) {
+  const isFine = (schedule) => !problemsOf(schedule).length;
+  const schedules = (data ?? []).toSorted((one, other) => isFine(one) - isFine(other) || byName(one.name, other.name));
+  panel.problems = schedules.flatMap(problemsOf).length;
+  panel.root.hidden = data ? !data.length : !panel.error;
+  write("schedule-count", schedules.length ? whole(schedules.length) : "");
+  update($("schedule-list"), ...schedules.slice(0, showsAll ? SHOWN_MAX : FEW).map(row));
+  empty("schedules-note", !data ? panel.absence : showsAll && data.length > SHOWN_MAX ? "There are more. The command uring schedules lists all." : "");
+  const toggle = () => { showsAll = !showsAll; panel.redraw(); };
+  update($("schedules-more"), schedules.length > FEW && button("link", toggle, showsAll ? "Show fewer" : `Show all ${whole(schedules.length)}`));
+}
+
+const panel = new Panel("schedules", 2000, () => read("/schedules"), draw);

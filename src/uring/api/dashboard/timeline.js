@@ -1,7 +1,8 @@
 // Who led, who was not heard of, what failed: drawn from what the node remembers, so that it is
 // there when the page is opened afterwards.
 
-import { $, element, icon, line, moment } from "./page.js";
+import { moment } from "./formats.js";
+import { $, element, icon, line } from "./page.js";
 
 const SLOTS = 400; // a lane is drawn in so many steps, however much has happened
 const LINES = 60;
@@ -11,9 +12,7 @@ const SIGNS = { silent: ["away", "muted"], fault: ["warn", "warn"], stalled: ["w
 
 function signOf(event) {
   const [name, kind] = event.kind === "leader" ? event.leader ? ["leader", "good"] : ["bad", "bad"] : SIGNS[event.kind] ?? ["follower", "muted"];
-  const made = icon(name);
-  made.classList.add(kind);
-  return made;
+  return icon(name, kind);
 }
 
 // Each of these goes from an event to how things were before it.

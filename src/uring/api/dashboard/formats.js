@@ -1,0 +1,55 @@
+// Numbers, times, names and values, as people read them.
+
+const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+const TIME = new Intl.DateTimeFormat([], { timeStyle: "medium", hourCycle: "h23" });
+const DAY = new Intl.DateTimeFormat([], { day: "numeric", month: "short" });
+
+export const whole = (value) => Math.round(value).toLocaleString("en");
+export const figure = (value) => value && value < 0.001 ? value.toExponential(0) : COMPACT.format(value);
+export const counted = (number, noun, plural = `${noun}s`) => `${whole(number)} ${number === 1 ? noun : plural}`;
+export const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
+// "worker-2" comes before "worker-10".
+export const byName = new Intl.Collator("en", { numeric: true }).compare;
+
+export const shortened = (text, length = 60) => text.length > length ? `${text.slice(0, length - 1)}…` : text;
+
+export function listed(names, most = 3) {
+  const more = names.length > most ? ` and ${whole(names.length - most)} more` : "";
+  return names.slice(0, most).map((name) => shortened(name)).join(", ") + more;
+}
+
+export function bytes(value) {
+  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
+  let unit = 0;
+  while (value >= 1024 && unit < units.length - 1) { value /= 1024; unit += 1; }
+  return `${value.toFixed(value < 10 && unit ? 1 : 0)} ${units[unit]}`;
+}
+
+export function duration(seconds) {
+  const units = [[86400, "d"], [3600, "h"], [60, "min"]];
+  const [length, name] = units.find(([each]) => seconds >= 1.5 * each) ?? [1, "s"];
+  return `${Math.max(0, Math.round(seconds / length))} ${name}`;
+}
+
+// For how long a lock or a lease is held.  With etcd as the engine, this is not known.
+export const age = ({ seconds, exact }) => exact ? duration(seconds) : seconds ? `> ${duration(seconds)}` : "";
+
+// When that was, on the clock of this machine; with the day where that is not today.
+export function moment(secondsAgo) {
+  const at = new Date(Date.now() - 1000 * secondsAgo);
+  if (Number.isNaN(at.getTime())) return "-";
+  return at.toDateString() === new Date().toDateString() ? TIME.format(at) : `${DAY.format(at)} ${TIME.format(at)}`;
+}
+
+export function shown(value) {
+  if (value === null || value === undefined) return "-";
+  if (typeof value.base64 === "string") return `${whole(Math.floor(value.base64.replace(/=+$/, "").length * 0.75))} bytes that are no text`;
+  return typeof value === "string" ? value : JSON.stringify(value);
+}
+
+// Keys that are not UTF-8 come as base64.
+export const keyText = (key) => typeof key === "string" ? key : `base64 ${key.base64}`;
+
+// "PreCandidate" as people write it.
+export const roleText = (role) => role.replace(/([a-z])([A-Z])/g, (_, one, other) => `${one}-${other.toLowerCase()}`);

@@ -1,0 +1,78 @@
+// The past of a set of partitions: the load of its workers over time, and the recent moves.
+
+import { duration, figure, listed, moment, whole } from "./formats.js";
+import { clipped, element, having, shape } from "./page.js";
+import { partitionsText } from "./partition_states.js";
+
+const COLORED_MAX = 10; // with more workers, only the one that is pointed at has its colour
+const SAMPLES_MAX = 60;
+const SPAN_SECONDS_MIN = 60;
+const WIDTH = 1000, HEIGHT = 100;
+const REASONS = {
+  start: "had no owner", join: "worker joined", leave: "worker left", crash: "worker crashed", restart: "worker returned",
+  balance: "balancing", drain: "drained", failure: "work failed", resize: "resized", pause: "paused", resume: "resumed",
+  trial: "trial of a suspect", retry: "retry",
+};
+
+// Nodes keep a history only of measured loads.  Otherwise, the page notes the numbers of partitions.
+export class CountHistory {
+  #samples = [];
+
+  add(set) {
+    const counts = new Map(set.workers.map(({ name, load }) => [name, load])), last = this.#samples.at(-1)?.counts;
+    if (last?.size === counts.size && [...counts].every(([name, count]) => last.get(name) === count)) return;
+    this.#samples = [...this.#samples, { time: set.now, counts }].slice(-SAMPLES_MAX);
+  }
+
+  // In the form of the history that a node sends.
+  get history() {
+    const names = new Set(this.#samples.flatMap(({ counts }) => [...counts.keys()]));
+    const workers = [...names].map((name) => [name, this.#samples.map(({ counts }) => counts.get(name) ?? null)]);
+    return { times: this.#samples.map(({ time }) => time), workers: Object.fromEntries(workers) };
+  }
+}
+
+// A round number that is at least value, and whose half is round, too.
+function ceiling(value) {
+  const unit = 10 ** Math.floor(Math.log10(value));
+  return unit * [1, 1.2, 1.6, 2, 3, 4, 5, 6, 8, 10].find((each) => each * unit >= value);
+}
+
+// A value holds until the next sample.
+function steps(values, lefts, top) {
+  return values.map((value, place) => {
+    if (value === null) return "";
+    const height = (HEIGHT * (1 - value / top)).toFixed(1);
+    return `${place && values[place - 1] !== null ? "V" : `M${lefts[place]} `}${height}H${lefts[place + 1]}`;
+  }).join("");
+}
+
+export function loadChart({ times, workers }, now, palette, pointed) {
+  const series = Object.entries(workers), span = Math.max(SPAN_SECONDS_MIN, now - times[0]);
+  const top = ceiling(1.05 * series.reduce((most, [, values]) => Math.max(most, ...values), 0) || 2);
+  const lefts = [...times.map((time) => Math.min(WIDTH, WIDTH * (1 - (now - time) / span)).toFixed(1)), WIDTH];
+  const isColored = ([name]) => pointed === null ? series.length <= COLORED_MAX : name === pointed;
+  const picture = shape("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", "aria-label": `One line for each worker, from 0 to ${figure(top)}` });
+  picture.append(
+    shape("path", { class: "grid", d: [0, HEIGHT / 2, HEIGHT].map((height) => `M0 ${height}H${WIDTH}`).join("") }),
+    shape("path", { class: "crowd", d: series.filter((each) => !isColored(each)).map(([, values]) => steps(values, lefts, top)).join("") }),
+    ...series.filter(isColored).map(([name, values]) => shape("path", { d: steps(values, lefts, top), style: `stroke:${palette.colorOf(name)}` }, name)));
+  const labels = (kind, ...texts) => element("div", kind, ...texts.map((text) => element("span", null, text)));
+  return element("div", "chart", labels("heights", figure(top), figure(top / 2), "0"), picture, labels("times", `${duration(span)} ago`, "now"));
+}
+
+function wayOf({ from, to }) {
+  if (from.length === 1 && to.length === 1 && from[0] === to[0]) return `back to ${listed(to)}`;
+  return [from.length && `from ${listed(from)}`, to.length && `to ${listed(to)}`].filter(Boolean).join(" ");
+}
+
+export function moveList({ moves, now }) {
+  if (!moves.length) return element("p", "empty", "Nothing has moved yet.");
+  const rows = moves.map((move) => {
+    const way = wayOf(move);
+    const what = having(element("span", "clip", move.count === 1 ? partitionsText(move.ranges) : `${whole(move.count)} partitions`), { title: partitionsText(move.ranges, move.count) });
+    const reason = element("span", ["crash", "failure"].includes(move.reason) ? "tag warn" : "tag", REASONS[move.reason] ?? move.reason);
+    return element("li", null, element("time", null, moment(now - move.at)), what, reason, way && clipped("muted way", way));
+  });
+  return having(element("ol", "moves", ...rows), { tabindex: 0, "aria-label": "Recent moves" });
+}

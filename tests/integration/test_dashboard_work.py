@@ -1,0 +1,83 @@
+"""The dashboard shows partitions, schedules and locks, and lets an operator steer them."""
+
+from twisted.internet.defer import Deferred
+
+from tests.integration.browsing import DESKTOP, EVIL, BrowserTestCase
+from tests.selection import slow
+
+FOCUSED = "document.activeElement.getAttribute('aria-label')"
+PIXELS = "document.querySelector('.map canvas').toDataURL()"
+
+
+@slow
+class WorkTests(BrowserTestCase):
+    async def test_partitions(self):
+        """A partition is paused with the keyboard, a worker is drained, and a wait is ended."""
+        address = (await self.formed(1)).servers[0].address
+        client, name = self.client(address), EVIL[:20]
+        page = await self.opened(address)
+
+        async def found():
+            return (await client.all_partitions())[0]
+
+        async with client.partitions("mail", 12, name=name, grace=600):
+            await self.until_in(page, ".set", "12 partitions", "All served", name, "pid")
+            bottom = "document.querySelector('.workers').getBoundingClientRect().bottom"
+            self.assertLess(await page.evaluate(bottom), DESKTOP[1])
+            self.assertEqual(await page.evaluate("document.images.length"), 0)
+            served = await page.evaluate(PIXELS)
+
+            await page.evaluate("document.querySelector('.map').focus()")
+            await self.press(page, "Home", "ArrowRight", "ArrowRight", "Tab", "Tab")
+            await page.press_enter()
+            await page.until_text("Pause partition 2 of mail?")
+            await self.press(page, "Tab")
+            await page.press_enter()
+            await page.until_text("Partition 2 is paused.", "11 of 12 served")
+            self.assertEqual((await found())["paused"], [[2, 2]])
+            self.assertNotEqual(await page.evaluate(PIXELS), served)
+            self.assertEqual(await page.evaluate(FOCUSED), "Resume partition 2")
+            await page.press_enter()
+            await page.until_text("All served")
+
+            await page.click("[aria-label^='Drain worker']")
+            await page.click("#confirm-yes")
+            await self.until_in(page, ".workers", "drain", "Undrain")
+            await page.click("[aria-label^='Undrain worker']")
+            await self.until_in(page, ".workers", "Drain")
+            await page.until_text("All served")
+        await page.until_text(f"they wait for {name} to start again")
+        await page.click("[aria-label^='End the wait']")
+        await page.click("#confirm-yes")
+        await page.until_text("no worker is running")
+        self.assertEqual((await found())["waits_for"], [])
+
+    async def test_locks_and_schedules(self):
+        """A lock is broken only after a confirmation.  Workers and schedules are no locks."""
+        address = (await self.formed(1)).servers[0].address
+        client = self.client(address)
+        first = await self.held(client.lock("jobs", 600, value="anna\u202e"))
+        second = client.lock("jobs", 600, value="berta")
+        self.addCleanup(second.release)
+        acquired = Deferred.fromCoroutine(second.acquire())
+
+        async def idle(run):
+            pass
+
+        schedule = client.schedule("nightly", cron="0 3 1 1 *")
+        running = Deferred.fromCoroutine(schedule.run(idle))
+        async with client.partitions("mail", 4):
+            page = await self.opened(address)
+            await self.until_in(page, "#schedules", "nightly", "0 3 1 1 *", "1 process", "next in")
+            await self.until_in(page, "#locks", "1 held", "anna\\u202e", "1 waiting: berta")
+            await self.until_in(page, "#leases", "All leases belong to workers, locks or schedules")
+        schedule.stop()
+        await running
+        await page.click("[aria-label^='Break jobs']")
+        await self.press(page, "Escape")
+        await page.until("!document.getElementById('confirm').open")
+        self.assertEqual((await client.lock_queue("jobs"))["holders"][0]["token"], first.token)
+        await page.press_enter()
+        await page.click("#confirm-yes")
+        await acquired
+        await page.until("!document.getElementById('locks').innerText.includes('anna')")
