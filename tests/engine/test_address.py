@@ -18,12 +18,7 @@ class AddressTests(SynchronousTestCase):
         found = parse("etcds://a:2379?ca=/x.pem&cert=c.pem&key=/c.key")
         certificate = os.path.abspath("c.pem"), "/c.key"
         self.assertEqual((found.ca, found.certificate), ("/x.pem", certificate))
-        for wrong in (
-            "etcd://a:1?ca=x",
-            "etcds://a:1?cert=x",
-            "etcds://a:1?x=y",
-            "etcds://a:1?ca=",
-        ):
+        for wrong in ("etcd://a:1?ca=x", "etcds://a:1?cert=x", "etcds://a:1?x=y"):
             self.assertRaises(ValueError, parse, wrong)
         for wrong in ("a:2379", "etcd://", "etcd://a", "etcd://a:1,", "http://a:2379"):
             self.assertRaises(ValueError, parse, wrong)

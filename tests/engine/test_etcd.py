@@ -26,9 +26,10 @@ from uring.errors import (
     UringError,
 )
 from uring.etcd_engine import engine as engines
+from uring.etcd_engine import leases
 from uring.etcd_engine.cluster import Cluster
 from uring.etcd_engine.grpc import methods
-from uring.etcd_engine.leases import Leases
+from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.reads import Reads
 from uring.etcd_engine.translation import Translation
 from uring.etcd_protocol import messages as m
@@ -92,10 +93,10 @@ class ScriptedTests(SynchronousTestCase):
         self.assertEqual(self.successResultOf(reading).revision, 9)
 
     def renew(self):
-        leases = Leases(self.cluster, None)
-        Deferred.fromCoroutine(leases.grant(Grant(5000, 7)))
+        own = leases.Leases(self.cluster, None)
+        Deferred.fromCoroutine(own.grant(Grant(5000, 7)))
         self.channel.answer(methods.GRANT, TTL=5)
-        return Deferred.fromCoroutine(leases.keep_alive(7))
+        return Deferred.fromCoroutine(own.keep_alive(7))
 
     def test_former_leader(self):
         """A renewal by a member that has lost the leadership does not count."""
@@ -260,6 +261,23 @@ class SharedEtcdTests(EtcdTestCase):
         await write(engine, Once("a", Put(b"ka", b"")))
         (found,) = await read(engine, GetLeases(0x7572 << 48, 10))
         self.assertEqual([it for it in found.items if it.lease.id >> 48 == 0x7572], [])
+
+    async def test_list_is_denied(self):
+        """If etcd does not list its leases for this user, they are found by their keys."""
+        engine = await self.start_engine()
+        call = engine.channel.call
+
+        def deny(method, request, **options):
+            if method is methods.LEASES:
+                raise Refusal("etcdserver: permission denied")
+            return call(method, request, **options)
+
+        self.patch(engine.channel, "call", deny)
+        self.patch(leases, "SCAN_KEYS", 1)
+        granted = await write(engine, Grant(60_000), Grant(60_000))
+        await write(engine, Put(b"ka", b""), *(Put(b"k%d" % it.id, b"", it.id) for it in granted))
+        (found,) = await read(engine, GetLeases(0, 10))
+        self.assertEqual({it.lease.id for it in found.items}, {it.id for it in granted})
 
     async def test_refusal_in_a_batch(self):
         """The refusal of one change does not concern those that were sent with it."""

@@ -84,8 +84,8 @@ def without_password(text: str) -> str:
 
 
 def _files(query: str) -> list[str | None]:
-    files = dict(parse_qsl(query, keep_blank_values=True))
-    if files.keys() - _FILES or not all(files.values()):
+    files = dict(parse_qsl(query))
+    if files.keys() - _FILES:
         raise ValueError(
             "after the question mark, write ca=FILE, cert=FILE, key=FILE or password-file=FILE, "
             "with & between them"

@@ -53,14 +53,16 @@ async def respond(
 ) -> Answer:
     """Return the answer of a route.  Raises UringError if etcd cannot be used at all."""
     request = _Request(given)
+    # Without a leader, this takes as long as the attempt to read the tokens.
+    asking = engine.runtime.start(engine.health.refresh()) if is_about_the_node(request) else None
     try:
         guard = await authenticate()
     except Unavailable:
-        if not is_about_the_node(request) or engine.access.required:
+        if asking is None or engine.access.required:
             raise
         guard = engine
-    if is_about_the_node(request):
-        await engine.health.refresh()
+    if asking is not None:
+        await asking.join()
     try:
         body = await _call(engine if request.path in PUBLIC else guard, request)
     except UringError as error:

@@ -15,7 +15,14 @@ from uring.client.runtime.twisted import TwistedRuntime
 from uring.engine.callbacks import Check, Done, call_back
 from uring.engine.interface import Position
 from uring.engine.metrics import Measures
-from uring.errors import InternalError, OutcomeUnknown, Overloaded, Unavailable, UringError
+from uring.errors import (
+    DiskFull,
+    InternalError,
+    OutcomeUnknown,
+    Overloaded,
+    Unavailable,
+    UringError,
+)
 from uring.etcd_engine import paging
 from uring.etcd_engine.address import EtcdAddress
 from uring.etcd_engine.batches import batches
@@ -213,6 +220,7 @@ class EtcdEngine(WithoutMembers):
     def _answer_for(self, problem: Exception) -> Refused | UringError:
         if isinstance(problem, Refusal):
             error = problem.to_error()
+            self.health.is_full |= isinstance(error, DiskFull)
             return Refused(error.code, str(error)) if error.status < 500 else error
         if isinstance(problem, UringError):
             return problem

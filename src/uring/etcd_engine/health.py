@@ -67,8 +67,13 @@ class Health:
 
     async def refresh(self) -> None:
         """Ask all members."""
-        for task in [self._runtime.start(self._ask_all(each)) for each in self.members.values()]:
-            await task.join()
+        tasks = [self._runtime.start(self._ask_all(each)) for each in self.members.values()]
+        try:
+            for task in tasks:
+                await task.join()
+        finally:
+            for task in tasks:
+                task.cancel()
 
     async def refresh_present(self) -> None:
         """Ask only the member that serves this process, and not for its metrics."""

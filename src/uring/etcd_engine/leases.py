@@ -19,10 +19,13 @@ from uring.etcd_engine.markers import is_marker_lease
 from uring.etcd_engine.reads import Reads
 from uring.etcd_protocol import messages as m
 from uring.keyspace.commands import GetLeases, Grant, Lease, LeaseHolder, LeaseHolders, Range
+from uring.keyspace.keys import after
 from uring.keyspace.limits import LEASE_KEYS_SHOWN
+from uring.keyspace.records import CLIENT, SYSTEM
 
 LEASES_READ_MAX = 127 // LEASE_KEYS_SHOWN
 """Leases in one answer.  Their keys are read in one transaction."""
+SCAN_KEYS = 2000
 KNOWN_MAX = 20_000
 RENEWALS_MAX = 4
 """How often a renewal is sent if the leader changes each time."""
@@ -104,8 +107,7 @@ class Leases:
 
     async def page(self, query: GetLeases, permit: Permit) -> LeaseHolders:
         await self._cluster.catch_up()
-        response = await self._cluster.channel.call(methods.LEASES, m.Empty())
-        ids = (each.ID for each in response.leases)
+        ids = await self._all_ids()
         following = sorted(each for each in ids if query.after < each and not is_marker_lease(each))
         wanted = following[: min(query.count, LEASES_READ_MAX)]
         reading = [Deferred.fromCoroutine(self._read(each)) for each in wanted]
@@ -126,6 +128,25 @@ class Leases:
             for lease, names in alive
         )
         return LeaseHolders(tuple(holders), wanted[-1] if len(wanted) < len(following) else 0)
+
+    async def _all_ids(self) -> set[int]:
+        try:
+            response = await self._cluster.channel.call(methods.LEASES, m.Empty())
+            return {each.ID for each in response.leases}
+        except Refusal as refusal:
+            if not refusal.says(errors.PERMISSION_DENIED):
+                raise
+        # New releases refuse the list if the user cannot read the keys of all leases.
+        ids = set()
+        for space in (CLIENT, SYSTEM):
+            start = space
+            while start:
+                page = await self._reads.range(
+                    Range(start, after(space), SCAN_KEYS, keys_only=True)
+                )
+                ids |= {item.lease for item in page.items}
+                start = page.items[-1].name + b"\0" if page.more else b""
+        return ids
 
     async def _read(self, lease: int) -> tuple[Lease, list[bytes]]:
         names, missing = self._cluster.names, (Lease(lease, 0, False), list[bytes]())

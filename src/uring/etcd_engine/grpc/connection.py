@@ -21,8 +21,9 @@ from uring.etcd_protocol.http2_frames import NUMBER, frame
 
 CHECK_SECONDS = 0.1
 """The interval in which deadlines are checked: a timer for each call would take too long."""
-BUSY_SECONDS = 0.5
-"""For this time after a part of a large message, no call is late: it may be waiting behind it."""
+BUSY_SECONDS, BUSY_SECONDS_MAX = 0.5, 30.0
+"""For the first time after a part of a large message, no call is late: it may be waiting behind it.
+This extends a deadline by at most the second one."""
 _FIRST_WINDOW = 65_535
 _LARGE_BYTES = h2.FRAME_BYTES // 2
 _PREFIX = struct.Struct(">BL")
@@ -229,8 +230,8 @@ class Connection:
         """Send what has waited, and give the connection up if the member does not answer."""
         self._timer, now = None, self._runtime.seconds()
         self._flush()
-        late = [each for each in self._calls.values() if each.deadline <= now]
-        if late and now >= self._busy_until:
+        due = now - BUSY_SECONDS_MAX if now < self._busy_until else now
+        if late := [each for each in self._calls.values() if each.deadline <= due]:
             self.retire()
             for call in late:
                 self._give_up(call, "no answer in time")
