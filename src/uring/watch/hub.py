@@ -36,8 +36,8 @@ SMALL_BATCH = 100
 TURN_BYTES = 512 << 10
 """The work for subscriptions that are behind after which the reactor handles other events.  It is
 measured as the size of the pieces that they get, and takes some milliseconds."""
-VISIT_BYTES, SEARCH_SHARE = 1000, 1 / 16
-"""The same measure for the turn of a subscription, and for a byte of names that is searched."""
+VISIT_BYTES, SEARCH_BYTES = 1000, 100
+"""The same measure for the turn of a subscription, and for a piece that is searched."""
 CACHE_SECONDS = 10.0
 """The time for which pieces of the history are kept after the last use."""
 
@@ -305,7 +305,7 @@ class Hub:
         """Skip the pieces without changes for a subscription, and send or read the next one."""
         self._pieces_used = self.clock.seconds()
         wanted, piece, searched = self._pieces.skip(subscription.next, subscription.watch.prefix)
-        self._work_done += searched * SEARCH_SHARE
+        self._work_done += searched * SEARCH_BYTES
         subscription.next = wanted
         if wanted == self.history.next:
             self._go_live(subscription)
@@ -317,6 +317,7 @@ class Hub:
                 self._read_piece(subscription, first)
                 return
             self._pieces.add(piece)
+            self._work_done += piece.size
         self._send_piece(subscription, piece)
         self._enqueue(subscription)
 
@@ -355,8 +356,8 @@ class Hub:
         self._enqueue(subscription)
 
     def _send_piece(self, subscription: Subscription, piece: Piece) -> None:
-        self._work_done += piece.size
         batch = piece.select(subscription.watch.prefix, subscription.next)
+        self._work_done += piece.size * len(batch) / len(piece.changes)
         subscription.next = max(subscription.next, piece.last + 1)
         if batch:
             self._send(subscription, batch, self.clock.seconds())

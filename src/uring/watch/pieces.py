@@ -8,7 +8,8 @@ without its prefix, and reads only the others again.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from itertools import count
 from operator import attrgetter
 
 from attrs import define, field
@@ -17,11 +18,11 @@ from uring.keyspace.changes import Change
 from uring.watch.history import notifications
 from uring.watch.subscription import Notification
 
-NAMES_BYTES = 8 << 20
+NAMES_BYTES = 16 << 20
 CHANGES_BYTES = 2 << 20
 """The memory for the names of all pieces, and for the changes of those that were used last."""
-OVERHEAD = 200
-"""The estimated memory of a piece or a change in addition to its data, in bytes."""
+OVERHEAD, NAME_OVERHEAD = 200, 48
+"""The estimated memory of a piece or a change, and of a name, in addition to its data, in bytes."""
 SELECTIONS_MAX = 4
 """The number of prefixes for which a piece keeps its notifications, with their encodings."""
 
@@ -34,23 +35,28 @@ class Piece:
 
     first: int
     last: int
-    names: bytes
-    """Their names, each after a line break."""
+    names: list[bytes]
+    """Their names in ascending order."""
+    names_size: int
     changes: Sequence[Change]
     """Empty if they must be read again."""
     size: int
+    _index: list[tuple[bytes, int]] = field(factory=list, init=False)
+    """The name and the place of each change, in ascending order; empty until it is needed."""
     _selections: dict[bytes, list[Notification]] = field(factory=dict, init=False)
 
     @classmethod
     def of(cls, changes: Sequence[Change]) -> Piece | None:
         if not changes:
             return None
-        names = b"\n".join([b"", *dict.fromkeys([each.name for each in changes])])
+        names = sorted(dict.fromkeys([each.name for each in changes]))
+        names_size = sum(map(len, names)) + NAME_OVERHEAD * len(names) + OVERHEAD
         size = sum([len(each.new) + len(each.old) for each in changes]) + OVERHEAD * len(changes)
-        return cls(changes[0].revision, changes[-1].revision, names, changes, size)
+        return cls(changes[0].revision, changes[-1].revision, names, names_size, changes, size)
 
     def may_have(self, prefix: bytes) -> bool:
-        return b"\n" + prefix in self.names
+        place = bisect_left(self.names, prefix)
+        return place < len(self.names) and self.names[place].startswith(prefix)
 
     def select(self, prefix: bytes, first: int) -> Sequence[Notification]:
         """Return the notifications about the keys with ``prefix``, from revision ``first`` on."""
@@ -58,19 +64,27 @@ class Piece:
         if found is None:
             if len(self._selections) >= SELECTIONS_MAX:
                 del self._selections[next(iter(self._selections))]
-            wanted = [each for each in self.changes if each.name.startswith(prefix)]
+            wanted = [self.changes[place] for place in sorted(self._places_of(prefix))]
             found = self._selections[prefix] = list(notifications(wanted))
         return found[bisect_left(found, first, key=_REVISION) :]
+
+    def _places_of(self, prefix: bytes) -> Iterator[int]:
+        if not self._index:
+            self._index = sorted(zip([each.name for each in self.changes], count()))
+        for place in range(bisect_left(self._index, (prefix,)), len(self._index)):
+            name, found = self._index[place]
+            if not name.startswith(prefix):
+                return
+            yield found
 
     def end_before(self, revision: int) -> None:
         if self.last >= revision:
             self.last = revision - 1
             self.changes = self.changes[: bisect_left(self.changes, revision, key=_REVISION)]
-            self._selections.clear()
+            self._selections, self._index = {}, []
 
     def drop_changes(self) -> None:
-        self.changes = ()
-        self._selections.clear()
+        self.changes, self._selections, self._index = (), {}, []
 
 
 @define(eq=False)
@@ -85,7 +99,7 @@ class PieceCache:
     def skip(self, revision: int, prefix: bytes) -> tuple[int, Piece | None, int]:
         """Skip the pieces from ``revision`` on that have no key with ``prefix``.
 
-        Return the next revision, its piece if that is known, and the number of searched bytes.
+        Return the next revision, its piece if that is known, and the number of searched pieces.
         """
         pieces, searched = self._pieces, 0
         for place in range(max(0, bisect_right(pieces, revision, key=_FIRST) - 1), len(pieces)):
@@ -93,7 +107,7 @@ class PieceCache:
             if piece.first > revision:
                 break
             if piece.last >= revision:
-                searched += _memory_of_names(piece)
+                searched += 1
                 if piece.may_have(prefix):
                     if piece in self._loaded:
                         self._loaded[piece] = self._loaded.pop(piece)
@@ -114,7 +128,7 @@ class PieceCache:
         if place < len(pieces):
             piece.end_before(pieces[place].first)
         pieces.insert(place, piece)
-        self._names_size += _memory_of_names(piece)
+        self._names_size += piece.names_size
         while self._loaded and self._changes_size + piece.size > CHANGES_BYTES:
             self._unload(next(iter(self._loaded)))
         self._loaded[piece] = None
@@ -122,7 +136,7 @@ class PieceCache:
 
     def _remove(self, place: int) -> None:
         piece = self._pieces.pop(place)
-        self._names_size -= _memory_of_names(piece)
+        self._names_size -= piece.names_size
         if piece in self._loaded:
             self._unload(piece)
 
@@ -130,7 +144,3 @@ class PieceCache:
         del self._loaded[piece]
         self._changes_size -= piece.size
         piece.drop_changes()
-
-
-def _memory_of_names(piece: Piece) -> int:
-    return len(piece.names) + OVERHEAD
