@@ -104,6 +104,8 @@ async def import_(
     elections and workers are left out.  With --include-running, they are stored if they do not
     exist, and block locks and partitions until their time to live is over.
 
+    A schedule that has run since the export keeps its state, so that no run is repeated.
+
     An import does not raise the revision: in another cluster, fencing tokens begin anew.
     """
     name = name_of(file)

@@ -15,7 +15,7 @@ from uring.client.rest import RestClient
 from uring.errors import BadRequest, Conflict, Forbidden, NotFound, UringError
 from uring.inputs.files import InputError
 from uring.keyspace.limits import TXN_OPERATIONS_MAX
-from uring.recipes import running_keys
+from uring.recipes import running_keys, schedule_views
 
 BATCH_BYTES_MAX = 256 * 1024
 """As JSON, a text can be six times as long, and the limit of a request is 2 MiB."""
@@ -74,6 +74,8 @@ class Import:
             if self._includes_running:
                 await self._send_group()
             self._count(self._includes_running and await self._store_running(record))
+        elif (progress := schedule_views.progress(record.key, record.value)) is not None:
+            self._count(await self._store_progress(record, progress))
         elif (used := await self._used_by_workers(record)) is not None:
             self._count(used.value == record.value)
         else:
@@ -102,6 +104,20 @@ class Import:
         lease = 0 if record.ttl is None else await self._client.grant(record.ttl)
         absent = [compare(key, "created", 0) for key in keys]
         return (await self._client.txn(absent, [put_op(record.key, record.value, lease)])).succeeded
+
+    async def _store_progress(self, record: Record, progress: tuple[int, ...]) -> bool:
+        """Store a key of a schedule unless that has come further; tell whether it was."""
+        self._sending, revision = [record], 0
+        while True:
+            unchanged = compare(record.key, "revision", revision)
+            put, get = put_op(record.key, record.value), get_op(record.key)
+            done = await self._client.txn([unchanged], [put], [get])
+            if done.succeeded:
+                return True
+            present = done.results[0]
+            if present and (schedule_views.progress(present.key, present.value) or ()) > progress:
+                return False
+            revision = present.revision if present else 0
 
     async def _send_group(self) -> None:
         records, self._group, self._size = list(self._group.values()), {}, 0
