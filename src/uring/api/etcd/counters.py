@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import time
 
-from uring.api.etcd.errors import Code, EtcdError
+from uring.api.etcd.errors import EtcdError
 from uring.api.etcd.headers import header
 from uring.engine.interface import Engine
 from uring.engine.requests import write
+from uring.etcd_protocol.codes import Code
 from uring.etcd_protocol.messages import RaiseRevisionRequest, Response
 from uring.keyspace.commands import RaiseCounters
 from uring.keyspace.counters import clock_revision

@@ -2,33 +2,16 @@
 
 from __future__ import annotations
 
-from enum import IntEnum
 from typing import ClassVar
 
 from twisted.logger import Logger
 
 from uring import errors
 from uring.errors import UringError
+from uring.etcd_protocol.codes import Code
 from uring.etcd_protocol.encoding import DecodingError, TooManyFields
 
 _log = Logger(namespace="uring.etcd")
-
-
-class Code(IntEnum):
-    """The status codes of gRPC that etcd uses."""
-
-    UNKNOWN = 2
-    INVALID_ARGUMENT = 3
-    NOT_FOUND = 5
-    PERMISSION_DENIED = 7
-    RESOURCE_EXHAUSTED = 8
-    FAILED_PRECONDITION = 9
-    OUT_OF_RANGE = 11
-    UNIMPLEMENTED = 12
-    INTERNAL = 13
-    UNAVAILABLE = 14
-    UNAUTHENTICATED = 16
-
 
 HTTP_STATUS = {
     Code.UNKNOWN: 500,

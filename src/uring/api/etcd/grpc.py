@@ -14,7 +14,7 @@ from twisted.python.failure import Failure
 
 from uring.api.etcd.auth import Login
 from uring.api.etcd.calls import open_stream, receive, respond
-from uring.api.etcd.errors import TOO_LARGE, TOO_MANY_REQUESTS, Code, EtcdError, translate
+from uring.api.etcd.errors import TOO_LARGE, TOO_MANY_REQUESTS, EtcdError, translate
 from uring.api.etcd.grpc_messages import (
     HEADERS,
     NOT_GRPC,
@@ -33,6 +33,7 @@ from uring.api.etcd.ranges import LargeRange
 from uring.api.etcd.streams import Receiver
 from uring.engine.interface import Engine
 from uring.errors import Conflict, NoLeader, UringError
+from uring.etcd_protocol.codes import Code
 from uring.etcd_protocol.encoding import Message, decode_request, encode
 from uring.etcd_protocol.messages import RangeRequest, RangeResponse, TxnResponse
 from uring.keyspace.commands import Range, RangeResult, Refused

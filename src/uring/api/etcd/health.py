@@ -7,11 +7,12 @@ from collections.abc import Mapping, Sequence
 import msgspec
 from attrs import define, field
 
-from uring.api.etcd.errors import Code, EtcdError
+from uring.api.etcd.errors import EtcdError
 from uring.api.etcd.streams import Stream
 from uring.api.schema.replies import Response
 from uring.engine.interface import Engine
 from uring.errors import UringError
+from uring.etcd_protocol.codes import Code
 from uring.etcd_protocol.messages import HealthCheckRequest, HealthCheckResponse
 
 TEXT = b"text/plain; charset=utf-8"

@@ -8,12 +8,13 @@ from typing import Any, TypeAlias
 from attrs import frozen
 
 from uring.api.etcd import auth, cluster, counters, health, kv, lease, locks, maintenance, ranges
-from uring.api.etcd.errors import Code, EtcdError
+from uring.api.etcd.errors import EtcdError
 from uring.api.etcd.snapshot import SnapshotStream
 from uring.api.etcd.streams import Receiver, Stream
 from uring.api.etcd.watch import WatchStream
 from uring.engine.interface import Engine
 from uring.etcd_protocol import messages as m
+from uring.etcd_protocol.codes import Code
 from uring.etcd_protocol.encoding import Message
 
 Call: TypeAlias = Callable[[Engine, Any], Awaitable[Message | ranges.LargeRange]]

@@ -15,13 +15,14 @@ from attrs import define
 from msgspec.structs import replace
 from twisted.internet.defer import CancelledError, DeferredLock
 
-from uring.api.etcd.errors import Code, EtcdError
+from uring.api.etcd.errors import EtcdError
 from uring.api.etcd.headers import header
 from uring.api.etcd.kv import check_size, range_response, to_kvs, to_range
 from uring.auth.permissions import ADMIN
 from uring.engine.interface import Engine
 from uring.engine.requests import read
 from uring.errors import Compacted
+from uring.etcd_protocol.codes import Code
 from uring.etcd_protocol.messages import RangeRequest, RangeResponse
 from uring.keyspace.commands import Range, RangeResult
 from uring.keyspace.records import SYSTEM

@@ -8,13 +8,14 @@ from typing import Any
 
 from attrs import define, field
 
-from uring.api.etcd.errors import Code, EtcdError, translate
+from uring.api.etcd.errors import EtcdError, translate
 from uring.api.etcd.headers import header
 from uring.api.etcd.kv import bounds
 from uring.api.etcd.streams import Stream
 from uring.api.etcd.watch_events import Responses, Selection, encode_id, encode_responses
 from uring.engine.interface import Engine
 from uring.errors import Forbidden, Unavailable, UringError
+from uring.etcd_protocol.codes import Code
 from uring.etcd_protocol.messages import (
     WatchCreateRequest,
     WatchRequest,
