@@ -7,7 +7,7 @@ import tempfile
 from importlib import import_module
 from pathlib import Path
 
-CHECKS = ("benchmark", "copying", "etcdctl", "patroni", "suites")
+CHECKS = ("copying", "etcdctl", "kubernetes", "patroni", "suites")
 
 
 def main() -> int:

@@ -1,0 +1,213 @@
+// Loads with etcd's own client.  Each one prints its figures as a JSON object.
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"log"
+	"math/rand"
+	"os"
+	"sort"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gorilla/websocket"
+	"go.etcd.io/etcd/clientv3"
+)
+
+var (
+	endpoints   = flag.String("endpoints", "127.0.0.1:2379", "addresses of etcd's API")
+	sockets     = flag.String("websockets", "", "addresses of uring's own API, for the watchers")
+	callers     = flag.Int("callers", 64, "callers or watchers")
+	connections = flag.Int("connections", 8, "")
+	keys        = flag.Int("keys", 100000, "")
+	size        = flag.Int("size", 256, "bytes of a value")
+	prefix      = flag.String("prefix", "00256-", "")
+	revision    = flag.Int64("revision", 0, "where watches resume")
+	duration    = flag.Duration("duration", 4*time.Second, "")
+	ctx         = context.Background()
+)
+
+type figures map[string]float64
+
+func must[T any](result T, err error) T {
+	if err != nil {
+		log.Fatal(err)
+	}
+	return result
+}
+
+// connect returns clients, each of which uses one of the nodes.
+func connect(count int) []*clientv3.Client {
+	addresses := strings.Split(*endpoints, ",")
+	clients := make([]*clientv3.Client, count)
+	for i := range clients {
+		config := clientv3.Config{Endpoints: []string{addresses[i%len(addresses)]}}
+		clients[i] = must(clientv3.New(config))
+	}
+	return clients
+}
+
+func key(number int) string { return fmt.Sprintf("%s%010d", *prefix, number) }
+
+func inParallel(count int, work func(int)) {
+	var group sync.WaitGroup
+	for i := 0; i < count; i++ {
+		group.Add(1)
+		go func(i int) {
+			defer group.Done()
+			work(i)
+		}(i)
+	}
+	group.Wait()
+}
+
+// repeat lets callers make calls for the duration.  Each call counts as `weight` requests.
+func repeat(count int, weight int, call func(int)) figures {
+	times := make([][]time.Duration, count)
+	end := time.Now().Add(*duration)
+	inParallel(count, func(i int) {
+		for began := time.Now(); began.Before(end); began = time.Now() {
+			call(i)
+			times[i] = append(times[i], time.Since(began))
+		}
+	})
+	var all []time.Duration
+	for _, each := range times {
+		all = append(all, each...)
+	}
+	sort.Slice(all, func(a, b int) bool { return all[a] < all[b] })
+	ms := func(share float64) float64 { return all[int(share*float64(len(all)))].Seconds() * 1000 }
+	sent := float64(len(all) * weight)
+	return figures{"sent": sent, "rate": sent / duration.Seconds(), "p50_ms": ms(0.5), "p99_ms": ms(0.99)}
+}
+
+func put() figures {
+	clients, value := connect(*connections), strings.Repeat("v", *size)
+	return repeat(*callers, 1, func(i int) {
+		must(clients[i%len(clients)].Put(ctx, key(rand.Intn(*keys)), value))
+	})
+}
+
+func get() figures {
+	clients := connect(*connections)
+	return repeat(*callers, 1, func(i int) {
+		if len(must(clients[i%len(clients)].Get(ctx, key(rand.Intn(*keys)))).Kvs) != 1 {
+			log.Fatal("a key is missing")
+		}
+	})
+}
+
+// watch puts one key after the other, each when all watchers have got the one before.
+func watch() figures {
+	var missing sync.WaitGroup
+	if *sockets == "" {
+		watchByGrpc(&missing)
+	} else {
+		watchByWebSocket(&missing)
+	}
+	client, value := connect(1)[0], strings.Repeat("v", *size)
+	return repeat(1, *callers, func(int) {
+		missing.Add(*callers)
+		must(client.Put(ctx, key(0), value))
+		missing.Wait()
+	})
+}
+
+func watchByGrpc(missing *sync.WaitGroup) {
+	clients := connect(*connections)
+	inParallel(*callers, func(i int) {
+		options := []clientv3.OpOption{clientv3.WithPrefix(), clientv3.WithCreatedNotify()}
+		responses := clients[i%len(clients)].Watch(ctx, *prefix, options...)
+		<-responses
+		go func() {
+			for response := range responses {
+				missing.Add(-len(response.Events))
+			}
+			log.Fatal("a watch has ended")
+		}()
+	})
+}
+
+// watchByWebSocket counts the messages without decoding them: Go's decoder of JSON takes longer
+// than the nodes.
+func watchByWebSocket(missing *sync.WaitGroup) {
+	addresses, dialer := strings.Split(*sockets, ","), websocket.Dialer{Subprotocols: []string{"uring.2"}}
+	inParallel(*connections, func(i int) {
+		socket, _, err := dialer.Dial("ws://"+addresses[i%len(addresses)]+"/uring", nil)
+		must(0, err)
+		receive := func(start string) {
+			_, message, err := socket.ReadMessage()
+			if err != nil || !bytes.HasPrefix(message, []byte(start)) {
+				log.Fatal("unexpected message: ", string(message), err)
+			}
+		}
+		for rid := i; rid < *callers; rid += *connections {
+			arguments := map[string]any{"rid": rid + 1, "channel": "kv", "prefix": *prefix}
+			must(0, socket.WriteJSON(map[string]any{"Watch": arguments}))
+			receive(`{"Subscribed"`)
+		}
+		go func() {
+			for {
+				receive(`{"Msg"`)
+				missing.Done()
+			}
+		}()
+	})
+}
+
+// fill stores all keys, 100 in each transaction, and reports the revision before them.
+func fill() figures {
+	client, value := connect(1)[0], strings.Repeat("v", *size)
+	before := must(client.Get(ctx, *prefix)).Header.Revision
+	for first := 0; first < *keys; first += 100 {
+		var puts []clientv3.Op
+		for number := first; number < first+100 && number < *keys; number++ {
+			puts = append(puts, clientv3.OpPut(key(number), value))
+		}
+		must(client.Txn(ctx).Then(puts...).Commit())
+	}
+	return figures{"revision": float64(before)}
+}
+
+// resume lets each watcher wait for the first change of its own key.
+func resume() figures {
+	clients := connect(*connections)
+	inParallel(*callers, func(i int) {
+		response := <-clients[i%len(clients)].Watch(ctx, key(i), clientv3.WithRev(*revision))
+		if len(response.Events) == 0 {
+			log.Fatal("a watch has no event: ", response.Err())
+		}
+	})
+	return figures{}
+}
+
+// pages reads all keys at one revision, 500 at a time, as Kubernetes does.
+func pages() figures {
+	client, start, at, count := connect(1)[0], *prefix, int64(0), 0
+	for more := true; more; {
+		end := clientv3.WithRange(clientv3.GetPrefixRangeEnd(*prefix))
+		page := must(client.Get(ctx, start, end, clientv3.WithLimit(500), clientv3.WithRev(at)))
+		if page.Count != int64(*keys-count) {
+			log.Fatal("a page has the count ", page.Count)
+		}
+		if at == 0 {
+			at = page.Header.Revision
+		}
+		count += len(page.Kvs)
+		start, more = string(page.Kvs[len(page.Kvs)-1].Key)+"\x00", page.More
+	}
+	return figures{}
+}
+
+func main() {
+	flag.Parse()
+	loads := map[string]func() figures{
+		"put": put, "get": get, "watch": watch, "fill": fill, "resume": resume, "pages": pages,
+	}
+	must(0, json.NewEncoder(os.Stdout).Encode(loads[flag.Arg(0)]()))
+}
