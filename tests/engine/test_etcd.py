@@ -43,6 +43,7 @@ from uring.keyspace.commands import (
     Put,
     Range,
     Revoke,
+    Txn,
 )
 from uring.watch import Watch
 
@@ -278,6 +279,25 @@ class SharedEtcdTests(EtcdTestCase):
         await write(engine, Put(b"ka", b""), *(Put(b"k%d" % it.id, b"", it.id) for it in granted))
         (found,) = await read(engine, GetLeases(0, 10))
         self.assertEqual({it.lease.id for it in found.items}, {it.id for it in granted})
+
+    async def test_grant_is_overtaken(self):
+        """A transaction that is sent together with the grant of its lease can arrive first."""
+        engine = await self.start_engine()
+        call, refused = engine.channel.call, Deferred()
+
+        async def delay_grant(method, request, **options):
+            if method is methods.GRANT:
+                await refused
+            try:
+                return await call(method, request, **options)
+            except Refusal:
+                refused.callback(None)
+                raise
+
+        self.patch(engine.channel, "call", delay_grant)
+        lease = 2**52 + 77
+        _, result = await write(engine, Grant(5000, lease), Txn((), (Put(b"ka", b"", lease),)))
+        self.assertTrue(refused.called and result.succeeded)
 
     async def test_refusal_in_a_batch(self):
         """The refusal of one change does not concern those that were sent with it."""

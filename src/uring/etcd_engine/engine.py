@@ -16,6 +16,7 @@ from uring.engine.callbacks import Check, Done, call_back
 from uring.engine.interface import Position
 from uring.engine.metrics import Measures
 from uring.errors import (
+    Conflict,
     DiskFull,
     InternalError,
     OutcomeUnknown,
@@ -164,6 +165,9 @@ class EtcdEngine(WithoutMembers):
             if self.runtime.seconds() > deadline:
                 problem = Unavailable("earlier writes of the same keys took too long; try again")
                 return [problem] * len(commands)
+            match commands:
+                case [Grant() as grant, Txn() as txn] if grant.id:
+                    return await self._apply_with_grant(grant, txn, permit.of((txn,)))
             results: list[Any] = []
             for batch in batches(commands):
                 results += await self._apply_batch(batch, permit, results)
@@ -226,6 +230,19 @@ class EtcdEngine(WithoutMembers):
             return problem
         self.runtime.log_error("a request to etcd has failed", problem)
         return InternalError("the request failed unexpectedly, and the reason was logged")
+
+    async def _apply_with_grant(self, grant: Grant, txn: Txn, permit: Permit) -> list[Any]:
+        """Send the two commands of a lock at once, so that etcd can commit them together.
+
+        If the transaction overtakes the grant, it is refused without effect, and sent again.
+        """
+        granting = Deferred.fromCoroutine(self._try(self._leases.grant(grant)))
+        result = await self._try(self._apply(txn, permit))
+        granted = await granting
+        if isinstance(result, Refused) and result.code == Conflict.code:
+            is_down = isinstance(granted, Unavailable)
+            result = granted if is_down else await self._try(self._apply(txn, permit))
+        return [granted, result]
 
     async def _apply_batch(
         self, batch: Sequence[Command], permit: Permit, earlier: Sequence[Any]
