@@ -66,7 +66,7 @@ def faults(site, given):
             if number == signal.SIGKILL:
                 killed[victim.pid] = time.time()
             victim.send_signal(number)
-        if count % max(1, rounds // 10) == 0:
+        if count % 10 == 0:
             leader_kills.append(time.time())
             site.kill_leader()
         time.sleep(0.2)
@@ -84,10 +84,10 @@ def check_schedule(site, killed, leader_kills):
     repeats = [(a, b) for a, b in pairwise(began) if a[3] == b[3]]
 
     def has_leader(time):
-        """Exempt an election, and the runs that are made up for after it."""
-        return not any(-1 < time - each < 5 for each in leader_kills)
+        """No run can start during an election of the nodes."""
+        return not any(-1 < time - each < 3 for each in leader_kills)
 
-    delays = [b[2] - killed[a[1]] for a, b in repeats if a[1] in killed and has_leader(a[2])]
+    delays = [b[2] - killed[a[1]] for a, b in repeats if a[1] in killed and has_leader(killed[a[1]])]
     print(f"{len(once)} due times; without the protection, {len(unprotected)} effects")
     print(f"{len(repeats)} repeated runs; {len(delays)} of them, while the nodes had a leader,")
     print(f"began {spread(delays)} after SIGKILL")
@@ -122,7 +122,7 @@ def locks(site, given):
         victim = holders.pop(random.randrange(len(holders)))
         victim.send_signal(random.choice([signal.SIGKILL, signal.SIGTERM]))
         holders.append(site.worker("holder"))
-        if count % max(1, given.kills // 10) == 0:
+        if count % 20 == 0:
             site.kill_leader()
     turns = {it[3]: it for it in site.events("holder", "limit", "reader", "writer")}.values()
     steps = [(float(it[at]), step, it[0]) for it in turns for at, step in ((4, 1), (5, -1))]
@@ -217,7 +217,7 @@ def main():
     runs = {each.__name__: each for each in (faults, locks, restore, many, many_asyncio, election)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("runs", nargs="*", default=list(runs), help=", ".join(runs))
-    parser.add_argument("--kills", type=int, default=200, help="the number of signals")
+    parser.add_argument("--kills", type=int, default=200, help="signals, at least 20")
     parser.add_argument(
         "--beside",
         metavar="PYTHON",
