@@ -87,7 +87,9 @@ def check_schedule(site, killed, leader_kills):
         """No run can start during an election of the nodes."""
         return not any(-1 < time - each < 3 for each in leader_kills)
 
-    delays = [b[2] - killed[a[1]] for a, b in repeats if a[1] in killed and has_leader(killed[a[1]])]
+    delays = [
+        b[2] - killed[a[1]] for a, b in repeats if a[1] in killed and has_leader(killed[a[1]])
+    ]
     print(f"{len(once)} due times; without the protection, {len(unprotected)} effects")
     print(f"{len(repeats)} repeated runs; {len(delays)} of them, while the nodes had a leader,")
     print(f"began {spread(delays)} after SIGKILL")
