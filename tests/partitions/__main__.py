@@ -39,7 +39,7 @@ SCENARIOS = {
     "join": Scenario(restarts.OPTIONS, lambda it, asked: restarts.join(it, asked.joins)),
     "scale": Scenario(scale.OPTIONS, lambda it, asked: scale.measure(it, asked.joins)),
     "faults": Scenario(
-        faults.OPTIONS, lambda it, asked: faults.run(it, asked.minutes, asked.seed, asked.rate)
+        faults.OPTIONS, lambda it, asked: faults.run(it, asked.faults, asked.seed, asked.rate)
     ),
 }
 
@@ -50,8 +50,8 @@ def main(arguments: list[str]) -> None:
     parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help=", ".join(SCENARIOS))
     parser.add_argument("--kills", type=int, default=200, help="in the scenario takeover")
     parser.add_argument("--joins", type=int, default=10, help="in expiry, join and scale")
-    parser.add_argument("--minutes", type=float, default=5.0, help="in the scenario faults")
-    parser.add_argument("--rate", type=float, default=5.0, help="faults per second")
+    parser.add_argument("--faults", type=int, default=2000, help="in the scenario faults")
+    parser.add_argument("--rate", type=float, default=8.0, help="faults per second")
     parser.add_argument("--seed", type=int, default=random.randrange(2**31))
     parser.add_argument("--client", choices=KINDS, default="", help="default: all three, mixed")
     asked = parser.parse_args(arguments)

@@ -24,12 +24,15 @@ from tests.partitions.journal import JournalWriter, now
 from tests.partitions.store import Store
 from uring.client import Client, LockLost, Partition, blocking, sync
 from uring.client import asyncio as for_asyncio
+from uring.client.partitions import loads, reports
 from uring.errors import UringError
 
 JOB_SECONDS, PAUSE_SECONDS = 0.005, 0.25
 """The time that a job takes, and that between two jobs on one partition."""
 FOR_EVER_SECONDS = 86_400
 BLOCKED_SECONDS, SET_BACK_SECONDS = (0.2, 3.0), (0.5, 20.0)
+SHIFT_SECONDS = 20
+"""The time after which other partitions are the heavy ones."""
 
 
 @define(frozen=True)
@@ -46,6 +49,9 @@ class Options:
     does_jobs: bool = False
     kind: str = ""
     """The class of the client, one of KINDS; by default, it depends on the name."""
+    balance: str = "count"
+    sample_seconds: float = loads.SAMPLE_SECONDS
+    """The time between two samples of the load; three of them make a report."""
 
 
 @define
@@ -75,6 +81,8 @@ class Work:
             if part.is_held:  # it was held at ``end``, even if this process was paused here
                 self._journal.write(part.number, part.token, begin, end)
             store.add(part.number, part.token)
+            rank = 1 + (part.number * 7 + int(end // SHIFT_SECONDS) * 13) % part.count
+            part.add_load(rank**-0.6)
             await self._sleep(PAUSE_SECONDS)
 
 
@@ -101,7 +109,9 @@ class Faults:
 
 def _partitions(client: Any, options: Options, member: int) -> Any:
     name = f"{options.name}-{member}" if options.is_named else None
-    return client.partitions("jobs", options.count, ttl=options.ttl, name=name)
+    return client.partitions(
+        "jobs", options.count, ttl=options.ttl, name=name, balance=options.balance
+    )
 
 
 def _journal(options: Options, member: int) -> JournalWriter:
@@ -193,6 +203,7 @@ def main(options: Options) -> None:
     """Work until SIGTERM."""
     kind = options.kind or list(KINDS)[zlib.crc32(options.name.encode()) % len(KINDS)]
     logging.basicConfig(level=logging.ERROR)  # warnings about lost leases are expected
+    loads.SAMPLE_SECONDS = reports.SAMPLE_SECONDS = options.sample_seconds
     KINDS[kind](options)
 
 

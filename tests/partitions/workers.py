@@ -87,12 +87,14 @@ class Workers:
     async def sleep(self, seconds: float) -> None:
         await deferLater(self.reactor, seconds)
 
-    async def until(self, condition: Callable[[], bool], what: str) -> None:
-        """Raises NotSettled after a minute."""
-        deadline = now() + PATIENCE_SECONDS
+    async def until(
+        self, condition: Callable[[], bool], what: str, seconds: float = PATIENCE_SECONDS
+    ) -> None:
+        """Raises NotSettled after ``seconds``."""
+        deadline = now() + seconds
         while not condition():
             if now() > deadline:
-                raise NotSettled(f"{what} did not happen within {PATIENCE_SECONDS:g} s")
+                raise NotSettled(f"{what} did not happen within {seconds:g} s")
             await self.sleep(POLL_SECONDS)
 
     def last_begin(self, partitions: Iterable[int]) -> float:
@@ -107,6 +109,17 @@ class Workers:
     async def until_settled(self) -> None:
         """Wait until the running workers serve all partitions, each its share."""
         await self.until(self.is_settled, f"an even distribution among {len(self.pids)} processes")
+
+    async def until_served(self) -> None:
+        """Wait until jobs are done on all partitions."""
+        began = now()
+
+        def is_served() -> bool:
+            self.journals.read()
+            ends = [each.end for each in self.journals.owners.values()]
+            return len(ends) == self.options.count and min(ends) > began
+
+        await self.until(is_served, "work on all partitions", 10 * PATIENCE_SECONDS)
 
     def is_settled(self) -> bool:
         self.journals.read()
