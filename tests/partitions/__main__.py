@@ -16,7 +16,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import react
 
 from contrib import sandbox
-from tests.partitions import faults, restarts, scale, takeover
+from tests.partitions import balance, crashes, faults, restarts, scale, takeover
 from tests.partitions.worker import KINDS, Options
 from tests.partitions.workers import Workers
 
@@ -38,6 +38,9 @@ SCENARIOS = {
     "restart": Scenario(restarts.OPTIONS, lambda it, asked: restarts.restart(it)),
     "join": Scenario(restarts.OPTIONS, lambda it, asked: restarts.join(it, asked.joins)),
     "scale": Scenario(scale.OPTIONS, lambda it, asked: scale.measure(it, asked.joins)),
+    "balance": Scenario(balance.OPTIONS, lambda it, asked: balance.measure(it)),
+    "bad": Scenario(crashes.BAD_OPTIONS, lambda it, asked: crashes.bad_partition(it)),
+    "crashing": Scenario(crashes.OPTIONS, lambda it, asked: crashes.crashing_worker(it)),
     "faults": Scenario(
         faults.OPTIONS, lambda it, asked: faults.run(it, asked.faults, asked.seed, asked.rate)
     ),

@@ -12,6 +12,8 @@ from twisted.internet.base import DelayedCall
 from twisted.internet.defer import Deferred
 
 from tests.support.nearby import Nearby
+from uring.diagnosis.cluster_view import ProbeResult
+from uring.diagnosis.unserved_work import check_work
 from uring.engine.requests import read, write
 from uring.keyspace.changes import Change
 from uring.keyspace.commands import Revoke
@@ -24,10 +26,11 @@ STEP_SECONDS = 0.05
 BEGINNING = 1_800_000_000.0
 
 
-def result(coroutine):
-    """Return the result of a coroutine that does not have to wait."""
+def result(coroutine, meanwhile=lambda: None):
+    """Return the result of a coroutine that waits at most for ``meanwhile``."""
     results = []
     Deferred.fromCoroutine(coroutine).addBoth(results.append)
+    meanwhile()
     (found,) = results
     if hasattr(found, "raiseException"):
         found.raiseException()
@@ -212,6 +215,10 @@ class Fleet:
 
     # -- what operators see and do ---------------------------------------------------------------
 
+    def done(self, coroutine):
+        """Return the result of a call of a client."""
+        return result(coroutine, lambda: self.run(STEP_SECONDS))
+
     def keys(self):
         (keys,) = result(read(self.cluster.engine, partitions_range("jobs")))
         return load("jobs", keys.items)
@@ -245,6 +252,11 @@ class Fleet:
 
     def subscribed(self, revision): ...
     def progress(self, revision): ...
+
+
+def findings(fleet):
+    """Return what ``uring doctor`` finds."""
+    return list(check_work([ProbeResult("n1:8080", True, partitions=(fleet.view(),))]))
 
 
 def zipf(count, skew, random=None):

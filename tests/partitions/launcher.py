@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import os
 import signal
 import sys
+from importlib import import_module
+from pkgutil import walk_packages
 from typing import Any
 
 from attrs import asdict
 from twisted.internet.defer import Deferred
 from twisted.internet.protocol import ProcessProtocol
 
+import uring.client
 from tests.partitions import worker
 from tests.partitions.worker import Options
 
@@ -46,8 +50,18 @@ class Launcher(ProcessProtocol):
         self.ended.callback(None)
 
 
+def _import_client() -> None:
+    """Import what the client loads only when it is needed, which would slow down each worker."""
+    for module in walk_packages(uring.client.__path__, "uring.client."):
+        import_module(module.name)
+    assert "twisted.internet.reactor" not in sys.modules, "workers must not share a reactor"
+    import_module("twisted.internet.epollreactor")
+    gc.freeze()
+
+
 def _serve() -> None:
-    os.setsid()
+    os.setpgid(0, 0)
+    _import_client()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel removes ended workers
     for line in sys.stdin:
         pid = os.fork()

@@ -29,6 +29,7 @@ from uring.errors import UringError
 
 JOB_SECONDS, PAUSE_SECONDS = 0.005, 0.25
 """The time that a job takes, and that between two jobs on one partition."""
+LOAD_SECONDS = 1.0
 FOR_EVER_SECONDS = 86_400
 BLOCKED_SECONDS, SET_BACK_SECONDS = (0.2, 3.0), (0.5, 20.0)
 SHIFT_SECONDS = 20
@@ -52,6 +53,10 @@ class Options:
     balance: str = "count"
     sample_seconds: float = loads.SAMPLE_SECONDS
     """The time between two samples of the load; three of them make a report."""
+    skew: float = 0.0
+    """If not 0, the partitions have loads by Zipf's law with this exponent."""
+    bad: int | None = None
+    """The partition whose work ends the process."""
 
 
 @define
@@ -61,13 +66,22 @@ class Work:
     _sleep: Any
     _journal: JournalWriter
     _store: Store | None
+    _options: Options
 
     async def run(self, part: Partition) -> None:
         begin = now()
         self._journal.write(part.number, part.token, begin, begin)
+        if part.number == self._options.bad:
+            os._exit(1)
         if self._store is not None:
             await self._do_jobs(part, self._store)
         try:
+            counted_at = begin
+            while self._options.skew:
+                await self._sleep(LOAD_SECONDS)
+                seconds, counted_at = now() - counted_at, now()
+                rate = (part.number + 1) ** -self._options.skew
+                part.add_load(rate * seconds * random.uniform(0.8, 1.2))
             await self._sleep(FOR_EVER_SECONDS)
         finally:
             self._journal.write(part.number, part.token, begin, now())
@@ -123,7 +137,7 @@ def _store(options: Options) -> Store | None:
 
 
 async def _take_part(client: Any, sleep: Any, options: Options, member: int) -> None:
-    work = Work(sleep, _journal(options, member), _store(options))
+    work = Work(sleep, _journal(options, member), _store(options), options)
     while True:
         try:
             return await _partitions(client, options, member).run(work.run, stop_within=10)
@@ -178,7 +192,7 @@ def _with_threads(options: Options) -> None:
             if part.wait_lost(seconds):
                 raise LockLost
 
-        blocking.run(Work(sleep, journal, _store(options)).run(part))
+        blocking.run(Work(sleep, journal, _store(options), options).run(part))
 
     def take_part(member: int) -> None:
         own_work = partial(work, _journal(options, member))

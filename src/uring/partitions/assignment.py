@@ -248,12 +248,14 @@ class _Changes:
         if present.next is not None and present.released:
             return  # this move was logged when the owner was told to stop
         name = self.found.worker_name(owned.worker) or self.crashes.new.get(owned.worker)
+        # The crash may have been noted earlier, when no worker could take the partition.
+        has_crashed = owned.worker in self.crashes.new or part in self.crashes.suspects.parts
         reason: Reason = "leave"
         if present.failed:
             reason = "failure"
         elif owned.worker in self.found.stopped:
             reason = "restart"
-        elif not present.released and part in self.crashes.suspects.parts:
+        elif not present.released and has_crashed:
             reason = self._trial_of(part) or "crash"
         self.log.add(reason, part, name or str(owned.worker), next_)
 
