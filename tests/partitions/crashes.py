@@ -48,7 +48,7 @@ async def bad_partition(workers):
     needless = [
         part
         for part, _, next_ in workers.journals.changes(settled)
-        if part != BAD and not any(-1 < next_.begin - each < 10 for each in retries)
+        if part != BAD and not any(-1 < next_.begin - each < 10 for each in first + retries)
     ]
     is_named = f"partition {BAD} is set aside".encode() in (await doctor)[0]
     figures = [

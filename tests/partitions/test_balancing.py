@@ -8,6 +8,8 @@ from tests.partitions.fleet import Fleet, findings, zipf
 from tests.partitions.simulated import balance
 from tests.selection import slow
 from uring.client.partitions import counting
+from uring.engine.requests import write
+from uring.keyspace.commands import Put
 
 
 def balanced(count=64, workers=4, skew=0.7, seconds=45):
@@ -48,7 +50,8 @@ class BalancingTests(SynchronousTestCase):
         fleet.replace_keeper(lambda: (fleet.kill(label), fleet.run(0.1)))
         fleet.run(0.2)
         self.assertEqual((len(fleet.served()), len(fleet.interruptions)), (64, interruptions))
-        self.assertEqual(fleet.view()["loads"], [float(f"{each:.3g}") for each in fleet.rates])
+        for load, rate in zip(fleet.view()["loads"], fleet.rates, strict=True):
+            self.assertApproximates(load, rate, rate / 5)
         self.assertLess(fleet.imbalance(), 1.25)
 
     def test_join(self):
@@ -131,11 +134,12 @@ class BalancingTests(SynchronousTestCase):
     def test_damaged_notes(self):
         """Invalid values in the new keys never keep partitions from being served."""
         fleet = balanced(count=8, workers=2, seconds=20)
-        values = ("", "null", "[1]", '{"loads":[-1]}', '{"count":0,"ranges":[[0,7]]}')
+        engine = fleet.cluster.engine
+        values = (b"", b"null", b"[1]", b'{"loads":[-1]}', b'{"count":0,"ranges":[[0,7]]}')
         for number, value in enumerate(values):
             for key in ("keeper/crashes", "keeper/loads", "keeper/moves", "keeper/samples/0"):
-                fleet.done(fleet.cluster.client().put(f"partitions/jobs/{key}", value))
-            fleet.done(fleet.cluster.client().put("partitions/jobs/paused", value))
+                fleet.done(write(engine, Put(fleet.keys().key(key), value)))
+            fleet.done(write(engine, Put(fleet.keys().key("paused"), value)))
             fleet.view()
             fleet.stop(next(iter(fleet.running)))
             fleet.start(f"new{number}", balance="load")

@@ -159,7 +159,7 @@ class Crashes:
             self.programs[member.program] = Crashed(count + 1, self._now, round(uptime, 1))
         # If the same worker crashes again while others run, it is more likely the cause.
         others = any(each.program != member.program for each in self.members.values())
-        if ages:
+        if ages or not self.members:  # the only worker crashes even without the suspects
             self.suspects.blame(ages, counts and is_named and count > 0 and others)
         if self.suspects.new_aside:
             self.programs.clear()  # the partition was the cause

@@ -29,8 +29,6 @@ WAIT_SECONDS = 8.0
 """The time within which all suspects of one crash get their trials."""
 CALM_SECONDS = (4.0, 8.0)
 """The time without any crash before the second and the third trial of a single suspect."""
-CALM_WAIT_SECONDS = 12.0
-"""The longest wait for such a calm."""
 SLOW_SECONDS, SLOW_CRASHES = 6.0, 8
 """If owners last longer than this, chance explains more: suspects wait only after so many."""
 TOLERANCE_MAX = 3
@@ -187,12 +185,7 @@ class Suspects:
         if not each.alone:
             return True
         calm = CALM_SECONDS[min(each.alone, len(CALM_SECONDS)) - 1]
-        if self._is_over(elapsed(self.crashed_at, self.now), calm):
-            return True
-        if self._is_over(elapsed(each.since, self.now), CALM_WAIT_SECONDS):
-            self.parts[part] = replace(each, alone=0)
-            return True
-        return False
+        return self._is_over(elapsed(self.crashed_at, self.now), calm)
 
     def _next_trial(self, queue: list[int], is_busy: bool) -> list[int]:
         """Return so many partitions of one worker's queue that none has to wait for too long."""
