@@ -139,6 +139,39 @@ class HostTests(ProcessTestCase):
                 assert [item.key for item in client.keys("jobs/")] == [lock.key]
         """)
 
+    async def test_interrupted_anywhere(self):
+        """An exception of a signal handler, at any point of a call, leaves the client usable,
+        and the lock free.  Only the first instructions of ``__exit__`` cannot be protected.
+        """
+        await self.check("""
+            import itertools, warnings
+            from uring.client.sync import Client
+            warnings.simplefilter("ignore", RuntimeWarning)  # coroutines that were never awaited
+            client = Client(address, timeout=60)
+            def interrupt(frame, event, argument):
+                name = frame.f_code.co_name
+                if event == "call" and name not in ("__exit__", "_wait", "remove"):
+                    if next(points) == point:
+                        raise KeyboardInterrupt
+            def take_lock():
+                with client.lock("jobs"):
+                    pass
+            for call in (lambda: client.put("k", "v"), take_lock):
+                call()
+                for point in itertools.count(1):
+                    points = itertools.count(1)
+                    try:
+                        sys.setprofile(interrupt)
+                        call()
+                        break
+                    except KeyboardInterrupt:
+                        pass
+                    finally:
+                        sys.setprofile(None)
+                    assert not client.page("jobs/").items, point
+                assert point > 20
+        """)
+
     async def test_gevent(self):
         """As under gunicorn --preload: the client is used, and then a child patches the library."""
         script = """

@@ -2,7 +2,7 @@
 
 A background thread waits for sockets and timers.  Callers do not hand their work over to it: they
 take the loop's mutex, and run the client until it has sent their request.  This saves one switch
-between threads for each call.
+between threads for each call.  Calls that must survive a signal are the exception.
 
 asyncio's loop cannot be used for this, nor under gevent, where all greenlets would see it as their
 running loop.  Locks, threads and selectors are looked up when they are used, because gevent may
@@ -21,9 +21,12 @@ import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any
+from functools import partial
+from typing import Any, TypeVar
 
 from uring.client.runtime.base import Log
+
+T = TypeVar("T")
 
 IDLE_SECONDS = 1.0
 """The thread ends after this time without sockets and timers."""
@@ -44,15 +47,12 @@ class Timer:
 
 
 class SelectorLoop:
-    """``with loop:`` is needed for everything but :meth:`call_from_thread`.
-
-    The end of the block runs the callbacks that have become ready.
-    """
+    """Other threads use it only through :meth:`call` and :meth:`call_from_thread`."""
 
     def __init__(self, log: Log) -> None:
         self.pid = os.getpid()
-        self.depth = 0
-        """How often the thread that has the mutex has taken it."""
+        self._is_busy = False
+        """Whether the thread that has the mutex is within :meth:`call`."""
         self._log = log
         self._mutex = threading.RLock()
         self._ready: deque[Callable[[], object]] = deque()
@@ -70,22 +70,37 @@ class SelectorLoop:
         """The end of the thread's present wait; 0 if it does not wait."""
         self.is_abandoned = False
 
-    def __enter__(self) -> None:
-        self._mutex.acquire()
-        self.depth += 1
+    def call(self, function: Callable[[], T]) -> T:
+        """Call ``function`` with the mutex, and then the callbacks that have become ready.
 
-    def __exit__(self, *raised: object) -> None:
-        try:
-            while self.depth == 1 and self._ready and not self.is_abandoned:
+        As a context manager, this would keep the mutex if a signal handler raised an exception at
+        the beginning of ``__exit__``.
+        """
+        with self._mutex:
+            if self._is_busy:
+                return function()
+            try:
+                self._is_busy = True
                 try:
-                    self._ready.popleft()()
-                except Exception:
-                    self._log.failure("a callback of the client has failed")
-        finally:
-            self.depth -= 1
-            self._mutex.release()
-            if self._ready and not self.depth:  # a signal has interrupted the caller
-                self._ring()
+                    return function()
+                finally:
+                    self._run_ready()
+            finally:
+                self._is_busy = False
+                if self._ready:  # a signal has interrupted the caller
+                    self._ring()
+
+    def _run_ready(self) -> None:
+        while self._ready and not self.is_abandoned:
+            try:
+                self._ready.popleft()()
+            except Exception:
+                self._log.failure("a callback of the client has failed")
+
+    def is_caller(self) -> bool:
+        """Tell whether the present thread is within :meth:`call`, and so must not wait."""
+        with self._mutex:
+            return self._is_busy
 
     def call_soon(self, function: Callable[[], object]) -> None:
         self._ready.append(function)
@@ -98,8 +113,7 @@ class SelectorLoop:
         if self._is_running:
             self._ring()
         else:
-            with self:
-                pass
+            self.call(lambda: None)
 
     def call_later(self, seconds: float, function: Callable[[], object]) -> Timer:
         timer, due = Timer(self, function), time.monotonic() + seconds
@@ -161,14 +175,13 @@ class SelectorLoop:
         while not self.is_abandoned:
             with self._mutex:
                 self._wakes_at = 0.0
-                with self:
-                    self._dispatch(events)
+                self.call(partial(self._dispatch, events))
                 now, due = time.monotonic(), self._next_timer()
                 is_idle = due is None and len(self._selector.get_map()) == 1
                 if is_idle and was_idle and not events:
                     self._is_running = False
-                    with self:  # another thread may have relied on this one just now
-                        return
+                    self.call(lambda: None)  # another thread may have relied on this one just now
+                    return
                 was_idle = is_idle
                 self._wakes_at = min(due or now + (IDLE_SECONDS if is_idle else 60), now + 60)
                 wait = max(0.0, self._wakes_at - now)

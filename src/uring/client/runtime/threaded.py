@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     import ssl
 
 T = TypeVar("T")
+_BROKEN_SECONDS = 1.0
+"""How long to wait for work that a signal may have broken off."""
 _loops: dict[int, SelectorLoop] = {}
 """The loop of this process, by its ID: some servers fork without running Python's hooks."""
 
@@ -256,36 +258,49 @@ def start(work: Awaitable[object]) -> None:
     _Task(process_loop(), work, lambda result, error: None)
 
 
-def run(work: Awaitable[T], undo: Callable[[], Awaitable[object]] | None = None) -> T:
+def run(
+    work: Awaitable[T], undo: Callable[[], Awaitable[object]] | None = None, protected: bool = False
+) -> T:
     """Block until ``work`` has ended, and return its result.
 
     An exception of a signal handler, such as KeyboardInterrupt, cancels the work, and is raised
     when that has cleaned up.  If the work has succeeded nevertheless, ``undo()`` is awaited.
+
+    The first steps run in the calling thread, which is faster.  But in the main thread, such an
+    exception can break them off anywhere, so ``protected`` work is left to the loop's thread.
     """
     loop, ended = process_loop(), threading.Lock()
     outcome: list[Any] = []
-    task = None
+    tasks: list[_Task] = []
+
+    def begin() -> None:
+        if not tasks:
+            tasks.append(_Task(loop, work, end))
+
+    def cancel() -> None:
+        begin()  # a release must not be skipped
+        loop.call_soon(tasks[0].cancel)
 
     def end(result: Any, error: BaseException | None) -> None:
         outcome.extend((result, error))
         ended.release()
 
+    if loop.is_caller():
+        getattr(work, "close", lambda: None)()
+        raise RuntimeError("a callback of the client cannot wait for the client")
     ended.acquire()
+    is_intact = protected and threading.current_thread() is threading.main_thread()
     try:
-        with loop:
-            if loop.depth > 1:
-                getattr(work, "close", lambda: None)()
-                raise RuntimeError("a callback of the client cannot wait for the client")
-            task = _Task(loop, work, end)
+        (loop.call_from_thread if is_intact else loop.call)(begin)
+        is_intact = True
         ended.acquire()
     except BaseException:
-        if task is not None and loop is process_loop():
-            with loop:
-                task.cancel()
-            while not outcome:
-                ended.acquire()
-            if undo is not None and outcome[1] is None:
-                run(undo())
+        if (is_intact or tasks) and loop is process_loop():
+            loop.call_from_thread(cancel)
+            if not outcome:  # work that was broken off may never end
+                ended.acquire(timeout=-1 if is_intact else _BROKEN_SECONDS)
+            if undo is not None and outcome and outcome[1] is None:
+                run(undo(), protected=True)
         raise
     if isinstance(outcome[1], _Cancelled):
         from concurrent.futures import CancelledError

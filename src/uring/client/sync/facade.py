@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from inspect import CORO_CREATED, getcoroutinestate
 from typing import Any, ClassVar
 from weakref import WeakValueDictionary
 
@@ -11,6 +12,7 @@ from uring.client.runtime.selector_loop import SelectorLoop
 from uring.client.runtime.threaded import process_loop, run, start
 
 _ACQUIRING = frozenset({"acquire", "__aenter__"})
+_RELEASING = frozenset({"release", "resign", "__aexit__"})
 _BINDING = _ACQUIRING | {"run", "start", "read", "__aiter__", "__anext__"}
 """After one of these calls, an object belongs to its process."""
 _INHERITED: dict[str, Any] = {
@@ -59,27 +61,39 @@ class Facade:
         """Return an attribute."""
         if name in _INHERITED and self._is_inherited(name):
             return _INHERITED[name]
-        with process_loop():
-            return present(getattr(self._core, name))
+        return process_loop().call(lambda: present(getattr(self._core, name)))
 
     def _call(self, name: str, /, *args: Any, **options: Any) -> Any:
         """Call a method that does not wait."""
         if self._is_inherited(name):
             return _INHERITED[name]
-        with process_loop():
-            return present(getattr(self._core, name)(*args, **options))
+        return process_loop().call(lambda: present(getattr(self._core, name)(*args, **options)))
 
     def _wait(self, name: str, /, *args: Any, **options: Any) -> Any:
-        """Call a coroutine method, and wait for its result."""
-        if self._is_inherited(name):
-            return _INHERITED[name]
+        """Call a coroutine method, and wait for its result.
+
+        An exception of a signal handler must not leave a lock taken, whose lease would be renewed
+        for ever.
+        """
+        work, has_succeeded = None, False
         undo = self._undo if name in _ACQUIRING and not self._can_fork else None
         try:
-            return present(run(getattr(self._core, name)(*args, **options), undo))
+            if self._is_inherited(name):
+                return _INHERITED[name]
+            work = getattr(self._core, name)(*args, **options)
+            result = run(work, undo, protected=name in _ACQUIRING or name in _RELEASING)
+            has_succeeded = True
+            return present(result)
         except StopAsyncIteration:
             raise StopIteration from None
+        except BaseException:
+            if undo is not None and has_succeeded:
+                run(undo(), protected=True)
+            elif name in _RELEASING and not _has_begun(work) and not self._is_inherited(name):
+                run(work or getattr(self._core, name)(*args, **options), protected=True)
+            raise
         finally:
-            if name.startswith("run"):
+            if name[:3] == "run":
                 sigterm.restore()  # only the main thread can do it
 
     def _undo(self) -> Any:
@@ -100,6 +114,10 @@ class Facade:
         finally:
             # This may be a finalizer, which must not wait.
             loop.call_from_thread(lambda: start(items.aclose()))
+
+
+def _has_begun(coroutine: Any) -> bool:
+    return coroutine is not None and getcoroutinestate(coroutine) != CORO_CREATED
 
 
 def present(value: Any) -> Any:
