@@ -8,6 +8,7 @@ narrow, light and dark, to look at after a change of the page.
 from __future__ import annotations
 
 import argparse
+import subprocess
 import sys
 import tempfile
 from collections.abc import AsyncIterator
@@ -26,7 +27,7 @@ from tests.support.browser import Browser, Page
 from uring.client import Client, Lock
 
 HERE = Path(__file__).parent
-BYTES_MAX = 250_000
+BYTES_MAX = 300_000
 WIDE: dict[str, Any] = {"width": 1440, "height": 900}
 NARROW: dict[str, Any] = {"width": 390, "height": 844, "mobile": True}
 LOOKS = {
@@ -37,18 +38,17 @@ LOOKS = {
 }
 IN_DOCUMENTS = (
     "",
-    "-dark",
     "-phone",
-    "-member-down",
-    "-no-quorum",
-    "-no-quorum-phone-dark",
+    "-load-dark",
+    "-cluster",
+    "-trouble",
     "-sign-in",
     "-not-a-member",
 )
 """By state and look; a healthy cluster has no name of its own."""
 VNODES = 64
-START_SECONDS = 60.0
-HISTORY_SECONDS = 20.0
+START_SECONDS = 180.0
+HISTORY_SECONDS = 32.0
 """Time for curves and time lines to get a length."""
 FONTS = """<?xml version="1.0"?>
 <!DOCTYPE fontconfig SYSTEM "fonts.dtd">
@@ -86,6 +86,9 @@ if "uring" in sys.orig_argv:
 """Imported by every node: it then says that it was started by twistd, as installed nodes are."""
 SHORTER = "(s => { s.value = '120'; s.dispatchEvent(new Event('change')); })(span)"
 """Chooses the shortest of the time lines that the page offers."""
+COLOUR_BY = (
+    "[...document.querySelectorAll('.choices button')].find((e) => e.innerText == '{}').click()"
+)
 
 
 @define
@@ -101,6 +104,7 @@ class Scene:
     _locks: list[Lock] = field(factory=list, init=False)
     _leases: dict[str, int] = field(factory=dict, init=False)
     """By node of the ring."""
+    _workers: dict[str, subprocess.Popen[bytes]] = field(factory=dict, init=False)
 
     def __attrs_post_init__(self) -> None:
         *ports, other = free_ports(4)
@@ -131,17 +135,25 @@ class Scene:
             await self.client.put(name, value)
         await self.wait(5)  # until every node knows that it is up to date, and times are exact
         await self._make_ring()
-        for name, value in (
-            ("jobs/nightly-report", "worker-1 pid 4711"),
-            ("jobs/nightly-report", "worker-3 pid 812"),
-            ("scheduler", "10.0.0.3:7000"),
+        for name in ("orders-1", "orders-2", "orders-3", "shipping-1", "shipping-2"):
+            self._start_worker(name)
+        for name, value, limit in (
+            ("billing/invoices", "app-1 4711", None),
+            ("billing/invoices", "app-3 812", None),
+            ("exports", "app-2 2290", 5),
+            ("exports", "app-3 907", 5),
         ):
-            lock = self.client.lock(name, 600, value=value)
+            lock = self.client.lock(name, 600, value=value, limit=limit)
             self._locks.append(lock)
             Deferred.fromCoroutine(lock.acquire()).addErrback(lambda failure: None)
         lease = await self.client.grant(3600)
         await self.client.store("services/mail/1", "10.0.0.9:25", lease=lease)
         self.load = Load(self.client, self.reactor, keys=6)
+
+    def _start_worker(self, name: str) -> None:
+        endpoints = ",".join(server.address for server in self.cluster.servers)
+        command = [sys.executable, str(HERE / "shop.py"), endpoints, name.partition("-")[0], name]
+        self._workers[name] = subprocess.Popen(command, stderr=subprocess.DEVNULL)
 
     async def _make_ring(self) -> None:
         """Put three nodes on the ring, of which one has not got all of its vnodes yet."""
@@ -162,6 +174,9 @@ class Scene:
         """End everything."""
         if self.load is not None:
             self.load.stop()
+        for worker in self._workers.values():
+            worker.kill()
+            worker.wait()
         for lock in self._locks:
             await lock.release()
         await self.client.close()
@@ -190,13 +205,26 @@ class Scene:
         await page.until_text("3 of 3", "responds again")
         await page.evaluate(OPEN_KEY)
         await page.evaluate(SHORTER)
+        for name in ("orders-4", "orders-5"):
+            await self.wait(HISTORY_SECONDS / 2)
+            self._start_worker(name)
         await self.wait(HISTORY_SECONDS)
         yield ""
+        yield "-cluster"
+        await page.evaluate(COLOUR_BY.format("Load"))
+        await page.type("[data-key=orders] .inspector input", "42")
+        yield "-load"
+        await page.evaluate(COLOUR_BY.format("Owner"))
+        await page.click("[aria-label='Pause partition 42']")
+        await page.click("#confirm-yes")
+        await page.click("[aria-label='Drain worker orders-2']")
+        await page.click("#confirm-yes")
+        self._workers["shipping-2"].terminate()
         await self.client.revoke(self._leases["shard-c"])
         await third.die()
-        await page.until_text("Member down", "2 of 3", "Nobody serves")
-        await self.wait(5)
-        yield "-member-down"
+        await page.until_text("Member down", "2 of 3", "wait for shipping-2", "vnodes of shard-c")
+        await self.wait(7)
+        yield "-trouble"
         await first.die()
         await page.until_text("No quorum", "1 of 3")
         await self.wait(5)
@@ -227,7 +255,8 @@ async def take(reactor: Any, directory: Path, everything: Path | None) -> None:
                 if everything is None and name not in IN_DOCUMENTS:
                     continue
                 await page.look_like(**size)
-                await page.evaluate("scrollTo(0, 0)")
+                top = "#cluster" if state == "-cluster" and everything is None else "body"
+                await page.evaluate(f"document.querySelector('{top}').scrollIntoView()")
                 await scene.wait(1.5)
                 picture = await page.screenshot(whole=everything is not None)
                 if everything is None and len(picture) > BYTES_MAX:
