@@ -16,7 +16,7 @@ from uring.cli.run import Settings, Stop, errors_as_exits, show
 from uring.errors import BadRequest, Forbidden
 from uring.etcd_engine.address import Login
 from uring.etcd_protocol.messages import KeyValue
-from uring.inputs.files import InputError, read_secret
+from uring.inputs.files import SECRET_BYTES_MAX, InputError, decode, read_limited, read_secret
 from uring.recipes.running_keys import is_keeper_key, is_worker_key
 
 FOLLOW_SECONDS = 1.0
@@ -120,7 +120,10 @@ def _login(file: str | None, option: str) -> Login | None:
     if file is None:
         return None
     try:
-        text = sys.stdin.read() if file == "-" else read_secret(file, option)
+        if file == "-":
+            text = decode(read_limited(sys.stdin.buffer, option, SECRET_BYTES_MAX), option)
+        else:
+            text = read_secret(file, option)
     except InputError as problem:
         raise Stop(exit_codes.BAD_USE, str(problem)) from None
     name, _, password = text.strip().partition(":")
