@@ -28,7 +28,7 @@ from uring.keyspace.keys import AUTH
 from uring.node import applier
 from uring.node.members import bootstrap
 from uring.node.requests import queries
-from uring.node.requests.proposals import REST_SECONDS
+from uring.node.requests.command_batches import REST_SECONDS
 from uring.raft.types import EntryKind
 
 ALL = Range(b"k", b"l")

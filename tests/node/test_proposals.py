@@ -34,7 +34,7 @@ from uring.keyspace.limits import COMMAND_BYTES_MAX, VALUE_BYTES_MAX
 from uring.keyspace.records import CLIENT
 from uring.keyspace.sessions import WINDOW
 from uring.keyspace.state_machine import Applied, StateMachine
-from uring.node.requests.proposals import BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, Proposals
+from uring.node.requests.command_batches import BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, Proposals
 from uring.node.settings import NodeSettings
 
 

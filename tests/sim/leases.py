@@ -24,7 +24,7 @@ from uring.keyspace.commands import (
     Revoke,
 )
 from uring.keyspace.records import CLIENT, KeyValue
-from uring.node.requests import proposals
+from uring.node.requests import command_batches as proposals
 
 if TYPE_CHECKING:
     from tests.sim.process import Life

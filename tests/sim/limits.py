@@ -14,7 +14,8 @@ from uring.keyspace import history as records
 from uring.keyspace import idempotency, sessions, state_machine
 from uring.keyspace.budget import Budget
 from uring.node import applier, outbox, snapshot_transfer
-from uring.node.requests import proposals, queries
+from uring.node.requests import command_batches as proposals
+from uring.node.requests import queries
 from uring.node.upkeep import lease_expiry
 from uring.node.upkeep import log_compaction as compaction
 from uring.ring import handoffs

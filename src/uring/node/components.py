@@ -17,12 +17,12 @@ from uring.node.monitoring.health import HealthReports
 from uring.node.monitoring.timeline import Timeline
 from uring.node.outbox import Outbox
 from uring.node.requests.budget_check import BudgetCheck
-from uring.node.requests.lease_time import RemainingLeaseTime
-from uring.node.requests.proposals import Proposals
+from uring.node.requests.command_batches import Proposals
 from uring.node.requests.proposer import Proposer
 from uring.node.requests.queries import QueryRunner
 from uring.node.requests.reads import LinearizableReads
 from uring.node.requests.serving import ServingStatus
+from uring.node.requests.time_to_live import RemainingLeaseTime
 from uring.node.snapshot_transfer import SnapshotTransfers
 from uring.node.upkeep.disk_space import DiskSpace
 from uring.node.upkeep.history_compaction import HistoryCompaction

@@ -16,7 +16,7 @@ from twisted.internet.interfaces import IDelayedCall
 
 from uring.node.components import Components
 from uring.node.context import Context
-from uring.node.requests.proposals import SINGLE_COMMANDS
+from uring.node.requests.command_batches import SINGLE_COMMANDS
 from uring.raft.messages import AppendResponse, InstallSnapshot, Message, VoteResponse
 from uring.raft.ready import Ready, StorageAppend
 from uring.raft.types import Entry, EntryKind, HardState

@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from uring.node.context import Context
 from uring.node.monitoring.timeline import Seen, Timeline
-from uring.node.requests.proposals import Proposals
+from uring.node.requests.command_batches import Proposals
 from uring.node.requests.serving import ServingStatus
 from uring.node.upkeep.disk_space import DiskSpace
 from uring.peers.messages import Report
