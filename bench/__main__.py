@@ -24,6 +24,7 @@ from typing import Any
 from bench.clients.workloads import CLIENT_WORKLOADS, OWN_CLIENTS, PEERS, Client, warm_up
 from bench.cluster import ClusterFailed
 from bench.etcd import Etcd, program
+from bench.go_workloads import GO_WORKLOADS, has_go
 from bench.report import Results, number, report
 from bench.uring import Uring
 from bench.workloads import LARGE, WORKLOADS, Figures, Settings, fill, number_of_keys
@@ -31,7 +32,8 @@ from bench.zookeeper import ZooKeeper, class_path
 from contrib import disks, sandbox
 
 System = Uring | Etcd | ZooKeeper
-NAMES = (*WORKLOADS, *CLIENT_WORKLOADS)
+NODE_WORKLOADS = WORKLOADS | GO_WORKLOADS
+NAMES = (*NODE_WORKLOADS, *CLIENT_WORKLOADS)
 
 
 def note(text: str) -> None:
@@ -68,10 +70,13 @@ def parser() -> argparse.ArgumentParser:
 def parse_options() -> argparse.Namespace:
     """Return the options, with the workloads divided into ``of_nodes`` and ``of_clients``."""
     options = parser().parse_args()
-    names = options.workload or [name for name in NAMES if name != "snapshot"]
+    left_out = {"snapshot", *(() if has_go() else GO_WORKLOADS)}
+    names = options.workload or [name for name in NAMES if name not in left_out]
+    if not has_go() and GO_WORKLOADS.keys() & set(names):
+        parser().error("etcd's client is missing (Debian: golang-go golang-etcd-server-dev)")
     if unknown := set(names) - {*NAMES, "clients"}:
         parser().error(f"unknown: {', '.join(unknown)}. There are {', '.join(NAMES)}.")
-    options.of_nodes = [name for name in names if name in WORKLOADS]
+    options.of_nodes = [name for name in names if name in NODE_WORKLOADS]
     options.of_clients = [name for name in CLIENT_WORKLOADS if {name, "clients"} & set(names)]
     options.no_zookeeper |= not options.of_clients
     if not options.no_etcd and options.etcd is None:
@@ -92,6 +97,9 @@ def clusters(options: argparse.Namespace, disk: type[disks.Folder]) -> list[Syst
     found: list[System] = [Uring(place / "uring", disk)]
     if options.baseline:
         found.append(Uring(place / "baseline", disk, options.baseline.absolute()))
+    for cluster in found:
+        if isinstance(cluster, Uring):
+            cluster.serves_etcd = bool(GO_WORKLOADS.keys() & set(options.of_nodes))
     if not options.no_etcd:
         found.append(Etcd(place / "etcd", disk, options.etcd))
     if not options.no_zookeeper:
@@ -128,7 +136,7 @@ def measure_nodes(systems: list[System], options: argparse.Namespace, results: R
 
     def measure(workload: str, cluster: System, seed: int) -> Figures:
         settings = Settings(options.keys, options.seconds, options.state_mb, seed)
-        return WORKLOADS[workload](cluster, settings)
+        return NODE_WORKLOADS[workload](cluster, settings)
 
     in_rounds(options.rounds, options.of_nodes, systems, measure, results)
 

@@ -80,6 +80,10 @@ class Cluster:
         """Start the process of a node."""
         raise NotImplementedError
 
+    def etcd_port(self, node: int) -> int:
+        """Return the port of a node for etcd's clients."""
+        return self.ports[node]
+
     def leader_of(self, node: int) -> int | None:
         """Return the leader that a node follows.  Raises OSError."""
         raise NotImplementedError

@@ -13,6 +13,7 @@ METRICS = {
     "p50_ms": "Median response time in ms",
     "p99_ms": "99th percentile of the response time in ms",
     "cpu_us": "Processor time of all nodes for each request, in microseconds",
+    "cpu_seconds": "Processor time of all nodes in seconds",
     "written_leader": "Bytes written to the disk of the leader for each byte of value",
     "written_follower": "Bytes written to the disk of a follower for each byte of value",
     "sync_ms": "Mean time of a synced write of the leader's log, in ms",

@@ -24,6 +24,8 @@ class Uring(Cluster):
     protocol = "websocket"
     http = "rest"
     sync_metric = "uring_log_write_seconds"
+    serves_etcd = False
+    """Whether the nodes get a port for etcd's clients, which the first release does not have."""
 
     def __init__(self, directory: Path, disk: type[Folder], root: Path = ROOT) -> None:
         super().__init__(directory, disk)
@@ -55,12 +57,18 @@ class Uring(Cluster):
         found.server.data_dir = self.place(node) / "data"
         found.server.log_file = self.log_file(node)
         found.server.environment = self.environment()
+        if self.serves_etcd:
+            found.server.options = [f"--etcd=127.0.0.1:{self.etcd_port(node)}"]
         return found
 
     def _spawn(self, node: int) -> BlockingNode:
         found = self._prepared(node)
         found.start()
         return found
+
+    def etcd_port(self, node: int) -> int:
+        """See Cluster."""
+        return self.ports[NODES + 1 + node]
 
     def environment(self) -> dict[str, str]:
         """See Cluster."""
