@@ -106,7 +106,7 @@ def _requests(prefix: str, keys: int, value: str, reads: float) -> Iterator[Requ
 
 
 def _client(runtime: Runtime, settings: Settings, nodes: Sequence[str]) -> Connect:
-    network = runtime.network(settings.ca, None, settings.certificate)
+    network = runtime.network(settings.ca, settings.certificate)
     headers = authorization(settings.token)
     endpoints = cycle(nodes)
 

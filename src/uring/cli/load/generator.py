@@ -135,7 +135,8 @@ class Load:
                 self._count_error(type(window.lost).__name__, window.lost, window.waiting)
             return window.lost is None
         finally:
-            connection.on_samples = connection.on_lost = lambda *ignored: None
+            connection.on_samples = lambda samples: None
+            connection.on_lost = lambda error: None
             connection.close()
 
     def _send(self, window: _Window, count: int) -> None:
