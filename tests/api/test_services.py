@@ -318,6 +318,7 @@ class LeaseTests(ServiceTestCase):
             [
                 {
                     "id": 1,
+                    "purpose": "lock",
                     "ttl": 60.0,
                     "seconds": 5.0,
                     "exact": True,

@@ -21,6 +21,7 @@ from uring.api.schema import decode, kv, ring
 from uring.api.websocket.session import Session
 from uring.errors import BadRequest, OutcomeUnknown, Unavailable
 from uring.keyspace.commands import Command
+from uring.keyspace.limits import VALUE_BYTES_MAX
 
 
 class SessionTestCase(SynchronousTestCase):
@@ -104,7 +105,7 @@ class ConversationTests(SessionTestCase):
             self.assertEqual(self.ask({"SetSize": {"rid": 1, "size": size}})["code"], 400, size)
         reply = self.ask({"SetSize": {"rid": 1, "size": 8, "strategy": "x" * 1000}})
         self.assertEqual(reply["code"], 400)
-        cas = {"rid": 1, "key": "k", "check": "c" * (2**20 + 1), "store": "v"}
+        cas = {"rid": 1, "key": "k", "check": "c" * (VALUE_BYTES_MAX + 1), "store": "v"}
         self.assertEqual(self.ask({"As": {"protocol": "KV", "cmd": {"Cas": cas}}})["code"], 400)
         self.assertEqual(self.engine.applied, 0)
 

@@ -9,6 +9,8 @@ from tests.partitions.worker import Options
 from tests.partitions.workers import Workers
 
 WORKERS, PARTITIONS = 16, 256
+FORGETTING_SECONDS = 0.3
+"""The time in which the keeper notes the running workers again."""
 LIMITS = (0.1, 0.3)
 """Seconds of the median, and of the 99th percentile."""
 
@@ -19,6 +21,9 @@ async def measure(workers: Workers, kills: int) -> tuple[list[str], list[str]]:
     await workers.begin([next(names) for _ in range(WORKERS)])
     times = []
     for _ in range(kills):
+        # Each kill counts as a single crash.  The keeper would contain crashes in such a quick row.
+        await workers.cluster.clients[0].delete("partitions/jobs/keeper/crashes")
+        await workers.sleep(FORGETTING_SECONDS)
         victim = next(iter(workers.pids))
         lost = workers.journals.owned_by(f"{victim}-0")
         killed_at = now()

@@ -746,8 +746,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     ) -> TxnResult:
         """Run ``then`` if every comparison holds, else ``otherwise``: see :func:`compare`.
 
-        A transaction is ``repeatable`` if it does no harm when it is carried out twice.  Only data
-        in etcd needs this: our own nodes carry out each one once.
+        A transaction is ``repeatable`` if it does no harm when it is carried out twice.  This
+        matters only if the data is in etcd, which has no room for a marker beside large ones.
         """
         return self._wait("txn", compare, then, otherwise, repeatable=repeatable)
 
