@@ -338,6 +338,7 @@ class Server:
 class Cluster:
     servers = [Server()]
     directory = Path("data").absolute()
+    scheme, ca, token_file = "", None, None
 
     async def start(self):
         pass

@@ -26,8 +26,12 @@ _ROW = re.compile(r"\| `([a-z_]+)` \| ([0-9]{3}) \| `([A-Za-z]+)` \| (no|perhaps
 
 WITHOUT_CODES = {
     "api/schema/decode.py": "msgspec",
+    "cli/json_input.py": "msgspec",
+    "client/blocking.py": "OpenSSL",
     "client/errors.py": "OpenSSL",
     "client/tls.py": "OpenSSL",
+    "etcd_engine/grpc/connection.py": "OpenSSL",
+    "etcd_engine/health.py": "etcd",
     "peers/tls.py": "OpenSSL",
     "store/directory.py": "LevelDB",
     "store/failures.py": "LevelDB",

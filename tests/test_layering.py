@@ -60,6 +60,9 @@ EXCEPTION = (("uring.client.etcd",), ("uring.etcd_engine",))
 It does so by name and when it is needed, because the small wheel does not have that package.
 """
 
+FILES = ("uring.service",)
+"""Names of files that look like modules."""
+
 PURE = (
     "uring.raft",
     "uring.keyspace",
@@ -140,6 +143,8 @@ def logger_names(tree: ast.AST) -> Iterator[ast.AST]:
 def named_module(text: object, known: frozenset[str]) -> Iterator[str]:
     """Yield the module in a string such as "uring.cli.main", "uring.cli.main:run", "uring.cli."."""
     if isinstance(text, str) and re.fullmatch(r"uring\.[\w.:]+", text):
+        if text in FILES:
+            return
         name = text.partition(":")[0]
         while name not in known:
             name = name.rpartition(".")[0]

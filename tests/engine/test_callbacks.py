@@ -14,6 +14,7 @@ from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT
 from uring.node.backup import running
+from uring.node.requests import queries
 from uring.watch import Watch
 
 
@@ -79,6 +80,7 @@ class CallbackTests(SynchronousTestCase):
 
     def test_lengthy_read(self) -> None:
         """The callback of a read that a thread answers."""
+        self.patch(queries, "_is_slow", lambda query: True)
         self.node.engine.query([Range(CLIENT, after(CLIENT))], fail, stale=True)
         self.assertEqual(self.bench.reader.pending, 1)
         self.bench.reader.run_one()

@@ -148,7 +148,7 @@ class LostAnswerTests(EtcdTestCase):
         ]
         self.assertEqual(found, [(b"newer", 2), (b"", 1), (b"", 1), (b"", 1)])
 
-    async def test_compacted(self):
+    async def test_compacted_meanwhile(self):
         """A put and a swap need no old value, so their results outlive a compaction."""
         self.lose_answer(compacts=True)
         self.assertEqual(await self.client.put("a", "lose"), self.applied_at)

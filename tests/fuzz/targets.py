@@ -24,7 +24,7 @@ from tests.support.fake_engine import FakeEngine
 from tests.support.memory_state import MemoryState
 from uring.api.client_limits import Limits
 from uring.api.etcd.auth import Login
-from uring.api.etcd.grpc import GrpcCall
+from uring.api.etcd.grpc import GrpcCall, GrpcClient
 from uring.api.etcd.http2 import Http2Protocol
 from uring.api.schema import decode as json_decode
 from uring.api.schema import kv
@@ -180,7 +180,8 @@ def _conversation(data: bytes) -> None:
 def _http2(data: bytes) -> None:
     """Close a connection after any data that follows the greeting; nothing of it may remain."""
     transport = StringTransport()
-    protocol = Http2Protocol(_SITE, partial(GrpcCall, Login(_SITE.authenticator, "")))
+    client = GrpcClient(Login(_SITE.authenticator, ""), 5.0)
+    protocol = Http2Protocol(_SITE, partial(GrpcCall, client))
     protocol.makeConnection(transport)
     protocol.dataReceived(PREFACE + data)
     protocol.connectionLost()

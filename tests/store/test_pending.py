@@ -182,14 +182,14 @@ class PendingTests(DirectoryTestCase):
         job.write()
         self.state.cache.limit = 1000
         thread = threading.Thread(target=install.write)
-        update = self.state.cache.update
+        add = self.state.cache.add
 
         def overtaken(*about: Any) -> None:
             thread.start()
             thread.join(0.2)
-            update(*about)
+            add(*about)
 
-        with mock.patch.object(RecordCache, "update", side_effect=overtaken):
+        with mock.patch.object(RecordCache, "add", side_effect=overtaken):
             self.assertEqual(self.state.get(b"a"), b"old")
         thread.join()
         job.done()

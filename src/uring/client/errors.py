@@ -28,6 +28,12 @@ class TlsNotSpoken(TlsFailed):
     code = "tls_not_spoken"
 
 
+class CertificateExpired(TlsFailed):
+    """The certificate of a node is no longer valid."""
+
+    code = "certificate_expired"
+
+
 class WrongCertificate(TlsFailed):
     """The certificate of the node is for another name than the one in the endpoint."""
 
@@ -97,6 +103,8 @@ def tls_failed(endpoint: str, reason: str, names: Sequence[str] = ()) -> TlsFail
     if "mismatch" in reason:
         shown = f": {', '.join(names)!r:.500}" if names else ""
         return WrongCertificate(f"the certificate of {endpoint} is for another name{shown}")
+    if "certificate has expired" in reason:
+        return CertificateExpired(f"the certificate of {endpoint} has expired; renew it")
     if refuses_certificate(reason):
         alert = reason.lower().replace("_", " ").partition("alert ")[2]
         return CertificateRefused(

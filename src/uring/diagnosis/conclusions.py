@@ -157,7 +157,7 @@ def _tls_advice(result: ProbeResult) -> str:
         return f"uring -e {where} doctor  # it does not speak TLS"
     if result.code == "certificate_refused":
         return f"uring -e https://{where} --ca FILE --cert FILE --key FILE doctor"
-    if "has expired" in result.detail:
+    if result.code == "certificate_expired":
         return "uring init --renew  # or renew the certificate of the node at your authority"
     if result.code == "wrong_certificate":
         shown = "openssl x509 -noout -ext subjectAltName"
