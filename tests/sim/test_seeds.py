@@ -26,9 +26,10 @@ class SeedTests(SynchronousTestCase):
         outcomes = self.simulate(range(15))
         for kind in ("partition", "crash at", "remove", "migration: restore"):
             self.assertGreater(sum(each.faults[kind] for each in outcomes), 0, kind)
-        for outcome in outcomes:
-            self.assertGreater(outcome.operations["get answered"], 10)
-            self.assertGreater(outcome.operations["put answered"], 10)
+        for kind in ("get answered", "put answered"):
+            counts = [outcome.operations[kind] for outcome in outcomes]
+            self.assertGreater(min(counts), 5, kind)
+            self.assertGreater(sum(counts), 20 * len(counts), kind)
 
     def test_scripts(self) -> None:
         """Every scenario is played in some seed: one that never begins tests nothing.

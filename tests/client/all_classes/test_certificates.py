@@ -133,7 +133,8 @@ class OtherProgramsTests(CertificateTestCase):
         # The witness ends the lease of a killed process, with the certificate of that process.
         program = (
             "import os, sys; from uring.client.sync import Client\n"
-            "with Client(sys.argv[1]).lock('jobs', ttl=600): print('held', flush=True); os._exit(0)"
+            "with Client(sys.argv[1]).lock('jobs', ttl=600, witness=True):\n"
+            "    print('held', flush=True); os._exit(0)"
         )
         variables = {f"URING_{name.upper()}": path for name, path in ops.items()}
         done = self.run_program(sys.executable, "-c", program, self.node, **variables)

@@ -14,7 +14,6 @@ from uring.api.rest.parameters import ReadParameters, parse_query
 from uring.api.rest.routes import Routes, as_json, body, shielded
 from uring.api.schema.arguments import Arguments, Id, Key, LeaseId, Prefix
 from uring.api.schema.values import text_or_base64
-from uring.errors import BadRequest
 
 LOCK_VALUE_BYTES = 256
 """Bytes of the value that the holder of a lock has stored, in a list."""
@@ -46,10 +45,8 @@ class LockRoutes(Routes):
         if not given.name:
             found, last = await find_names(self.engine, given.after, is_stale)
             names = sorted(name for name in found if name.startswith(given.prefix.encode()))
-        elif given.prefix or given.after:
-            raise BadRequest("name selects one lock; leave prefix and after out")
-        else:
-            names, last = [given.name.encode()], 0
+        else:  # one lock needs no pages
+            names, last = [given.name.encode()] if given.name.startswith(given.prefix) else [], 0
         queues = await read_queues(self.engine, names, is_stale)
         locks = [self._queue_to_json(queue) for queue in queues]
         return as_json(request, 200, {"locks": locks, "after": last or None})
