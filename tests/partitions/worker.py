@@ -34,6 +34,8 @@ FOR_EVER_SECONDS = 86_400
 BLOCKED_SECONDS, SET_BACK_SECONDS = (0.2, 3.0), (0.5, 20.0)
 SHIFT_SECONDS = 20
 """The time after which other partitions are the heavy ones."""
+HEAVY_PERCENT, HEAVY_LOAD = 25, 4
+"""No single partition is more than a worker's share, so that moves can make the load even."""
 
 
 @define(frozen=True)
@@ -95,8 +97,8 @@ class Work:
             if part.is_held:  # it was held at ``end``, even if this process was paused here
                 self._journal.write(part.number, part.token, begin, end)
             store.add(part.number, part.token)
-            rank = 1 + (part.number * 7 + int(end // SHIFT_SECONDS) * 13) % part.count
-            part.add_load(rank**-0.6)
+            luck = zlib.crc32(f"{int(end // SHIFT_SECONDS)}/{part.number}".encode()) % 101
+            part.add_load(HEAVY_LOAD if luck < HEAVY_PERCENT else 1)
             await self._sleep(PAUSE_SECONDS)
 
 
