@@ -1,9 +1,10 @@
-"""The certificates of a running service."""
+"""The certificates and the timers of a running service."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
+from twisted.internet.defer import Deferred
 from twisted.internet.testing import MemoryReactorClock
 from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
@@ -65,3 +66,23 @@ class CertificateTests(SynchronousTestCase):
         with capturedLogs() as events:
             self.reactor.advance(RELOAD_SECONDS)
         self.assertIn("expires at", " ".join(str(formatEvent(event)) for event in events))
+
+
+class TimerTests(SynchronousTestCase):
+    def test_stop_while_work_waits(self) -> None:
+        """A stop does not wait for periodic work, such as a read of a leader without a quorum."""
+        options, reactor, calls = Options(), MemoryReactorClock(), []
+        options.parseOptions([])
+        service = Service(options.settings, reactor)
+
+        def work() -> Deferred[None]:
+            calls.append(Deferred())
+            return calls[-1]
+
+        service._add_timer(1, work)
+        service.startService()
+        reactor.pump([1, 1])
+        self.successResultOf(service.stopService())
+        calls[0].callback(None)
+        reactor.pump([1, 1])
+        self.assertEqual(len(calls), 1)

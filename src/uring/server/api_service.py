@@ -6,7 +6,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from twisted.application.internet import TimerService
 from twisted.application.service import MultiService, Service
 from twisted.internet.defer import Deferred, DeferredList, maybeDeferred
 from twisted.internet.interfaces import IListeningPort
@@ -82,12 +81,7 @@ class ApiService(MultiService):
         self._open()
         self._create()
         if self.security.has_files:
-            reloading = LoopingCall(self.reload_certificates)
-            reloading.clock = self.reactor
-            self._add(
-                partial(reloading.start, RELOAD_SECONDS, now=False),
-                lambda: reloading.stop() if reloading.running else None,
-            )
+            self._add_timer(RELOAD_SECONDS, self.reload_certificates, now=False)
             self._add_timer(RENEWAL_SECONDS, partial(self.reload_certificates, only_changed=True))
         super().startService()
 
@@ -116,10 +110,20 @@ class ApiService(MultiService):
     ) -> None:
         self.addService(Component(start, stop))
 
-    def _add_timer(self, seconds: float, work: Callable[[], object]) -> None:
-        timer = TimerService(seconds, work)
+    def _add_timer(self, seconds: float, work: Callable[[], object], now: bool = True) -> None:
+        """Call ``work`` periodically.
+
+        Unlike TimerService, a stop does not wait for the Deferred of ``work``: without a quorum, a
+        request takes longer than the process has for its stop.
+        """
+        timer = LoopingCall(work)
         timer.clock = self.reactor
-        self.addService(timer)
+
+        def stop() -> None:
+            if timer.running:
+                timer.stop()
+
+        self._add(partial(timer.start, seconds, now=now), stop)
 
     def _create_site(self, engine: Engine) -> UringSite:
         settings, self.engine = self.settings, engine
