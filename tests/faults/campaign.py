@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Iterable
+from functools import partial
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -152,7 +153,7 @@ class Campaign:
         if self.stuck:
             return
         slot = self.cluster.inhabited()[0]
-        revision = (await slot.admin.status())["revision"]
+        revision = (await self.cluster.answer("a last status", slot.admin.status))["revision"]
 
         async def told() -> bool:
             return all(watcher.next > revision for watcher in self.watchers)
@@ -251,7 +252,7 @@ class Campaign:
         await gatherResults(work, consumeErrors=True)
         await self.cluster.until("that all nodes have applied the same", self._level)
         await self._compare_stale(keys)
-        rings = {str(await slot.admin.ring_nodes()) for slot in slots}
+        rings = {str(await self.cluster.answer("a ring", it.admin.ring_nodes)) for it in slots}
         if len(rings) != 1:
             self.history.violated(f"the nodes have different rings: {rings}")
 
@@ -271,7 +272,10 @@ class Campaign:
     async def _compare_stale(self, keys: list[str]) -> None:
         slots = self.cluster.inhabited()
         for key in keys:
-            values = {slot.node_id: await slot.admin.get(key, stale=True) for slot in slots}
+            values = {}
+            for slot in slots:
+                read = partial(slot.admin.get, key, stale=True)
+                values[slot.node_id] = await self.cluster.answer(f"a stale read of {key}", read)
             self.finals += len(values)
             if len(set(values.values())) != 1:
                 self.history.violated(f"the nodes hold different values of {key}: {values}")

@@ -158,7 +158,7 @@ def _clean(directory: Path, history: History, keep: bool) -> None:
         image.unlink()
     if history.violations or keep:
         calls = [asdict(call) for call in history.calls]
-        (directory / "calls.json").write_bytes(msgspec.json.encode(calls, default=str))
+        (directory / "calls.json").write_bytes(msgspec.json.encode(calls, enc_hook=str))
         print(f"logs and data of the nodes: {directory}", flush=True)
         return
     shutil.rmtree(directory / "logs", ignore_errors=True)

@@ -260,6 +260,14 @@ class Cluster:
             await self.sleep(0.05)
         raise Stuck(f"{what} did not happen within {seconds:g} s; last: {last!r}")
 
+    async def answer(self, what: str, request: Callable[[], Awaitable[Any]]) -> Any:
+        """Return the result of a read, which an election may delay.  Raises Stuck."""
+
+        async def answered() -> tuple[Any]:
+            return (await request(),)
+
+        return (await self.until(what, answered))[0]
+
     # -- members ---------------------------------------------------------------------------------
 
     def _somebody(self) -> Slot | None:

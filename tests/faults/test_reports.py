@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+from contextlib import redirect_stdout
+from io import StringIO
+from pathlib import Path
 from random import Random
 from xml.etree import ElementTree
 
+import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.faults import timeline
+from tests.faults import cli, timeline
 from tests.faults.figures import Gap, gaps, lines, of_kinds, without_majority
 from tests.faults.history import Call, Fault, History, Span
+from tests.sim.linearizable import UNTOLD
 
 SECOND = 10**9
 
@@ -70,3 +75,16 @@ class TimelineTests(SynchronousTestCase):
             ElementTree.fromstring("<svg xmlns" + drawing.partition("</svg>")[0] + "</svg>")
         for text in ("kill", "term 2", "slot 1", "client 1"):
             self.assertIn(text, page)
+
+
+class CleanUpTests(SynchronousTestCase):
+    def test_violation(self) -> None:
+        """The calls of a run with a violation are kept."""
+        directory, history = Path(self.mktemp()), written(0.1)
+        directory.mkdir()
+        history.calls[0].answer = UNTOLD
+        history.violations.append("a node has ended")
+        with redirect_stdout(StringIO()):
+            cli._clean(directory, history, keep=False)
+        (call,) = msgspec.json.decode((directory / "calls.json").read_bytes())
+        self.assertEqual(call["argument"], "v0")

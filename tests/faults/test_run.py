@@ -29,7 +29,7 @@ class RunTests(TestCase):
         out, err, code = await getProcessOutputAndValue(
             sys.executable, arguments, env=environment, path=str(ROOT)
         )
-        self.assertEqual(err, b"")
+        self.assertFalse(err, (out + err).decode())
         return out.decode(), code
 
     def passed(self, output: str, code: int) -> None:
