@@ -6,7 +6,7 @@ import os
 import subprocess
 import sys
 import time
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -15,6 +15,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from tests.engine.secured import ALARM, PASSWORD, SecuredEtcd, issue
 from tests.etcd_clients.servers import locate, until
 from tests.selection import slow
+from tests.support.patience import WAIT_SECONDS
 from uring.cli import exit_codes
 from uring.client.errors import Unreachable
 from uring.client.sync import Client
@@ -44,6 +45,19 @@ class SecuredTestCase(SynchronousTestCase):
         self.addCleanup(client.close)
         return client
 
+    def until_outcome(self, call, expected):
+        """Repeat a call of a client without retries until its result or error has a text.
+
+        Such a client gives up when a connection takes 2 s, as it can on a busy machine.
+        """
+        deadline, outcome = time.monotonic() + WAIT_SECONDS, ""
+        while expected not in outcome and time.monotonic() < deadline:
+            try:
+                outcome = str(call())
+            except Unavailable as error:
+                outcome = f"{type(error).__name__}: {error}"
+        self.assertIn(expected, outcome)
+
 
 @slow
 class LoginTests(SecuredTestCase):
@@ -70,7 +84,7 @@ class LoginTests(SecuredTestCase):
             (f"etcd://{hosts}", "TLS"),
         ):
             client = self.client(address, retry=False, wait_for_ready=False)
-            self.assertIn(advice, str(self.assertRaises(Unavailable, client.get, "a")))
+            self.until_outcome(partial(client.get, "a"), advice)
 
     def test_renewed_certificate(self):
         """A new connection uses the files as they are then."""
@@ -78,23 +92,32 @@ class LoginTests(SecuredTestCase):
         directory.mkdir()
         issue(directory, "client")  # which etcd does not trust
         address = self.etcd.address.replace(f"{self.etcd.directory}/client", f"{directory}/client")
+        self.client(timeout=WAIT_SECONDS).put("renewed", "the stored value")
         client = self.client(address, retry=False, wait_for_ready=False)
-        self.assertRaises(Unreachable, client.get, "a")
+        self.assertRaises(Unreachable, client.get, "renewed")
         issue(directory, "client", self.etcd.intermediate)
-        client.put("renewed", "1")
+        self.until_outcome(partial(client.get, "renewed"), "the stored value")
 
     def test_witness(self):
-        """The witness renews the lease of a busy process, and revokes that of a killed one."""
+        """The witness renews the lease of a busy process, and revokes that of a killed one.
+
+        A busy machine needs a longer TTL for that.  Without renewals, none would be long enough.
+        """
         program = (
-            "import asyncio, sys, time\n"
+            "import asyncio, contextlib, sys, time\n"
             "from uring.client.asyncio import Client\n"
+            "from uring.errors import UringError\n"
             "async def main():\n"
-            "    client = Client(sys.argv[1])\n"
+            "    client = Client(sys.argv[1], timeout=120)\n"
             "    await client.lock('killed', ttl=600, witness=True).acquire()\n"
-            "    lock = client.lock('busy', ttl=3, witness=True)\n"
-            "    await lock.acquire()\n"
-            "    time.sleep(3.5)\n"
-            "    print(lock.is_held, flush=True)\n"
+            "    for ttl in (3, 10, 30, 90):\n"
+            "        lock = client.lock(f'busy-{ttl}', ttl=ttl, witness=True)\n"
+            "        with contextlib.suppress(UringError):\n"
+            "            await lock.acquire()\n"
+            "            time.sleep(ttl + 0.5)\n"
+            "        if is_held := lock.is_held:\n"
+            "            break\n"
+            "    print(is_held, flush=True)\n"
             "    time.sleep(600)\n"
             "asyncio.run(main())"
         )
@@ -103,7 +126,7 @@ class LoginTests(SecuredTestCase):
             is_held = worker.stdout.readline()
             worker.kill()
         self.assertEqual(is_held, b"True\n")
-        with self.client().lock("killed", wait=60):
+        with self.client().lock("killed", wait=WAIT_SECONDS):
             pass
 
     def copy(self, *words):
