@@ -9,6 +9,10 @@
   one Append, and need only one sync for them.  If a fast follower slows down, another one overtakes
   it, and its Appends are no longer delayed.
 
+Even without a load, the notice for such a follower waits until the leader has applied the entry.
+The nodes then do not all apply a heavy entry at the same time, and those that share processors can
+serve again sooner.
+
 This only delays and joins messages, and withholds commit indexes, which does not affect the safety
 of Raft.
 """
@@ -151,9 +155,10 @@ class Outbox:
             )
         ):
             return BATCH_SECONDS
-        if self._is_busy and not append.entries and follower.commit >= follower.awaited:
-            return NOTICE_SECONDS
-        return 0.0
+        if append.entries or follower.commit < follower.awaited:
+            return 0.0
+        is_spare = append.to in self._unneeded and not follower.has_clients
+        return NOTICE_SECONDS if self._is_busy or is_spare else 0.0
 
     def _overtakes(self, frame: list[Message], notice: _Held, follower: _Follower) -> bool:
         """Tell whether ``frame`` has small entries that must leave now, while ``notice`` waits."""

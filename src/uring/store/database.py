@@ -7,6 +7,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager, suppress
+from itertools import chain
 from time import monotonic, thread_time
 from typing import NamedTuple
 
@@ -20,6 +21,8 @@ from uring.store.value_log import Files, ValueLog, resolve
 
 SEEK_KEYS, SEEK_SECONDS = 4, 0.1
 """The minimum number of keys for which an iterator is used, and the iterator's time-out."""
+PART_KEYS = 2048
+"""The keys for one iterator.  Many more could reach its time-out on a busy machine."""
 KEY_SECONDS = 75e-6
 """The time limit per key.  If an iterator exceeds it, iterators pause for 20 times the excess."""
 READ_BYTES = 8 * MIB
@@ -117,11 +120,15 @@ class Database:
         Many calls of ``get`` make LevelDB merge its tables, again and again if keys are also
         written.  An iterator avoids this, but can take seconds to skip deleted keys.
         """
+        parts = (keys[start : start + PART_KEYS] for start in range(0, len(keys), PART_KEYS))
+        return _limited(chain.from_iterable(self._read_part(each, for_update) for each in parts))
+
+    def _read_part(self, keys: list[bytes], for_update: bool) -> Iterable[bytes | None]:
         if for_update and len(keys) >= SEEK_KEYS and monotonic() >= self._next_seek:
             self._next_seek = math.inf
             with suppress(TimeoutError):
                 return self._thread.submit(self._seek, keys).result(SEEK_SECONDS)
-        return _limited(read(self.db, key) for key in keys)
+        return (read(self.db, key) for key in keys)
 
     def _seek(self, keys: list[bytes]) -> list[bytes | None]:
         expected = thread_time() + len(keys) * KEY_SECONDS

@@ -17,6 +17,7 @@ WRITE_BUFFER = 128 * MIB
 if it is full while the previous one is still being flushed."""
 MERGED_BYTES = 16 * MIB
 """The size of the values that are merged at once.  LevelDB needs about as much free space."""
+SEEKS_AFTER_MISS = 16
 END = b"\xff"
 """Greater than all keys of a data directory."""
 
@@ -129,9 +130,15 @@ def walk(cursor: Cursor, start: bytes, stop: bytes) -> Iterator[bytes]:
 def seek_all(db: Readable, keys: Iterable[bytes]) -> Iterator[bytes | None]:
     """Yield the values at ascending ``keys``, as :func:`read` does, but with an iterator."""
     with open_cursor(db) as cursor:
-        found = b""
-        for key in keys:
-            if found < key:  # otherwise, the last seek has already passed this key
+        found, number_to_try = b"", 1
+        for number, key in enumerate(keys):
+            if b"" < found < key and number >= number_to_try:
+                # Keys often follow each other, and a step takes a fifth of the time of a seek.
+                cursor.next()
+                found = key_at(cursor)
+                if found < key:
+                    number_to_try = number + SEEKS_AFTER_MISS
+            if found < key:  # otherwise, the cursor has already passed this key
                 cursor.seek(key)
                 found = key_at(cursor)
             yield cursor.value() if found == key else None
