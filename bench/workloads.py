@@ -17,6 +17,7 @@ Figures = dict[str, float]
 LARGE = 4096
 """Size of large values in bytes."""
 DISK_PASSES = 2
+PAUSE_SECONDS = 2.0
 PROBE_SECONDS = 0.01
 """Interval of new requests, each on its own connection, so that none waits for a lost one."""
 
@@ -137,10 +138,20 @@ async def first_success(ports: Iterable[int], request: bytes, timeout: float = 1
     raise ClusterFailed(f"no request succeeded within {timeout:g} s")
 
 
-def restart(cluster: Cluster, settings: Settings) -> Figures:
-    """Kill a follower, and measure the time from its start to its first linearizable read."""
+def restart(cluster: Cluster, settings: Settings, is_busy: bool = False) -> Figures:
+    """Kill a follower, and measure the time from its start to its first linearizable read.
+
+    It is killed at the end of a load if ``is_busy``, otherwise after a pause.
+    """
     node = cluster.follower()
+    if is_busy:
+        options = "--connections", 64, "--window", 8, "--keys", settings.keys
+        cluster.run_load(cluster.protocol, *options, "--seconds", settings.seconds)
+    else:
+        time.sleep(PAUSE_SECONDS)
+        cluster.settle()
     cluster.kill(node)
+    cluster.settle()
     cluster.launch(node)
     _, request = PROTOCOLS[cluster.http].request(key_name(0, 256), None)
     return {"seconds": asyncio.run(first_success([cluster.ports[node]], request))}
@@ -198,6 +209,7 @@ WORKLOADS: dict[str, Callable[[Cluster, Settings], Figures]] = {
     "get-1024": partial(load, connections=64, window=16, shared=(16, 64), is_get=True),
     "http-put-64": partial(load, connections=64, is_http=True),
     "restart": restart,
+    "restart-busy": partial(restart, is_busy=True),
     "failover": failover,
     "snapshot": snapshot,
 }

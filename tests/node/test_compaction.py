@@ -45,6 +45,31 @@ class WriteTests(SynchronousTestCase):
             state = bench.directory.state
             self.assertEqual(state.synced_index == state.applied_index, is_flushed)
 
+    def test_end_of_a_load(self):
+        """Much work is flushed when the load has ended, but neither before, nor little work."""
+        self.patch(log_compaction, "RESTED_STEPS", 100)
+        self.patch(log_compaction, "PAUSE_STEPS", 10)
+        bench = make_bench(self.mktemp())
+        self.addCleanup(bench.close)
+        bench.settle()
+        state = bench.directory.state
+
+        def work(puts_in_a_tick, ticks=60):
+            for _ in range(ticks):
+                for _ in range(puts_in_a_tick):
+                    bench.submit(put("k", "v"))
+                bench.clock.advance(TICK)
+                bench.settle()
+
+        synced = state.synced_index
+        work(3)
+        self.assertEqual(state.synced_index, synced)
+        work(0)
+        self.assertEqual(state.synced_index, state.applied_index)
+        work(1, 5)
+        work(0)
+        self.assertLess(state.synced_index, state.applied_index)
+
     def test_size_of_the_log(self):
         """A limit for the bytes of the log leads to a flush before the journal is half full."""
         for limit, is_flushed in ((JOURNAL_BYTES, False), (len(VALUE), True)):

@@ -46,6 +46,7 @@ LIMITS: tuple[tuple[str, tuple[ModuleType, ...], tuple[object, ...]], ...] = (
     ("WRITE_BYTES", (value_log,), (1, 500)),
     ("BATCH_SECONDS", (outbox,), (0.2,)),  # the simulated clients are slow, so this is larger
     ("REPLAY_STEPS", (compaction,), (50, 500)),
+    ("RESTED_STEPS", (compaction,), (30, 300)),
     ("VISITED_EACH_TICK", (lease_expiry,), (2,)),
     ("SMALL_BUDGET", (queries,), (Budget(0, 0), Budget(2, 1000))),
     ("ENTRY_BYTES", (state_machine,), (1, 200)),

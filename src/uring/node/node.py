@@ -156,6 +156,7 @@ class Node(Components):
         self.membership.tick()
         self.transfers.tick(now)
         self.space.tick(now)
+        self.compaction.tick(now)
         self.serving.tick(now)
         self.hub.sweep()
         self.history_compaction.tick(self.raft.is_leader)

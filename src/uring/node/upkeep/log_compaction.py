@@ -24,6 +24,10 @@ need after the snapshots that they are receiving."""
 REPLAY_STEPS = 300_000
 """The work of the state machine after which the database is flushed.  A node that is killed must
 repeat it before it serves again, which takes some seconds."""
+PAUSE_SECONDS, PAUSE_STEPS = 1.0, 1000
+"""A load has ended if the state machine does less than this work in this time."""
+RESTED_STEPS = 20_000
+"""The work from which the database is flushed at the end of a load, when that delays nobody."""
 THROTTLE_SECONDS = 8.0
 """Writes to the last quarter of the journal are delayed, so that it lasts at least this long.  A
 flush can wait for seconds while LevelDB merges tables, and a full journal would stop all writes."""
@@ -37,6 +41,8 @@ class Compaction:
     _is_busy: bool = field(default=False, init=False)
     _flushed_steps: int = field(default=0, init=False)
     """The work of the state machine when the last flush began."""
+    _checked: tuple[float, int] = field(default=(0.0, 0), init=False)
+    """The time and the work of the state machine when the load was last checked."""
     _waiting: list[Callable[[], None]] = field(factory=list, init=False)
     """Callbacks for the end of the next flush."""
     _released: tuple[int, int] | None = field(default=None, init=False)
@@ -59,6 +65,15 @@ class Compaction:
             or state.database.values.wants_flush
         ):
             self.flush()
+
+    def tick(self, now: float) -> None:
+        """Flush the database at the end of a load, so that a later restart is short."""
+        checked_at, before = self._checked
+        if now - checked_at >= PAUSE_SECONDS:
+            steps = self.context.state_machine.work.steps
+            self._checked = now, steps
+            if steps - before < PAUSE_STEPS and before - self._flushed_steps >= RESTED_STEPS:
+                self.flush()
 
     def _write_if_needed(self) -> None:
         """Write the pending changes, not in the background thread, where a flush takes seconds."""
