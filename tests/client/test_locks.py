@@ -309,6 +309,17 @@ class LossTests(NearbyTestCase):
         self.assertEqual(self.keys()[:1], [f"jobs/{2:016x}"])
         self.assertGreater(self.successResultOf(taking), lock.token)
 
+    def test_lost_before_the_work_begins(self) -> None:
+        """Work does not begin if the loop was blocked until the lease had ended."""
+        lock, calls = self.held(), []
+
+        async def work() -> None:
+            calls.append("begun")
+
+        self.clock.rightNow += TTL  # no timer fires
+        self.failureResultOf(self.start(lock.run(work())), LockLost)
+        self.assertEqual(calls, [])
+
     def test_hanging_nodes(self) -> None:
         """A holder keeps the lock while a node hangs for less than the TTL."""
         lock = self.held()
@@ -393,7 +404,7 @@ class LossTests(NearbyTestCase):
         self.done(self.cluster.client().revoke(lock.lease))
         self.failureResultOf(running, LockLost)
         self.failureResultOf(self.start(lock.run(work())), LockLost)
-        self.assertEqual(ended, ["cancelled"] * 3)
+        self.assertEqual(ended, ["cancelled"] * 2)  # after the loss, it has not begun
 
     def test_lost_while_waiting(self) -> None:
         """A waiting process that loses its lease queues up again."""

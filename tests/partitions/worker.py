@@ -72,6 +72,8 @@ class Work:
 
     async def run(self, part: Partition) -> None:
         begin = now()
+        if not part.is_held:  # this process was paused since the client has called this function
+            return
         self._journal.write(part.number, part.token, begin, begin)
         if part.number == self._options.bad:
             os._exit(1)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from functools import partial
 from typing import Any, ParamSpec, TypeVar
 
@@ -107,7 +107,7 @@ class FencedKey:
         """Await ``work``, and cancel it when the key is lost; then raise LockLost."""
         if not hasattr(work, "__await__"):
             raise TypeError(f"run() needs a coroutine, as in run(work()), and not {work!r}")
-        running = self._runtime.start(work)
+        running = self._runtime.start(self._begin(work) if isinstance(work, Coroutine) else work)
         lost: Future[Any] = self._when_lost()
 
         def stop(lost: object) -> None:
@@ -123,10 +123,15 @@ class FencedKey:
             raise self._loss from None
         finally:
             resolve(lost, None)
-        self._check()
-        if self._loss is not None:
-            raise self._loss
+            if running.is_done and isinstance(work, Coroutine):
+                work.close()  # it may never have begun
+        self._raise_loss()
         return result
+
+    async def _begin(self, work: Awaitable[T]) -> T:
+        """Await ``work``, unless other tasks have blocked the loop until the key was lost."""
+        self._raise_loss()
+        return await work
 
     async def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Call blocking code in a thread of its own, and return its result.
@@ -135,10 +140,26 @@ class FencedKey:
         code should look at :attr:`is_held` from time to time.  Raises LockLost as :meth:`run` does.
         """
         self._runtime.check_blocking(function)
+        self._require_held()
+        return await self.run(self._in_thread(partial(function, *args, **kwargs)))
+
+    async def _in_thread(self, function: Callable[[], T]) -> T:
+        """Call ``function`` in a new thread, unless the key is lost before that thread runs."""
+        while True:
+            results = await self._runtime.to_thread(lambda: [function()] if self.is_held else [])
+            if results:
+                return results[0]
+            self._require_held()  # a witness may have renewed the lease at the last moment
+
+    def _require_held(self) -> None:
         if not self.is_held:
-            self._check()
-            raise self._loss or LockLost(f"{self.title} is not held")
-        return await self.run(self._runtime.to_thread(partial(function, *args, **kwargs)))
+            self._raise_loss()
+            raise LockLost(f"{self.title} is not held")
+
+    def _raise_loss(self) -> None:
+        self._check()
+        if self._loss is not None:
+            raise self._loss
 
     def _check(self) -> None:
         """Notice a loss that only the clock shows, because the event loop was blocked."""

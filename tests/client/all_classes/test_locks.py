@@ -1,10 +1,14 @@
 """Locks and elections."""
 
+import threading
+
 from tests.client.all_classes.base import for_all_classes
 from tests.client.all_classes.relay import OLD_NODE, SHARED
 from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
 from uring.client import LockLost, LockTimeout
+from uring.client.fencing import FencedKey
+from uring.client.runtime.base import Runtime
 
 
 @for_all_classes(fallbacks=True)
@@ -24,6 +28,29 @@ class LockTests:
         self.assertEqual((lock.is_held, lock.wait_lost()), (False, True))
         self.assertEqual(self.keys(), ["report"])
         self.assertRaises(LockLost, lock.put, "report", "late")
+
+    def test_lost_before_the_thread_runs(self):
+        """Blocking work does not begin if its thread runs only after the loss."""
+        start, election, begun = Runtime.start_thread, self.client.election("jobs"), []
+        late = threading.Event()
+        self.keys()  # connecting needs a thread, too
+
+        def start_late(runtime, function, ended):
+            def run():
+                if not late.is_set():
+                    late.set()
+                    (item,) = self.client.keys("jobs/")
+                    self.client.revoke(item.lease)
+                    self.wait_until(lambda: losses)
+                return function()
+
+            start(runtime, run, ended)
+
+        losses, lose = [], FencedKey._lose
+        self.patch(FencedKey, "_lose", lambda *arguments: losses.append(lose(*arguments)))
+        self.patch(Runtime, "start_thread", start_late)
+        election.run(self.flavour.work(lambda leadership: begun.append(leadership.is_held)))
+        self.assertEqual((len(losses), begun), (1, [True]))
 
     def test_order(self):
         """Turns go in order, also among clients that use other protocols, and if one leaves."""

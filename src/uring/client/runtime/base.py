@@ -51,6 +51,12 @@ class Future(Protocol[T]):
     def __await__(self) -> Generator[Any, Any, T]: ...
 
 
+class Holder(Protocol):
+    """A partition, a leadership or a run of a schedule."""
+
+    async def _in_thread(self, function: Callable[[], T]) -> T: ...
+
+
 class Log(Protocol):
     """A part of ``twisted.logger.Logger``: ``log.info("{name} is free", name=name)``."""
 
@@ -252,9 +258,9 @@ class Runtime(ABC):
                 work.close()  # type: ignore[attr-defined]
             raise TypeError(f"pass the function itself, as in run(work), and not {work!r}")
 
-    def call_work(self, work: Callable[..., Any], *arguments: Any) -> Awaitable[Any]:
-        """Call a function of the user with objects of the client; return what waits for its end."""
-        running = work(*arguments)
+    def call_work(self, work: Callable[..., Any], holder: Holder) -> Awaitable[Any]:
+        """Call a function of the user with ``holder``; return what waits for its end."""
+        running = work(holder)
         if not hasattr(running, "__await__"):
             raise TypeError(
                 f"{work!r} must be an `async def` function; run blocking code by `await "

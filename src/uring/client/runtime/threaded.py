@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from uring.client.network import Receiver, Stream
 from uring.client.runtime import sigterm
-from uring.client.runtime.base import Cancellable, Ended, Future, Runtime
+from uring.client.runtime.base import Cancellable, Ended, Future, Holder, Runtime
 from uring.client.runtime.selector_loop import SelectorLoop
 from uring.client.runtime.selector_stream import SelectorStream
 from uring.client.runtime.standard_log import StandardLog
@@ -240,17 +240,17 @@ class ThreadedRuntime(Runtime):
         else:
             super()._run_in_thread(run)
 
-    def call_work(self, work: Callable[..., Any], *arguments: Any) -> Awaitable[Any]:
-        presented = [self._present(each) for each in arguments]
+    def call_work(self, work: Callable[..., Any], holder: Holder) -> Awaitable[Any]:
+        presented = self._present(holder)
 
         def call() -> Any:
-            result = work(*presented)
+            result = work(presented)
             if inspect.iscoroutine(result):
                 result.close()
                 raise TypeError(f"{work!r} must not return a coroutine in uring.client.sync")
             return result
 
-        return self.to_thread(call)
+        return holder._in_thread(call)
 
 
 def start(work: Awaitable[object]) -> None:
