@@ -11,6 +11,7 @@ from tests.client.test_partition_registration import RegistrationTestCase
 from tests.client.test_partitions import TTL
 from uring.cli.import_export import Export
 from uring.cli.importing import Import
+from uring.cli.keys import remove_all
 from uring.cli.records import Record, read_records
 from uring.cli.settings import Stop
 from uring.client import Client
@@ -151,6 +152,22 @@ class LeaseTests(TestCase):
         await Import(self.client).run(records)
         self.assertEqual(await self.exported(), records)
         self.assertLess(len(requests), 20)
+
+    async def test_keys_that_are_not_utf8(self):
+        """Clients of etcd can store such keys.  They stay the same, also with large values."""
+        lines = [
+            {"key": "a/\u00ff", "value": "a text"},
+            {"key": {"base64": "YS/+"}, "value": "\1" * 2**20},
+            {"key": {"base64": "YS//"}, "value": {"base64": "/w=="}, "ttl": 600.0},
+        ]
+        for _ in range(2):
+            await Import(self.client).run(read_records(io.BytesIO(json.dumps(lines).encode())))
+            self.assertTrue([each.json() for each in await self.exported()] == lines)
+        keys = [each.key.encode(errors="surrogateescape") async for each in self.client.keys("")]
+        self.assertEqual(keys, [b"a/\xc3\xbf", b"a/\xfe", b"a/\xff"])
+        async with self.client.settings("a/") as settings:
+            self.assertEqual(sorted(settings), ["\u00ff", "\udcfe", "\udcff"])
+        self.assertEqual(await remove_all(self.client, "a/"), 3)
 
     async def test_other_ttl(self):
         """A key whose lease has another length gets a new one, and a large value keeps its TTL."""

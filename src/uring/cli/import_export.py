@@ -20,6 +20,7 @@ from uring.cli.progress import progress_bar, warn
 from uring.cli.records import Record, read_records
 from uring.cli.run import Settings, show, show_json, with_blocking_client
 from uring.client.rest import RestClient
+from uring.client.values import key_bytes
 from uring.recipes import running_keys
 
 PAGE_KEYS = 1000
@@ -49,7 +50,7 @@ class Export:
             page = await self._client.page(prefix, cursor, PAGE_KEYS)
             ttls = await leases.ttls(item.lease for item in page.items)
             for item in page.items:
-                is_running = running_keys.is_running(item.key.encode(), item.lease)
+                is_running = running_keys.is_running(key_bytes(item.key), item.lease)
                 if is_running and not self._includes_running:
                     self.left_out += 1
                 elif not item.lease or item.lease in ttls:  # otherwise, the key has just expired

@@ -12,6 +12,7 @@ from uring.cli.records import Record
 from uring.cli.settings import Stop
 from uring.client.keyspace import Item, compare, get_op, put_op
 from uring.client.rest import RestClient
+from uring.client.values import key_bytes, key_to_json
 from uring.errors import BadRequest, Conflict, Forbidden, NotFound, UringError
 from uring.inputs.files import InputError
 from uring.keyspace.limits import TXN_OPERATIONS_MAX
@@ -92,6 +93,8 @@ class Import:
 
     async def _used_by_workers(self, record: Record) -> Item | None:
         """Return the present key if running workers depend on its value."""
+        if not isinstance(key_to_json(record.key), str):  # the names of partitions are texts
+            return None
         workers = running_keys.workers_that_use(record.key.encode())
         if workers is None or not (await self._client.page(workers.decode(), limit=1)).items:
             return None
@@ -100,7 +103,8 @@ class Import:
     async def _store_running(self, record: Record) -> bool:
         """Store the key of a process unless it, or its worker, is there; tell whether it was."""
         self._sending = [record]
-        keys = dict.fromkeys((record.key, running_keys.worker_of(record.key.encode()).decode()))
+        worker = running_keys.worker_of(key_bytes(record.key)).decode(errors="surrogateescape")
+        keys = dict.fromkeys((record.key, worker))
         lease = 0 if record.ttl is None else await self._client.grant(record.ttl)
         absent = [compare(key, "created", 0) for key in keys]
         return (await self._client.txn(absent, [put_op(record.key, record.value, lease)])).succeeded
@@ -151,7 +155,7 @@ class Import:
                 self._count(True, len(batch))
                 return
         present = await self._present_leases(timed)
-        locks = {key for key in present if running_keys.is_running(key.encode(), present[key])}
+        locks = {key for key in present if running_keys.is_running(key_bytes(key), present[key])}
         # A process may be renewing the lease of a key.  With a new one, it would lose the key.
         ttls = await self._leases.ttls(present.values()) if keeps_leases else {}
         kept = {
@@ -162,7 +166,11 @@ class Import:
         puts = await self._puts([each for each in batch if each.key not in locks], kept, new)
         if puts and _size(batch[0]) > BATCH_BYTES_MAX:  # as JSON, it might not fit into a request
             ((key, value, lease),) = puts
-            await self._client.store(key, value, lease=lease)
+            if isinstance(key_to_json(key), str):
+                await self._client.store(key, value, lease=lease)
+            else:  # only a transaction takes this key; in base64, the value fits
+                data = value.encode() if isinstance(value, str) else value
+                await self._client.txn(then=[put_op(key, data, lease)])
         elif puts:
             await self._client.txn(then=[put_op(*each) for each in puts])
         self._count(True, len(puts))

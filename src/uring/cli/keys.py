@@ -20,8 +20,9 @@ from uring.cli.run import (
     with_blocking_client,
 )
 from uring.client.arguments import TTL_SECONDS_MAX, TTL_SECONDS_MIN
-from uring.client.keyspace import Item, to_json
+from uring.client.keyspace import Item, delete_op, to_json
 from uring.client.rest import RestClient
+from uring.client.values import key_to_json
 from uring.errors import BadRequest, UringError
 from uring.inputs.files import InputError, read_limited
 from uring.inputs.names import quoted, suggestion
@@ -33,7 +34,7 @@ _PARTS = ("compare", "then", "else")
 
 def _to_json(item: Item) -> dict[str, Any]:
     return {
-        "key": item.key,
+        "key": key_to_json(item.key),
         "value": to_json(item.value),
         "created": item.created,
         "revision": item.revision,
@@ -147,7 +148,13 @@ async def remove_all(client: RestClient, prefix: str) -> int:
         page = await client.page(prefix, None, _PAGE)
         if not page.items:
             return removed
-        for reply in await client.batch([("Delete", {"key": each.key}) for each in page.items]):
+        deletes = []
+        for item in page.items:
+            if isinstance(key_to_json(item.key), str):
+                deletes.append(("Delete", {"key": item.key}))
+            else:  # only a transaction takes this key
+                removed += (await client.txn(then=[delete_op(item.key)])).results[0] is not None
+        for reply in await client.batch(deletes) if deletes else ():
             reply.expect(200, 404)
             removed += reply.code == 200
 
@@ -181,7 +188,7 @@ async def list_(
     rows = []
     async for item in client.keys(prefix, revision=revision):
         if settings.json:
-            show_json({"key": item.key} if keys else _to_json(item))
+            show_json({"key": key_to_json(item.key)} if keys else _to_json(item))
         elif keys:
             show_text(item.key)
         else:

@@ -11,6 +11,7 @@ from attrs import field, frozen
 from uring.cli.json_input import Place, read_objects
 from uring.client.arguments import TTL_SECONDS_MAX, TTL_SECONDS_MIN
 from uring.client.keyspace import Value, to_json
+from uring.client.values import key_bytes, key_to_json
 from uring.inputs.files import InputError
 from uring.inputs.names import quoted, suggestion
 from uring.inputs.units import format_duration, format_size, parse_duration
@@ -34,14 +35,14 @@ class Record:
     """Its line in a file, and its column if it does not begin the line."""
 
     def is_running(self) -> bool:
-        key = self.key.encode()
+        key = key_bytes(self.key)
         if self.running is not None:
             return self.running
         is_lock = self.ttl is not None and running_keys.resembles_lock_key(key, bool(self.value))
         return is_lock or running_keys.is_running(key, 0)
 
     def json(self) -> dict[str, Any]:
-        found = {"key": self.key, "value": to_json(self.value)}
+        found = {"key": key_to_json(self.key), "value": to_json(self.value)}
         if self.ttl is not None:
             found["ttl"] = self.ttl
         if self.running is not None:
@@ -80,29 +81,30 @@ def _required(found: dict[str, Any], name: str) -> Any:
     return found[name]
 
 
+def _text_or_bytes(found: dict[str, Any], name: str) -> Value:
+    match _required(found, name):
+        case str(text):
+            return text
+        case {"base64": str(text)}:
+            try:
+                return b64decode("".join(text.split()), validate=True)
+            except ValueError:
+                raise ValueError(f"the {name} is not valid base64") from None
+    raise ValueError(f'the {name} must be a text in quotes, or {{"base64": "..."}} for bytes')
+
+
 def _key(found: dict[str, Any]) -> str:
-    key = _required(found, "key")
-    if not isinstance(key, str):
-        raise ValueError("the key must be a text in quotes")
+    given = _text_or_bytes(found, "key")
+    key = given.encode() if isinstance(given, str) else given
     if not key:
         raise ValueError("the key is empty")
-    if len(key.encode()) > KEY_BYTES_MAX:
+    if len(key) > KEY_BYTES_MAX:
         raise ValueError(f"the key is larger than the limit of {format_size(KEY_BYTES_MAX)}")
-    return key
+    return key.decode(errors="surrogateescape")
 
 
 def _value(found: dict[str, Any]) -> Value:
-    value: Value
-    match _required(found, "value"):
-        case str(text):
-            value = text
-        case {"base64": str(text)}:
-            try:
-                value = b64decode("".join(text.split()), validate=True)
-            except ValueError:
-                raise ValueError("the value is not valid base64") from None
-        case _:
-            raise ValueError('the value must be a text in quotes, or {"base64": "..."} for bytes')
+    value = _text_or_bytes(found, "value")
     if len(value.encode() if isinstance(value, str) else value) > VALUE_BYTES_MAX:
         raise ValueError(f"the value is larger than the limit of {format_size(VALUE_BYTES_MAX)}")
     return value

@@ -11,6 +11,7 @@ from twisted.internet.defer import CancelledError
 
 from uring.cli.run import Settings, one_line, show, with_client
 from uring.client import Change, Client
+from uring.client.values import key_from_json
 
 
 @click.command()
@@ -68,7 +69,7 @@ def _line(revision: int, name: str, fields: dict[str, Any]) -> str:
     """Return one change as text: its revision, the operation, and the operands."""
     if name in _VERBS and "key" in fields:
         value = fields.get("new", fields.get("value"))
-        words = [_VERBS[name], fields["key"], *([] if name == "Delete" else [value])]
+        words = [_VERBS[name], key_from_json(fields["key"]), *([] if name == "Delete" else [value])]
     else:
         words = [name, *(f"{field}={value}" for field, value in fields.items())]
     return f"{revision:>6}  " + "  ".join(map(one_line, words))

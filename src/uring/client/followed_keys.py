@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Self
 
 from uring.client.keyspace import Item, from_json, parse_item
+from uring.client.values import key_from_json
 from uring.client.watch import Change, watch
 
 if TYPE_CHECKING:
@@ -61,7 +62,7 @@ class FollowedKeys:
                 return self._keys, [_apply(self._keys, each) for each in changes]
             if news.begins:
                 self._snapshot, self._transaction, self.is_filled = {}, [], False
-            self._snapshot |= {item["key"]: parse_item(item) for item in news.items}
+            self._snapshot |= {item.key: item for item in map(parse_item, news.items)}
             if news.ends:
                 changed = dict.fromkeys((*self._keys, *self._snapshot))  # a set has no fixed order
                 self._keys, self.revision, self.is_filled = self._snapshot, news.revision, True
@@ -71,7 +72,7 @@ class FollowedKeys:
 def _apply(keys: dict[str, Item], change: Change) -> str:
     """Store a change in ``keys``, and return the name of its key."""
     ((kind, body),) = change.event.items()
-    key = body["key"]
+    key = key_from_json(body["key"])
     if kind == "Delete":
         keys.pop(key, None)
     elif kind in ("Put", "Cas"):

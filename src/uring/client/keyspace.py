@@ -7,7 +7,7 @@ from typing import Any
 from attrs import frozen
 
 from uring.client.errors import parsing
-from uring.client.values import Value, check_value, from_json, to_json
+from uring.client.values import Value, check_value, from_json, key_from_json, key_to_json, to_json
 
 __all__ = [
     "Item",
@@ -28,7 +28,11 @@ __all__ = [
 
 @frozen
 class Item:
-    """A key, with the revisions of its first and its last change; ``lease`` is 0 without one."""
+    """A key, with the revisions of its first and its last change; ``lease`` is 0 without one.
+
+    Clients of etcd can store keys that are not UTF-8.  These are decoded with ``surrogateescape``,
+    as the names of files are, and can be used in transactions.
+    """
 
     key: str
     value: Value
@@ -67,7 +71,7 @@ def parse_item(found: Any) -> Item:
     """Return a key that is given as JSON.  Raises ProtocolError."""
     with parsing(found, "a key"):
         return Item(
-            str(found["key"]),
+            key_from_json(found["key"]),
             from_json(found["value"]),
             int(found["created"]),
             int(found["revision"]),
@@ -78,19 +82,19 @@ def parse_item(found: Any) -> Item:
 def compare(key: str, target: str, to: Value | int, op: str = "=") -> dict[str, Any]:
     """Compare the "revision", revision "created", "lease" or "value" of ``key``; 0 if absent."""
     value = to if isinstance(to, int) else to_json(to)
-    return {"key": key, "target": target, "op": op, "to": value}
+    return {"key": key_to_json(key), "target": target, "op": op, "to": value}
 
 
 def put_op(key: str, value: Value, lease: int = 0) -> dict[str, Any]:
     """Store ``value`` within a transaction."""
-    return {"Put": {"key": key, "store": to_json(value), "lease": lease}}
+    return {"Put": {"key": key_to_json(key), "store": to_json(value), "lease": lease}}
 
 
 def get_op(key: str) -> dict[str, Any]:
     """Read ``key`` within a transaction."""
-    return {"Get": {"key": key}}
+    return {"Get": {"key": key_to_json(key)}}
 
 
 def delete_op(key: str) -> dict[str, Any]:
     """Remove ``key`` within a transaction."""
-    return {"Delete": {"key": key}}
+    return {"Delete": {"key": key_to_json(key)}}

@@ -1,4 +1,4 @@
-"""The values of keys, and their form in JSON."""
+"""Keys and values, and their form in JSON."""
 
 from __future__ import annotations
 
@@ -31,3 +31,26 @@ def to_json(value: Value) -> Any:
 def from_json(found: Any) -> Value:
     """Return the value that :func:`to_json` was given."""
     return b64decode(found["base64"]) if isinstance(found, dict) else str(found)
+
+
+def key_bytes(key: str) -> bytes:
+    """Return the bytes of a key; :class:`uring.client.Item` describes those that are not UTF-8."""
+    return key.encode(errors="surrogateescape")
+
+
+def key_to_json(key: str) -> Any:
+    """Return a key as it is in JSON.  An invalid one is left to the checks of the request."""
+    if isinstance(key, str) and not key.isascii():
+        try:
+            key_bytes(key).decode()
+        except UnicodeDecodeError:
+            return to_json(key_bytes(key))
+        except UnicodeEncodeError:
+            pass
+    return key
+
+
+def key_from_json(found: Any) -> str:
+    """Return the key that :func:`key_to_json` was given."""
+    key = from_json(found)
+    return key if isinstance(key, str) else key.decode(errors="surrogateescape")

@@ -46,7 +46,7 @@ def _size(item: KeyValue | None) -> int:
 
 
 class Base64(Arguments, frozen=True):
-    """A value that is not UTF-8."""
+    """A key or a value that is not UTF-8."""
 
     base64: bytes
 
@@ -233,7 +233,7 @@ def _decode_cursor(cursor: str) -> bytes:
 
 
 class Comparison(Arguments, frozen=True):
-    key: Key
+    key: Key | Base64
     target: Literal["revision", "created", "version", "lease", "value"]
     to: Value | Number | Base64
     op: commands.Operator = "="
@@ -241,11 +241,11 @@ class Comparison(Arguments, frozen=True):
     def request(self) -> Compare:
         target: Any = {"revision": "mod", "created": "create"}.get(self.target, self.target)
         operand = self.to if isinstance(self.to, int) else value_bytes(self.to)
-        return Compare(key_name(self.key), target, self.op, operand)
+        return Compare(key_name(value_bytes(self.key)), target, self.op, operand)
 
 
 class OperationArguments(Arguments, frozen=True):
-    key: Key
+    key: Key | Base64
     store: Value | Base64 | UnsetType = UNSET
     lease: LeaseId | UnsetType = UNSET
 
@@ -301,7 +301,7 @@ class Txn(TxnBody, frozen=True):
 
 def _operation(operation: Operation) -> Op:
     ((kind, arguments),) = operation.items()
-    name, store = key_name(arguments.key), arguments.store
+    name, store = key_name(value_bytes(arguments.key)), arguments.store
     if kind == "Put":
         if store is UNSET:
             raise BadRequest("Put needs the field store")

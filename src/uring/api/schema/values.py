@@ -22,9 +22,9 @@ def text_or_base64(value: bytes) -> str | dict[str, bytes]:
         return {"base64": value}  # dumps() encodes it, without a copy
 
 
-def key_name(key: str) -> bytes:
+def key_name(key: str | bytes) -> bytes:
     """Return the name of a client's key.  Raises BadRequest if it is too long."""
-    name = CLIENT + key.encode()
+    name = CLIENT + (key.encode() if isinstance(key, str) else key)
     if not 1 < len(name) <= KEY_BYTES_MAX + 1:
         raise BadRequest(f"a key must have 1 to {KEY_BYTES_MAX} bytes")
     return name
