@@ -18,7 +18,8 @@ from twisted.web.resource import Resource
 from twisted.web.server import Site
 
 from contrib.certificates import Authority
-from uring.client import Client
+from uring.client import Client, witness_program
+from uring.client.arguments import TTL_SECONDS_MAX
 from uring.client.lease import HeldLease
 from uring.client.runtime.twisted import TwistedRuntime
 from uring.client.witness_program import BY_WORKER, MEMORY_BYTES, LeaseWatcher, seconds
@@ -90,10 +91,10 @@ class WatcherTests(TestCase):
         self.addCleanup(self.channel.close)
         memory = os.memfd_create("test")
         os.truncate(memory, MEMORY_BYTES)
-        watcher = LeaseWatcher(
+        watcher = self.watcher = LeaseWatcher(
             {**order, **options}, other.detach(), memory, os.pidfd_open(worker.pid)
         )
-        watcher._times[BY_WORKER] = seconds() + 0.9 * TTL
+        watcher._times[BY_WORKER] = seconds() + 0.9 * watcher.ttl
         watcher.start()
         return worker
 
@@ -110,6 +111,26 @@ class WatcherTests(TestCase):
         worker = self.watch()
         worker.kill()
         self.channel.close()
+        await self.until_requested("DELETE /lease/7")
+
+    async def test_nodes_are_gone(self) -> None:
+        """The witness of a dead worker ends soon, also if no node answers, and the TTL is long."""
+        self.patch(witness_program, "REVOKE_SECONDS", 0.2)
+        silent = socket.create_server(("127.0.0.1", 0))
+        self.addCleanup(silent.close)
+        for endpoint in (self.endpoints[0], f"127.0.0.1:{silent.getsockname()[1]}"):
+            worker = self.watch(ttl=600, endpoints=[endpoint])
+            worker.kill()
+            self.channel.close()
+            while self.watcher.is_alive():
+                await deferLater(self.reactor, 0.01)
+
+    async def test_longest_ttl(self) -> None:
+        """The wait for the end of the process is too long for a single call of poll()."""
+        worker = self.watch(ttl=TTL_SECONDS_MAX)
+        self.channel.close()
+        await deferLater(self.reactor, 0.1)
+        worker.kill()
         await self.until_requested("DELETE /lease/7")
 
     async def test_closed_descriptors(self) -> None:

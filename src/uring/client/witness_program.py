@@ -41,7 +41,13 @@ WAKE, RELEASED = b"w", b"r"
 _LATE = 0.4
 """The witness renews a lease that is valid for less than this share of its TTL.  The worker renews
 it when 0.57 are left."""
+REVOKE_SECONDS = 20.0
+"""How long the witness tries to end the lease of a worker that is gone.  After that, the lease is
+left to expire: a TTL can have days, and supervisors wait for the end of ``uring run``."""
 _RETRY_SECONDS = 0.05
+_ANSWER_SECONDS_MIN, _ANSWER_SECONDS_MAX = 0.25, 5.0
+_POLL_SECONDS_MAX = 3600.0
+"""poll() refuses time-outs of more than 24 days."""
 _SECURE = "https://"
 _PASSED_ON = {
     getattr(signal, name)
@@ -102,7 +108,11 @@ class LeaseWatcher(Thread):
     def run(self) -> None:
         try:
             if self._wait_for_end():
-                self._revoke()
+                # The lookup of a name has no time-out, and a slow answer has one for each piece.
+                limit = min(self.ttl, REVOKE_SECONDS)
+                revoking = Thread(target=self._revoke, args=(seconds() + limit,), daemon=True)
+                revoking.start()
+                revoking.join(limit)
         finally:
             os.close(self._process)
             self._channel.close()
@@ -124,7 +134,7 @@ class LeaseWatcher(Thread):
             wait = self._next_check() if len(alive) == 2 else give_up_at - seconds()
             if wait <= 0:
                 return False
-            for descriptor, _ in poll.poll(None if wait == float("inf") else wait * 1000 + 1):
+            for descriptor, _ in poll.poll(min(wait, _POLL_SECONDS_MAX) * 1000 + 1):
                 if descriptor == self._channel.fileno():
                     received = receive(self._channel)
                     if RELEASED in received:
@@ -199,10 +209,9 @@ class LeaseWatcher(Thread):
         if self._ask("POST") == 200:
             self._times[BY_WITNESS] = now + self.ttl * (1 - MARGIN)
 
-    def _revoke(self) -> None:
-        """End the lease, unless it has expired before any node can be reached."""
-        expires_at = seconds() + self.ttl
-        while seconds() < expires_at:
+    def _revoke(self, deadline: float) -> None:
+        """End the lease, if a node can be reached before the deadline."""
+        while seconds() < deadline:
             for _ in self.endpoints:
                 if self._ask("DELETE") in (200, 204, 404):
                     return
@@ -235,7 +244,8 @@ class LeaseWatcher(Thread):
     def _connect(self, endpoint: str) -> socket.socket:
         host, _, port = endpoint.removeprefix(_SECURE).rpartition(":")
         host = host.strip("[]")
-        connection = socket.create_connection((host, int(port)), max(self.ttl / 6, 0.25))
+        timeout = min(max(self.ttl / 6, _ANSWER_SECONDS_MIN), _ANSWER_SECONDS_MAX)
+        connection = socket.create_connection((host, int(port)), timeout)
         if not endpoint.startswith(_SECURE):
             return connection
         context = _tls_context(*self._tls_files)
