@@ -62,6 +62,7 @@ class ProtocolError(UringError):
     definite = False
 
 
+_NO_MEMBER = "no member of etcd can be reached"
 _REASONS = {
     "ConnectionRefusedError": "connection refused",
     "DNSLookupError": "unknown host name",
@@ -81,12 +82,25 @@ def unreachable(endpoint: str, cause: BaseException) -> Unreachable:
 
 def none_reachable(failures: Sequence[UringError]) -> Unreachable:
     """Return the exception for endpoints none of which can be reached, with what to do."""
+    for failure in reversed(failures):
+        if is_about_etcd(failure):
+            return Unreachable(str(failure))
     found = Unreachable(
         f"no node can be reached at {', '.join(map(str, failures))}; start the cluster, or specify "
         "its nodes: Client('HOST:PORT', ...) in Python, uring -e HOST:PORT,... in a shell"
     )
     found.__cause__ = failures[-1].__cause__
     return found
+
+
+def etcd_unreachable(reasons: str) -> Unreachable:
+    """Return the exception for a cluster of etcd none of whose members can be reached."""
+    return Unreachable(f"{_NO_MEMBER}: {reasons}")
+
+
+def is_about_etcd(error: Exception) -> bool:
+    """Recognise the result of :func:`etcd_unreachable`, which a reply carries only as a text."""
+    return isinstance(error, Unreachable) and str(error).startswith(_NO_MEMBER)
 
 
 def refuses_certificate(reason: str) -> bool:

@@ -6,6 +6,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Protocol
 
+from uring.client.errors import unreachable
+
 if TYPE_CHECKING:
     from uring.client.transport import Answer, Request
 
@@ -70,6 +72,10 @@ class Network(ABC):
     @abstractmethod
     def tls_failure(self, endpoint: str, error: BaseException | None) -> Exception | None:
         """Return TlsFailed if a connection was lost because of its TLS handshake."""
+
+    def no_answer(self, endpoint: str) -> Exception:
+        """Return Unreachable for a call whose time is over before its connection is open."""
+        return unreachable(endpoint, TimeoutError())
 
     @abstractmethod
     def _open_http(self) -> Http:

@@ -19,12 +19,11 @@ from uring.api.websocket.session import Session
 from uring.client.authorities import authorities
 from uring.client.configuration import Configuration
 from uring.client.connection import SUBPROTOCOL
-from uring.client.errors import TlsFailed, Unreachable
 from uring.client.network import Http, Network, Receiver, Stream
 from uring.client.runtime.base import Condition, Runtime, Task
 from uring.client.transport import Answer, Request
 from uring.client.witness import WatchedLease, Witness
-from uring.errors import Unauthorized, Unavailable
+from uring.errors import Unauthorized
 from uring.etcd_engine.address import EtcdAddress, parse
 from uring.etcd_engine.engine import EtcdEngine
 from uring.etcd_engine.grpc.errors import LoginFailed
@@ -52,7 +51,6 @@ class _Running:
 
     def __init__(self, host: Runtime, address: EtcdAddress, given: Configuration) -> None:
         runtime, limits = runtime_in(host), given.limits
-        self._fails_fast = not limits.wait_for_ready
         # The client repeats a write until its time-out, so the marker must last as long.
         marker_seconds = max(KEEP_SECONDS, min(limits.timeout, 86_400))
         self.engine = EtcdEngine(address, runtime, marker_seconds, limits.wait_for_ready)
@@ -70,10 +68,6 @@ class _Running:
                 await self.engine.catch_up()
             except LoginFailed as error:
                 raise Unauthorized(str(error)) from None
-            except Unreachable as error:
-                if self._fails_fast or isinstance(error, TlsFailed):
-                    raise
-                raise Unavailable(str(error)) from None  # the advice of Unreachable is for nodes
         return self._authenticator.authenticate_header(headers.get("Authorization"), "").guard
 
     def authenticate(self, token: str) -> Guard:
@@ -149,6 +143,10 @@ class DirectNetwork(Network):
 
     def tls_failure(self, endpoint: str, error: BaseException | None) -> Exception | None:
         return None
+
+    def no_answer(self, endpoint: str) -> Exception:
+        running = self._running
+        return running.engine.channel.no_answer() if running else super().no_answer(endpoint)
 
     def _open_http(self) -> Http:
         return _Rest(self)

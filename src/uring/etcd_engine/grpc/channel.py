@@ -7,7 +7,7 @@ from copy import copy
 from functools import partial
 from typing import Any
 
-from uring.client.errors import TlsFailed, Unreachable
+from uring.client.errors import TlsFailed, Unreachable, etcd_unreachable, is_about_etcd
 from uring.client.runtime.base import Runtime, Task, resolve
 from uring.client.transport import PAUSE_SECONDS
 from uring.errors import OutcomeUnknown, Unavailable, UringError
@@ -67,6 +67,16 @@ class Channel:
     def in_order(self) -> list[str]:
         """Return the endpoints in the order in which they are asked."""
         return self.endpoints[self._current :] + self.endpoints[: self._current]
+
+    def no_answer(self) -> Unreachable:
+        """Return the error for a caller whose time is over, with the state of each member."""
+        reasons = []
+        for endpoint in self.endpoints:
+            opening = self._openings.get(endpoint)
+            error = opening.error if opening is not None and opening.is_done else None
+            is_known = isinstance(error, Unreachable)
+            reasons.append(str(error) if is_known else f"{endpoint} (no answer)")
+        return etcd_unreachable(", ".join(reasons))
 
     async def close(self) -> None:
         """End all calls and connections."""
@@ -276,14 +286,17 @@ def _in_doubt(problem: object) -> OutcomeUnknown:
 def _summary(failures: dict[str, Exception], is_in_doubt: bool) -> UringError:
     """Return the error of a call that no member has served."""
     found = failures.values()
+    if not is_in_doubt and (logins := list(filter(is_about_etcd, found))):
+        return Unreachable(str(logins[-1]))  # the login has asked all members
     reasons = ", ".join(
         f"{endpoint} ({failure})" if isinstance(failure, CallFailed) else str(failure)
         for endpoint, failure in failures.items()
+        if not is_about_etcd(failure)
     )
     if is_in_doubt:
-        return _in_doubt(f"etcd has not answered: {reasons}")
+        return _in_doubt(f"etcd has not answered: {reasons or next(iter(found))}")
     if all(isinstance(each, TlsFailed) for each in found):
         return copy(next(iter(found)))  # type: ignore[return-value]
     if all(isinstance(each, Unreachable) for each in found):
-        return Unreachable(f"no member of etcd can be reached: {reasons}")
+        return etcd_unreachable(reasons)
     return Unavailable(f"no member of etcd can serve: {reasons}")
