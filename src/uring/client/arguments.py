@@ -9,6 +9,7 @@ from uring.client.errors import InvalidType, InvalidValue
 TTL_SECONDS = 10.0
 """The default time for which a lock outlives its holder."""
 TTL_SECONDS_MIN, TTL_SECONDS_MAX = 1, 30 * 24 * 3600
+KEY_BYTES_MAX = 4096
 
 
 def check_text(name: str, value: Any) -> str:
@@ -16,6 +17,21 @@ def check_text(name: str, value: Any) -> str:
     if not isinstance(value, str):
         raise InvalidType(f"{name} must be a string, not {type(value).__name__}")
     return value
+
+
+def check_length(what: str, name: str, added: int) -> str:
+    """Return ``name``, which must fit into keys that have ``added`` bytes more."""
+    size, most = len(name.encode(errors="replace")), KEY_BYTES_MAX - added
+    if size > most:
+        raise InvalidValue(f"{what} can have at most {most} bytes, not {size}: {name[:40]!r}...")
+    return name
+
+
+def check_flag(name: str, value: Any) -> bool:
+    """Return the truth of ``value``, which must not be a text such as "no", or a collection."""
+    if value not in (True, False, None):
+        raise InvalidType(f"{name} must be True or False, not {value!r:.100}")
+    return bool(value)
 
 
 def check_seconds(name: str, value: Any, least: float = 0.0, most: float = float("inf")) -> float:

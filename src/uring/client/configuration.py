@@ -7,7 +7,7 @@ import warnings
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from uring.client.arguments import check_seconds
+from uring.client.arguments import check_flag, check_seconds
 from uring.client.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
 from uring.client.transport import Limits, authorization
 from uring.inputs.addresses import split_list
@@ -51,6 +51,7 @@ def configure(
     timeout = _timeout(timeout)
     if attempt_timeout is not None:
         check_seconds("attempt_timeout", attempt_timeout, _TIMEOUT_SECONDS_MIN)
+    retry, wait_for_ready = check_flag("retry", retry), check_flag("wait_for_ready", wait_for_ready)
     limits = Limits(timeout, attempt_timeout, retry, wait_for_ready)
     if patience is not None or repeat is not None:
         if attempt_timeout is not None or not retry:

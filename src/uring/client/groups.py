@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Self
 
-from uring.client.arguments import check_ttl
+from uring.client.arguments import check_flag, check_length, check_text, check_ttl
 from uring.client.followed_keys import FollowedKeys
 from uring.client.keyspace import Item, Value, check_value
 from uring.client.lease import HeldLease
@@ -125,8 +125,9 @@ class Group:
     name: str
 
     def __init__(self, client: CoreClient, name: str, ttl: float, witness: bool) -> None:
+        check_length("the name of a group", check_text("the name", name), len("groups//") + 16)
         self._client, self.name = client, check_name(name)
-        self._ttl, self._uses_witness = check_ttl(ttl), witness
+        self._ttl, self._uses_witness = check_ttl(ttl), check_flag("witness", witness)
         self._folder = f"groups/{name}"
 
     def join(self, value: Value) -> Member:

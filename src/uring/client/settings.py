@@ -16,7 +16,7 @@ from collections.abc import (
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Self
 
-from uring.client.arguments import check_text
+from uring.client.arguments import check_length, check_text
 from uring.client.errors import InvalidType
 from uring.client.followed_keys import FollowedKeys
 from uring.client.keyspace import Item
@@ -43,7 +43,7 @@ class Settings(Mapping[str, Any]):
         if decode is not None and not callable(decode):
             raise InvalidType(f"decode must be a function such as json.loads, not {decode!r}")
         self._client, self._runtime = client, client._runtime
-        self._prefix, self._decode = check_text("prefix", prefix), decode
+        self._prefix, self._decode = check_length("prefix", check_text("prefix", prefix), 0), decode
         self._values: dict[str, Any] = {}
         """Replaced at each change, so that no reader sees a part of a transaction."""
         self._stored: dict[str, Item] = {}

@@ -11,7 +11,7 @@ from zoneinfo import ZoneInfo
 
 from attrs import define, evolve, field
 
-from uring.client.arguments import check_number, check_ttl
+from uring.client.arguments import check_length, check_number, check_text, check_ttl
 from uring.client.errors import InvalidValue
 from uring.client.fencing import FencedKey
 from uring.client.key_calls import KeyCalls
@@ -106,6 +106,8 @@ class Schedule:
         ttl: float,
     ) -> None:
         self._client, self._runtime = client, client._runtime
+        added = len(history_key("", 0))  # as long as the key of the state
+        check_length("the name of a schedule", check_text("the name", name), added)
         self.name = check_name(name)
         self._timetable = make_timetable(cron, every, zone, self._now())
         if missed not in get_args(Missed):

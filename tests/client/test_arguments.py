@@ -1,0 +1,44 @@
+"""Flags and long names are checked before anything is sent."""
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from uring.client import arguments
+from uring.client.errors import InvalidType, InvalidValue
+from uring.client.schedules.state import STATE, history_key
+from uring.client.sync import Client
+from uring.keyspace.limits import KEY_BYTES_MAX
+
+
+class ArgumentTests(SynchronousTestCase):
+    def setUp(self):
+        self.client = Client("127.0.0.1:1", timeout=0.1)
+        self.addCleanup(self.client.close)
+
+    def test_flags(self):
+        """A text is refused, because "no" would be true.  0 and 1 are as good as before."""
+        client = self.client
+        for name, call in (
+            ("retry", lambda flag: Client("127.0.0.1:1", retry=flag).close()),
+            ("wait_for_ready", lambda flag: Client("127.0.0.1:1", wait_for_ready=flag).close()),
+            ("witness", lambda flag: client.group("g", witness=flag)),
+        ):
+            error = self.assertRaises(InvalidType, call, "no")
+            self.assertEqual(str(error), f"{name} must be True or False, not 'no'")
+            for flag in (0, 1, None):
+                call(flag)
+
+    def test_long_names(self):
+        """The error has the limit, at which all keys of the name still fit."""
+        self.assertEqual(arguments.KEY_BYTES_MAX, KEY_BYTES_MAX)
+        client = self.client
+        for call, added in (
+            (lambda name: client.schedule(name, every=1), max(STATE, history_key("", 0), key=len)),
+            (client.group, "groups//0123456789abcdef"),
+            (client.settings, ""),
+        ):
+            most = KEY_BYTES_MAX - len(added)
+            call("x" * most)
+            for name in ("x" * (most + 1), "x" * 5000, "\u00e4" * 2100):
+                message = str(self.assertRaises(InvalidValue, call, name))
+                self.assertIn(f"at most {most} bytes, not {len(name.encode())}", message)
+                self.assertLess(len(message), 150)
