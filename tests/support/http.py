@@ -170,16 +170,20 @@ class WebSocketClient:
         self.raw.write(masked(text))
 
     async def receive(self, count: int = 1) -> list[Any]:
-        """Return all texts, once there are ``count`` or the connection is closed."""
+        """Return all texts, once there are ``count``.  Raises ConnectionError after a close."""
         await self.raw.until(lambda received: len(self.texts) >= count)
+        if len(self.texts) < count:  # a loop around this call would never give the reactor a turn
+            raise ConnectionError(f"closed after {len(self.texts)} of {count} texts")
         return self.texts
 
     async def ask(self, message: Any) -> Any:
-        """Send one message; return the next text."""
+        """Send one message; return the next text, or None if the connection is closed."""
         count = len(self.texts)
         self.send(message)
-        texts = await self.receive(count + 1)
-        return texts[count] if len(texts) > count else None
+        try:
+            return (await self.receive(count + 1))[count]
+        except ConnectionError:
+            return None
 
 
 class SiteTestCase(TestCase):
