@@ -38,7 +38,7 @@ class ExtensibleChannel(HTTPChannel):
 
     def refuse_request(self) -> None:
         """Answer a request that is not valid HTTP, and close the connection."""
-        raise NotImplementedError
+        super()._respondToBadRequestAndDisconnect()
 
     def _respondToBadRequestAndDisconnect(self) -> None:
         self.refuse_request()
