@@ -6,6 +6,9 @@ Warnings are errors, so a link that leads nowhere ends the build.
 import sys
 from pathlib import Path
 
+from pygments.lexers.special import TextLexer
+from sphinx.application import Sphinx
+
 sys.path.insert(0, str(Path(__file__).parent / "extensions"))
 
 import uring
@@ -31,3 +34,18 @@ html_show_sphinx = False
 # The builder "linkcheck" asks the network; see ``tox -e docs-external``.
 linkcheck_timeout = 20
 linkcheck_ignore = [r"https?://(127\.0\.0\.1|localhost)[:/].*"]
+
+
+def qualify_settings(
+    app: Sphinx, what: str, name: str, thing: object, options: object, arguments: str, result: str
+) -> tuple[str, str] | None:
+    """Name the module of the client's Settings, because the server has such a class, too."""
+    if name.startswith("uring.client.") and result == "Settings":
+        return arguments, "~uring.client.Settings"
+    return None
+
+
+def setup(app: Sphinx) -> None:
+    # Pygments has no lexer for HAProxy.  The tests find the block of PROXIES.md by this name.
+    app.add_lexer("haproxy", TextLexer)
+    app.connect("autodoc-process-signature", qualify_settings)
