@@ -28,7 +28,7 @@ pre { background: #f2f4f7; padding: .6rem; overflow-x: auto; font-size: 13px; }
 
 @frozen
 class GroupOutcome:
-    """What became of one group."""
+    """The result of one group."""
 
     group: Group
     outcomes: tuple[Outcome, ...]

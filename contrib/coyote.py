@@ -90,7 +90,7 @@ class Suite:
 
 @frozen
 class Outcome:
-    """What became of one entry; ``problems`` is empty when it passed."""
+    """The result of one entry; ``problems`` is empty when it passed."""
 
     entry: Entry
     stdout: str = ""

@@ -1,4 +1,4 @@
-"""What bin/fruitninja can do to a cluster, one method for each command."""
+"""The actions of bin/fruitninja on a cluster, one method for each command."""
 
 from __future__ import annotations
 
@@ -331,7 +331,7 @@ class Commands:
 
 
 SHORT = {"p": "pause", "r": "resume", "k": "kill", "s": "status", "h": "help", "?": "help"}
-"""What one key and Enter do."""
+"""The commands that are given by one key and Enter."""
 
 
 def commands() -> dict[str, Command]:

@@ -108,7 +108,7 @@ class Network:
 
 
 class _Relay(Factory[Protocol]):
-    """What listens in the place of one node."""
+    """The listener in the place of one node."""
 
     noisy = False
 
@@ -128,7 +128,7 @@ class _Link(Protocol):
         self._target = target
         self._port = port
         self._kept = b""
-        """What came before it was known from whom, and before the node was connected to."""
+        """The data that came before its sender was known and the node was connected."""
         self._dialling = False
         self._far: _Far | None = None
 

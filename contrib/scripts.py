@@ -1,4 +1,4 @@
-"""What bin/3u.py, bin/5u.py, bin/7u.py, and bin/monitor do."""
+"""The code of bin/3u.py, bin/5u.py, bin/7u.py and bin/monitor."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a console sees of the nodes of a cluster: how each one is, who leads, whether they agree."""
+"""A console's view of a cluster: the state of each node, the leader, and whether all agree."""
 
 from __future__ import annotations
 

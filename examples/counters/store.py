@@ -27,7 +27,7 @@ CREATE TABLE IF NOT EXISTS arrived (vnode INTEGER PRIMARY KEY, began INTEGER NOT
 
 
 class Store:
-    """What a node knows: counts, the last increment of each client, and what is arriving."""
+    """The state of a node: counts, the last increment of each client, and arriving data."""
 
     def __init__(self, directory: Path) -> None:
         directory.mkdir(parents=True, exist_ok=True)

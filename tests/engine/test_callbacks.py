@@ -19,7 +19,7 @@ from uring.watch import Watch
 
 
 class Mistake(Exception):
-    """What the callbacks of these tests raise."""
+    """The exception that the callbacks of these tests raise."""
 
 
 def fail(*answer: Any) -> NoReturn:

@@ -1,4 +1,4 @@
-"""What must be true after a run."""
+"""The checks of the ledger after a run."""
 
 import sqlite3
 from collections import Counter

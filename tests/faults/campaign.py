@@ -37,7 +37,7 @@ RAPID_WRITES = 10
 
 @define
 class Plan:
-    """What a run is told, and what the seed made of it."""
+    """The arguments of a run, and the choices that follow from its seed."""
 
     seed: int
     seconds: float

@@ -1,4 +1,4 @@
-"""What must hold, whatever happened: every key linearizable, nothing acknowledged lost, all equal.
+"""The invariants of a run: every key linearizable, nothing acknowledged lost, all equal.
 
 Two checkers look at each key.  :mod:`tests.sim.linearizable` searches for an order that explains
 all answers.  :func:`contradictions` searches for nothing: it compares intervals of time, and says

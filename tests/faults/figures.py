@@ -1,4 +1,4 @@
-"""What a run amounts to in figures: operations, faults, times without a leader that serves.
+"""The figures of a run: operations, faults, times without a leader that serves.
 
 Somebody leads when writes are answered.  A time without a leader is the time between two answers
 to writes, of whichever clients; with a dozen of them that is a few milliseconds otherwise.

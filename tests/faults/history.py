@@ -1,4 +1,4 @@
-"""What clients did and were told, and everything else that happened, by one clock."""
+"""The history of a run: calls, their answers and all other events, by one clock."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What every fault needs: whom to do it to, how long, and that it is written down."""
+"""The common parts of all faults: the choice of nodes, the duration, and the record."""
 
 from __future__ import annotations
 
@@ -113,7 +113,7 @@ class Kind:
     lane: int
     """Faults of one lane come one after the other, those of two lanes at the same time."""
     needs: str
-    """What must be possible for it: "", cuts, delays, throttles, power, space."""
+    """The ability of the machine that it needs: "", cuts, delays, throttles, power, space."""
     weight: float
     inject: Inject
 

@@ -19,7 +19,7 @@ PORT = 8080
 
 
 class Network(Protocol):
-    """What the faults need of a network."""
+    """The operations of a network that faults use."""
 
     cuts: bool
     """Whether packets can be dropped."""

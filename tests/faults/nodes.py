@@ -64,7 +64,7 @@ class Slot:
     excused: bool = False
     """Whether its process may end by itself: its disk is full, or gone."""
     status: dict[str, Any] = field(factory=dict)
-    """What it last said of itself; empty if it did not answer."""
+    """Its last status; empty if it did not answer."""
     asking: bool = False
 
     @property

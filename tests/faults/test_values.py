@@ -1,4 +1,4 @@
-"""What is stored for a short name, and what is read back."""
+"""The values that are stored for short names, and read back."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What watches were told is compared with what clients were answered."""
+"""The comparison of the events of watches with the answers to clients."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class WatchTests(SynchronousTestCase):
         self.assertTrue(any(word in each for each in said), said)
 
     def test_all_is_well(self) -> None:
-        """What was told as it was written is fine, also where a snapshot took the place of some."""
+        """Events that match the writes pass, also if a snapshot has replaced some."""
         self.assertEqual(check_events(EVENTS, [], OPERATIONS), [])
         self.assertEqual(check_events(EVENTS[:2], [], OPERATIONS), [])
         self.assertEqual(check_events(EVENTS[1:], [0], OPERATIONS), [])
@@ -50,6 +50,6 @@ class WatchTests(SynchronousTestCase):
         self.found("before it was written", [EVENTS[0], evolve(EVENTS[1], told=1)])
 
     def test_order_of_revisions(self) -> None:
-        """Who began after another was answered comes later."""
+        """A write that began after the answer to another one has a later revision."""
         swapped = [evolve(EVENTS[1], revision=1, old=None), evolve(EVENTS[0], revision=3, old="b")]
         self.found("was answered before", swapped)

@@ -1,4 +1,4 @@
-"""What the APIs know of the certificate of a client."""
+"""The certificate of a client, as the APIs use it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who holds a lock that this process was refused."""
+"""The holders of a lock that this process has not got."""
 
 from __future__ import annotations
 

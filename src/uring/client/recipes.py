@@ -1,4 +1,4 @@
-"""What several recipes have in common."""
+"""Constants and functions that several recipes share."""
 
 from __future__ import annotations
 

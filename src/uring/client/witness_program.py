@@ -42,7 +42,7 @@ _LATE = 0.4
 """The witness renews a lease that is valid for less than this share of its TTL.  The worker renews
 it when 0.57 are left."""
 REVOKE_SECONDS = 20.0
-"""How long the witness tries to end the lease of a worker that is gone.  After that, the lease is
+"""The time in which the witness tries to end the lease of a dead worker.  After that, the lease is
 left to expire: a TTL can have days, and supervisors wait for the end of ``uring run``."""
 _RETRY_SECONDS = 0.05
 _ANSWER_SECONDS_MIN, _ANSWER_SECONDS_MAX = 0.25, 5.0

@@ -1,4 +1,4 @@
-"""What this process knows of the etcd cluster: its revision, and the tokens of uring's clients."""
+"""The known state of the etcd cluster: its revision, and the tokens of uring's clients."""
 
 from __future__ import annotations
 

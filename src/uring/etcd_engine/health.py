@@ -27,7 +27,7 @@ _CRASHES_ON_CANCEL = re.compile(r"3\.5\.[0-4]\b")
 
 @define
 class Member:
-    """What one endpoint has said last.  Numbers that it has not told are 0."""
+    """The last status of one endpoint.  Numbers that it has not told are 0."""
 
     endpoint: str
     problem: str | None = None
@@ -38,7 +38,7 @@ class Member:
     alarms: tuple[str, ...] = ()
     database_bytes: int = 0
     used_bytes: int = 0
-    """What would remain of the database after a defragmentation."""
+    """The size of the database after a defragmentation."""
     quota_bytes: int = 0
 
     @property

@@ -1,4 +1,4 @@
-"""Which keys of clients stand for a running process, rather than for data.
+"""The keys of clients that stand for a running process, rather than for data.
 
 Such a key is true only in its own cluster, and only until it is deleted.  If it is stored again, a
 former owner returns.  Export, import, copy, restore and recovery therefore treat these keys apart,

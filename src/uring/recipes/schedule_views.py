@@ -1,4 +1,4 @@
-"""What the keys of schedules say.  Clients run them; docs/RECIPES.md describes the keys."""
+"""The state of schedules, read from their keys, which docs/RECIPES.md describes."""
 
 from __future__ import annotations
 

@@ -218,7 +218,7 @@ class Options(usage.Options):
         self["allow-origins"] = []
         self["limits"] = {}
         self.warnings: list[str] = []
-        """What is probably a mistake, but does not prevent a start."""
+        """Warnings about probable mistakes, which do not prevent a start."""
 
     def parseOptions(self, options: Any = None) -> None:
         """Parse the options from the file, the environment and the command line, in this order."""

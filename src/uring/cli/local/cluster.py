@@ -73,7 +73,7 @@ class Cluster:
     """A cluster on this machine.  Its data is in ``directory``/raft-leveldb-ID."""
 
     scheme = ""
-    """What precedes the address of a node in an endpoint."""
+    """The text before the address of a node in an endpoint."""
     ca: str | None = None
     token_file: str | None = None
 

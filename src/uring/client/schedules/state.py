@@ -1,4 +1,4 @@
-"""What the cluster stores about a schedule, and how that changes.  Times are in milliseconds."""
+"""The stored state of a schedule, and its transitions.  Times are in milliseconds."""
 
 from __future__ import annotations
 

@@ -37,7 +37,7 @@ class _Worker(msgspec.Struct):
 
 
 class Order(NamedTuple):
-    """What the offers of all processes say about one schedule."""
+    """The order of the processes for one schedule, according to their offers."""
 
     rank: int
     """The number of processes before this one."""

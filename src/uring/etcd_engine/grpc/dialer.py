@@ -63,7 +63,7 @@ class _TlsStream:
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
         self._receiver = receiver
         self._early: list[bytes] | None = []
-        """What was written during the handshake; None after it."""
+        """The data that was written during the handshake; None after it."""
         self._error: ssl.SSLError | None = None
         self._has_begun = False
 
