@@ -1,7 +1,10 @@
 """Listing and breaking locks, with a real node and with etcd."""
 
+from threading import get_ident
+
 from tests.engine.test_engines import EtcdTestCase, NodeTestCase
 from tests.selection import slow
+from uring.api import lock_queues
 from uring.api.guard import Guard
 from uring.api.lock_queues import break_lock, find_names, read_queues
 from uring.auth import tokens
@@ -66,6 +69,16 @@ class QueueContract:
             await self.join(b"big", b"%d" % number * 200_000)
         holders, waiters = (await self.listed())[b"big"]
         self.assertEqual([it[:1] for it in holders + waiters], [b"0", b"1", b"2", b"3"])
+
+    async def test_long_queues(self):
+        """Many keys are sorted in a thread."""
+        self.patch(lock_queues, "FEW_TURNS", 2)
+        threads, sort = set(), lock_queues.Queue.of
+        self.patch(lock_queues.Queue, "of", lambda *it: threads.add(get_ident()) or sort(*it))
+        for value in (b"a", b"b", b"c"):
+            await self.join(b"jobs", value)
+        self.assertEqual(await self.listed(), {b"jobs": ([b"a"], [b"b", b"c"])})
+        self.assertEqual(len(threads - {get_ident()}), 1)
 
     async def test_break(self):
         """All holders lose their leases; a token selects one turn, and only once."""

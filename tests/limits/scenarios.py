@@ -9,6 +9,7 @@ import subprocess
 import time
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from http.client import HTTPConnection
 from urllib.request import urlopen
 
@@ -126,17 +127,20 @@ def reads(node):
 def many_keys(node):
     puts = [{"request_put": {"key": b64(f"many/{n}")}} for n in range(TXN_CHANGES_MAX)]
     yield "the most puts", lambda: node.etcd("kv/txn", {"success": nested(puts)})
-    node.fill("few/", DELETED_KEYS_MAX, 3000)
-    deletion = prefix("few/", prev_kv=True)
-    yield "delete 10,000 keys, 30 MB", lambda: node.etcd("kv/deleterange", deletion)
+    for size in (100, 3000):
+        folder = f"few-{time.time_ns()}/"
+        node.fill(folder, DELETED_KEYS_MAX, size)
+        deletion = partial(node.etcd, "kv/deleterange", prefix(folder, prev_kv=True))
+        yield f"delete 10,000 keys, {size // 100} MB", deletion
     (lease,) = node.grant(1)
-    node.fill("few/", LEASE_KEYS_MAX, lease=lease)
+    node.fill(f"leased-{lease}/", LEASE_KEYS_MAX, lease=lease)
     yield "revoke 10,000 keys", lambda: node.etcd("lease/revoke", {"ID": lease})
 
 
 def services(node):
     yield "a backup", lambda: node.get("/backup")
-    yield "a watch with all keys", lambda: node.get("/watch?channel=kv&snapshot=true", 20 * MIB)
+    size = 20 * node.count("key/")  # less than the snapshot, after which the watch would wait
+    yield "a watch with all keys", lambda: node.get("/watch?channel=kv&snapshot=true", size)
     yield "the hash of all keys", lambda: node.etcd("maintenance/hash", {})
     leases = [each for _ in range(node.leases // 5000) for each in node.grant(1000)]
     for start in range(0, len(leases), 4000):

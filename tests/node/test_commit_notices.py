@@ -63,6 +63,8 @@ class CommitNoticesTests(SynchronousTestCase):
         self.clock.advance(1)
         self.outgoing([append(5, Entry(term=1, index=11))])
         self.outbox.committed([3])
+        self.clock.advance(1)
+        self.outbox.committed([])  # both have answered in the same turn
         self.assertEqual(self.outgoing([append(6), append(6, to=3)]), {2: [append(6)]})
         self.clock.advance(NOTICE_SECONDS)
         self.assertEqual(self.late, [(3, [append(6, to=3)])])

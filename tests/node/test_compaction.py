@@ -10,6 +10,7 @@ from tests.support.commands import put
 from tests.support.disk import JOURNAL_BYTES
 from tests.support.node import TICK, make_bench
 from uring.keyspace.commands import Grant, PutResult
+from uring.node import applier
 from uring.node.upkeep import log_compaction
 from uring.node.upkeep.log_compaction import THROTTLE_SECONDS
 from uring.raft.messages import Vote, VoteResponse
@@ -69,6 +70,24 @@ class WriteTests(SynchronousTestCase):
         work(1, 5)
         work(0)
         self.assertLess(state.synced_index, state.applied_index)
+
+    def test_after_a_heavy_entry(self):
+        """The changes of a heavy entry are written after the clients that waited have a reply."""
+        self.patch(applier, "SLICE_STEPS", 20)
+        for count, is_delayed in ((1, False), (100, True)):
+            bench = make_bench(self.mktemp())
+            self.addCleanup(bench.close)
+            bench.settle()
+            state = bench.directory.state
+            state.gather_bytes = 100
+            bench.node.engine.submit([put("k", "v")] * count, lambda results: None)
+            bench.clock.advance(0)
+            bench.disk.run_all()
+            bench.reader.run_all()
+            self.assertEqual(state.has_room, not is_delayed)
+            bench.clock.advance(log_compaction.CLIENTS_FIRST_SECONDS)
+            bench.reader.run_all()
+            self.assertTrue(state.has_room)
 
     def test_size_of_the_log(self):
         """A limit for the bytes of the log leads to a flush before the journal is half full."""

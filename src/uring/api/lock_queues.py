@@ -10,6 +10,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Iterable, Sequence
+from functools import partial
 
 from attrs import frozen
 
@@ -24,6 +25,7 @@ from uring.keyspace.commands import (
     GetLeases,
     LeaseHolder,
     Range,
+    RangeResult,
     Revoke,
     Txn,
 )
@@ -36,6 +38,8 @@ SEARCH_QUERIES = 16
 QUEUES_PER_READ = 100
 """Fewer than the operations of a transaction."""
 PAGE_KEYS, PAGE_BYTES = 1000, 256 << 10
+FEW_TURNS = 500
+"""More keys are sorted, or turned into JSON, in a thread."""
 
 _MARK = re.compile(rb"uring:(?:shared|limit=([1-9][0-9]{0,18})) ")
 
@@ -110,19 +114,26 @@ async def _keys_of(engine: Engine, holder: LeaseHolder, stale: bool) -> list[byt
 
 async def read_queues(engine: Engine, names: Sequence[bytes], stale: bool = False) -> list[Queue]:
     """Return the queues of those locks among ``names`` that somebody holds."""
-    queues = []
+    queues: list[Queue] = []
     for start in range(0, len(names), QUEUES_PER_READ):
         batch = names[start : start + QUEUES_PER_READ]
         first_pages = await read(engine, *map(_page, batch), stale=stale)
-        for name, first_page in zip(batch, first_pages, strict=True):
-            page, items = first_page, list[KeyValue]()
-            while True:
-                items += [item for item in page.items if is_in_queue(name, item.key, item.lease)]
-                if not page.more:
-                    break
-                (page,) = await read(engine, _page(name, page.items[-1].name + b"\0"), stale=stale)
-            queues.append(Queue.of(name, items))
+        found = [
+            await _read_rest(engine, name, page, stale)
+            for name, page in zip(batch, first_pages, strict=True)
+        ]
+        work = partial(list, map(Queue.of, batch, found))
+        queues += await engine.compute(work) if sum(map(len, found)) > FEW_TURNS else work()
     return [queue for queue in queues if queue.holders]
+
+
+async def _read_rest(engine: Engine, name: bytes, page: RangeResult, stale: bool) -> list[KeyValue]:
+    """Return the keys of the first ``page``, and those of the lock on the following pages."""
+    items = list(page.items)
+    while page.more:
+        (page,) = await read(engine, _page(name, page.items[-1].name + b"\0"), stale=stale)
+        items += [item for item in page.items if is_in_queue(name, item.key, item.lease)]
+    return items
 
 
 def _page(name: bytes, start: bytes = b"") -> Range:

@@ -123,6 +123,7 @@ class Engine(Protocol):
         """Return for how many seconds ``lease`` has existed or, with ``lock``, has held that lock.
 
         If the second value is false, it may be longer: the node has not seen the beginning.
+        Any thread can call this.
         """
 
     def lease_seconds_left(self, lease: int) -> Deferred[float | None]:

@@ -38,6 +38,8 @@ class Outcomes:
     applied: list[Applied] = field(factory=list)
     conf_changes: list[dict[str, object]] = field(factory=list)
     """Events for watches of the members."""
+    is_heavy: bool = False
+    """Whether the last entry has taken this slice far beyond its limit."""
 
 
 @define(eq=False)
@@ -78,6 +80,7 @@ class Applier:
                 self.waiting.appendleft(rest)
                 outcomes.entries, outcomes.responses = apply.entries[:count], ()
                 break
+        outcomes.is_heavy = machine.work.steps >= end + SLICE_STEPS
         if outcomes.entries:
             last = outcomes.entries[-1]
             transaction.commit(last.index, last.term)

@@ -152,7 +152,7 @@ class Components:
         self.hub.publish(outcomes.applied)
         for event in outcomes.conf_changes:
             self.hub.publish_local(event)
-        self.compaction.start_if_needed()
+        self.compaction.start_if_needed(outcomes.is_heavy)
 
     def on_state_replaced(self) -> None:
         """Follow a snapshot that has replaced the state, before the log begins after it."""

@@ -94,6 +94,7 @@ class Node(Components):
         self.loop.stop()
         self.leadership.stop()
         self.outbox.stop()
+        self.compaction.stop()
         self.proposals.fail_all("the node is stopping")
         self.lease_endings.stop()
         self.queries.stop()

@@ -68,6 +68,8 @@ class Outbox:
     _followers: dict[int, _Follower] = field(factory=dict, init=False)
     _unneeded: Sequence[int] = field(default=(), init=False)
     """The followers that the last commit did not wait for."""
+    _spare: Sequence[int] = field(default=(), init=False)
+    """The same for the last commit that did not have all acknowledgements at once."""
     _committed_at: float = field(default=float("-inf"), init=False)
     _is_steady: bool = field(default=False, init=False)
     """Whether the last commit has closely followed the one before."""
@@ -99,7 +101,7 @@ class Outbox:
         """Record a commit.  The followers in ``lacking`` have not acknowledged its entry yet."""
         before, self._committed_at = self._committed_at, self._clock.seconds()
         self._is_steady = self._committed_at - before < BATCH_SECONDS / 2
-        self._unneeded = lacking
+        self._unneeded, self._spare = lacking, lacking or self._spare
 
     # -- sending -----------------------------------------------------------------------------------
 
@@ -157,7 +159,7 @@ class Outbox:
             return BATCH_SECONDS
         if append.entries or follower.commit < follower.awaited:
             return 0.0
-        is_spare = append.to in self._unneeded and not follower.has_clients
+        is_spare = append.to in self._spare and not follower.has_clients
         return NOTICE_SECONDS if self._is_busy or is_spare else 0.0
 
     def _overtakes(self, frame: list[Message], notice: _Held, follower: _Follower) -> bool:

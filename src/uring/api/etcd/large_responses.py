@@ -31,9 +31,9 @@ from uring.etcd_protocol.messages import (
 
 PIECE_BYTES = 128 << 10
 """Smaller parts are joined up to this size, which Twisted sends in one iteration of the reactor."""
-TURN_PARTS = 1000
-TURN_BYTES = 2 << 20
-"""Encoding this much takes some 10 ms."""
+TURN_PARTS = 500
+TURN_BYTES = 1 << 20
+"""Encoding this much takes some 5 ms.  Another client's write waits for three such turns."""
 
 _WITH_LISTS = (RangeResponse, DeleteRangeResponse, TxnResponse, ResponseOp)
 _Steps: TypeAlias = Generator[int, None, None]

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import math
+from functools import partial
 from typing import Any
 
 from attrs import define
 from twisted.internet.defer import Deferred
 from twisted.web.http import Request
 
-from uring.api.lock_queues import Queue, Turn, break_lock, find_names, read_queues
+from uring.api.lock_queues import FEW_TURNS, Queue, Turn, break_lock, find_names, read_queues
 from uring.api.rest.parameters import ReadParameters, parse_query
 from uring.api.rest.routes import Routes, as_json, body, shielded
 from uring.api.schema.arguments import Arguments, Id, Key, LeaseId, Prefix
@@ -48,7 +49,9 @@ class LockRoutes(Routes):
         else:  # one lock needs no pages
             names, last = [given.name.encode()] if given.name.startswith(given.prefix) else [], 0
         queues = await read_queues(self.engine, names, is_stale)
-        locks = [self._queue_to_json(queue) for queue in queues]
+        count = sum(len(queue.holders) + len(queue.waiters) for queue in queues)
+        work = partial(list, map(self._queue_to_json, queues))
+        locks = await self.engine.compute(work) if count > FEW_TURNS else work()
         return as_json(request, 200, {"locks": locks, "after": last or None})
 
     @app.route("/locks/break", methods=["POST"])

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 from attrs import define, field
+from twisted.internet.interfaces import IDelayedCall
 
 from uring.keyspace.history import compacted_keys, floor, present
 from uring.node.context import Context
@@ -28,6 +29,9 @@ PAUSE_SECONDS, PAUSE_STEPS = 1.0, 1000
 """A load has ended if the state machine does less than this work in this time."""
 RESTED_STEPS = 20_000
 """The work from which the database is flushed at the end of a load, when that delays nobody."""
+CLIENTS_FIRST_SECONDS = 0.05
+"""The changes of a heavy entry are written this much later.  The thread takes the interpreter from
+the reactor, which should first answer the clients that have waited."""
 THROTTLE_SECONDS = 8.0
 """Writes to the last quarter of the journal are delayed, so that it lasts at least this long.  A
 flush can wait for seconds while LevelDB merges tables, and a full journal would stop all writes."""
@@ -38,6 +42,7 @@ class Compaction:
     context: Context
     transfers: SnapshotTransfers
     _is_writing: bool = field(default=False, init=False)
+    _delayed_write: IDelayedCall | None = field(default=None, init=False)
     _is_busy: bool = field(default=False, init=False)
     _flushed_steps: int = field(default=0, init=False)
     """The work of the state machine when the last flush began."""
@@ -51,11 +56,14 @@ class Compaction:
     _throttled: tuple[int, float] | None = field(default=None, init=False)
     """The used bytes of the journal and the time when it was first found nearly full."""
 
-    def start_if_needed(self) -> None:
-        """Write the state if much is in memory, and flush the database if the journal is long."""
+    def start_if_needed(self, has_blocked: bool = False) -> None:
+        """Write the state if much is in memory, and flush the database if the journal is long.
+
+        ``has_blocked`` tells that clients have just waited for a heavy entry.
+        """
         context = self.context
         log, state = context.directory.log, context.directory.state
-        self._write_if_needed()
+        self._write_if_needed(has_blocked)
         entries = state.applied_index - state.synced_index
         if (
             entries >= context.settings.log_entries_max
@@ -75,7 +83,7 @@ class Compaction:
             if steps - before < PAUSE_STEPS and before - self._flushed_steps >= RESTED_STEPS:
                 self.flush()
 
-    def _write_if_needed(self) -> None:
+    def _write_if_needed(self, has_blocked: bool = False) -> None:
         """Write the pending changes, not in the background thread, where a flush takes seconds."""
         context, state = self.context, self.context.directory.state
         if self._is_writing or context.installing or not (state.wants_write or state.is_behind):
@@ -89,7 +97,19 @@ class Compaction:
             self._write_if_needed()
             context.schedule_turn()  # committed entries wait while the state is behind
 
-        context.runner.run_in_thread(context.reader, job, "the state could not be written", done)
+        def begin() -> None:
+            if context.runner.is_running:
+                failed = "the state could not be written"
+                context.runner.run_in_thread(context.reader, job, failed, done)
+
+        if has_blocked:
+            self._delayed_write = context.clock.callLater(CLIENTS_FIRST_SECONDS, begin)
+        else:
+            begin()
+
+    def stop(self) -> None:
+        if self._delayed_write is not None and self._delayed_write.active():
+            self._delayed_write.cancel()
 
     def flush_if_nearly_full(self) -> None:
         """Before a write of the log: begin or end the throttling, and flush while it lasts."""
