@@ -1,4 +1,4 @@
-"""What the drivers of several libraries have in common."""
+"""The common parts of the drivers of several libraries."""
 
 from __future__ import annotations
 

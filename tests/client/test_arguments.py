@@ -1,5 +1,7 @@
 """Flags and long names are checked before anything is sent."""
 
+from functools import partial
+
 from twisted.trial.unittest import SynchronousTestCase
 
 from uring.client import arguments
@@ -27,6 +29,22 @@ class ArgumentTests(SynchronousTestCase):
             for flag in (0, 1, None):
                 call(flag)
 
+    def test_flags_of_calls(self):
+        client = self.client
+        for name, call in (
+            ("shared", partial(client.lock, "jobs")),
+            ("witness", partial(client.lock, "jobs")),
+            ("witness", partial(client.election, "jobs")),
+            ("keep_on", partial(client.partitions, "jobs")),
+            ("snapshot", client.watch),
+            ("stale", partial(client.get, "a")),
+            ("detail", partial(client.get, "a")),
+            ("absent", partial(client.put, "a", "")),
+            ("repeatable", client.txn),
+        ):
+            error = self.assertRaises(InvalidType, call, **{name: "no"})
+            self.assertEqual(str(error), f"{name} must be True or False, not 'no'")
+
     def test_long_names(self):
         """The error has the limit, at which all keys of the name still fit."""
         self.assertEqual(arguments.KEY_BYTES_MAX, KEY_BYTES_MAX)
@@ -34,6 +52,8 @@ class ArgumentTests(SynchronousTestCase):
         for call, added in (
             (lambda name: client.schedule(name, every=1), max(STATE, history_key("", 0), key=len)),
             (client.group, "groups//0123456789abcdef"),
+            (client.lock, "/0123456789abcdef"),
+            (client.election, "/0123456789abcdef"),
             (client.settings, ""),
         ):
             most = KEY_BYTES_MAX - len(added)

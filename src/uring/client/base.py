@@ -9,7 +9,7 @@ import math
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, BinaryIO, Literal
 
-from uring.client.arguments import TTL_SECONDS, check_number, check_text
+from uring.client.arguments import TTL_SECONDS, check_flag, check_number, check_text
 from uring.client.core import CoreClient
 from uring.client.recipes import process_name
 from uring.client.values import Value
@@ -65,7 +65,7 @@ class BaseClient(CoreClient):
 
         channel, prefix = check_text("channel", channel), check_text("prefix", prefix)
         start = None if start is None else check_number("start", start)
-        return watch(self, channel, prefix, start, snapshot)
+        return watch(self, channel, prefix, start, check_flag("snapshot", snapshot))
 
     def lock(
         self,
@@ -91,11 +91,11 @@ class BaseClient(CoreClient):
         """
         from uring.client.locks import Lock
 
-        most = math.inf if shared else 1
+        most = math.inf if check_flag("shared", shared) else 1
         if limit is not None:
             most = check_number("limit", limit, 1)
         value = process_name() if value is None else value
-        return Lock(self, name, ttl, wait, value, witness, most)
+        return Lock(self, name, ttl, wait, value, check_flag("witness", witness), most)
 
     def election(
         self, name: str, ttl: float = TTL_SECONDS, *, witness: bool | None = None
@@ -106,6 +106,7 @@ class BaseClient(CoreClient):
         """
         from uring.client.elections import Election
 
+        check_flag("witness", witness)
         return Election(self, name, ttl, witness)
 
     def schedule(
@@ -190,4 +191,4 @@ class BaseClient(CoreClient):
         from uring.client.partitions.worker import Worker
 
         worker = Worker(name or "", weight, zone, value, ttl, silent_for, on_stuck, balance)
-        return Partitions(self, partitions, count, worker, grace, keep_on)
+        return Partitions(self, partitions, count, worker, grace, check_flag("keep_on", keep_on))

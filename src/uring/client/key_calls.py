@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal, overload
 
-from uring.client.arguments import check_number, check_text, check_ttl
+from uring.client.arguments import check_flag, check_number, check_text, check_ttl
 from uring.client.commands import Command
 from uring.client.errors import InvalidType, InvalidValue, field, parsing
 from uring.client.transport import Answer, Limits, Transport
-from uring.client.values import Value, from_json, to_json
+from uring.client.values import Value, from_json, key_from_json, to_json
 from uring.errors import NotFound, NotSupported
 
 if TYPE_CHECKING:
@@ -52,10 +52,10 @@ class KeyCalls:
         fields: dict[str, Any] = {"key": check_text("key", key)}
         if revision:
             fields["revision"] = check_number("revision", revision)
-        if stale:
+        if stale and check_flag("stale", stale):
             fields["consistency"] = "stale"
         name = "Get"
-        if detail:
+        if detail and check_flag("detail", detail):
             name = "Look"
         answer = await self._run(Command(name, fields))
         if answer.expect(200, 404).code == 404:
@@ -87,7 +87,7 @@ class KeyCalls:
         }
         if lease:
             fields["lease"] = check_number("lease", lease)
-        if absent and revision:
+        if absent and check_flag("absent", absent) and revision:
             raise InvalidValue("a key cannot be absent and have a revision; leave one of them out")
         if absent or revision is not None:
             fields["if_revision"] = check_number("revision", revision or 0)
@@ -186,7 +186,8 @@ class KeyCalls:
             "then": as_list("then", then),
             "else": as_list("otherwise", otherwise),
         }
-        found = (await self._write("Txn", fields, bool(repeatable))).expect(200).data
+        answer = await self._write("Txn", fields, check_flag("repeatable", repeatable))
+        found = answer.expect(200).data
         with parsing(found, "the result of a transaction"):
             results = tuple(None if each is None else parse_item(each) for each in found["results"])
             return TxnResult(bool(found["succeeded"]), int(found["revision"]), results)
@@ -207,7 +208,7 @@ class KeyCalls:
 
     async def lease_keys(self, lease: int) -> list[str]:
         """Return the keys attached to ``lease``; raises NotFound if it has ended."""
-        return list(field(await self._on_lease("Lease", lease), "keys"))
+        return list(map(key_from_json, field(await self._on_lease("Lease", lease), "keys")))
 
     async def lease_ttl(self, lease: int) -> float:
         """Return the TTL of ``lease`` in seconds; raises NotFound if it has ended."""

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from uring.client.arguments import check_text
+from uring.client.arguments import check_length, check_text
 from uring.client.commands import Command
 from uring.client.errors import InvalidValue, parsing
 from uring.client.feeds import Feed
@@ -38,7 +38,7 @@ def check_name(name: str) -> str:
     """Return ``name``.  Raises ValueError if it is not valid for a lock or an election."""
     if not check_text("the name", name) or name.endswith("/") or not name.isprintable():
         raise InvalidValue(f"{name!r}: a name has printable characters, and does not end with /")
-    return name
+    return check_length("the name", name, len("/") + 16)  # a key ends with the lease
 
 
 def new_lease_id() -> int:

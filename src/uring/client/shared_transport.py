@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 from uring.client.commands import Command
 from uring.client.connection import SUBPROTOCOL, Connection
-from uring.client.errors import unreachable
 from uring.client.framing import NoWebSocket, WebSocket
 from uring.client.json_text import encode
 from uring.client.network import Network
@@ -163,7 +162,7 @@ class SharedTransport(Transport):
             self._openings = {each for each in self._openings if not each.is_done} | {lane.opening}
         opening = lane.opening  # which goes on for other calls if this one gives up
         if not await opening.wait(limit):
-            raise unreachable(endpoint, TimeoutError())
+            raise self.network.no_answer(endpoint)
         if isinstance(opening.error, UringError):
             raise copy(opening.error) from opening.error.__cause__  # each has its own traceback
         if not opening.is_cancelled:

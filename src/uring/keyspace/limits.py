@@ -41,7 +41,7 @@ many bytes, the remaining ones are postponed."""
 
 QUERY_KEYS_MAX = 2_000_000
 QUERY_BYTES_MAX = 4 << 30
-"""What several ranges of one request can visit together, in a thread, if they change nothing."""
+"""The limit for all ranges of a request that changes nothing, which a thread reads."""
 
 LEASES_MAX = 100_000
 """A new leader reads all leases."""

@@ -1,4 +1,4 @@
-"""What is wrong with a transaction in any state."""
+"""The checks of a transaction that do not depend on the state."""
 
 from __future__ import annotations
 

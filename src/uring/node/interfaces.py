@@ -1,4 +1,4 @@
-"""What a node needs from its surroundings.  The server and the simulator each provide it."""
+"""The interfaces of a node's surroundings, which the server and the simulator implement."""
 
 from __future__ import annotations
 

@@ -37,7 +37,7 @@ _FIRST_CHUNK, _FIRST_CHUNK_BYTES = 4, 4096
 
 
 class Source(NamedTuple):
-    """What an iteration reads: LevelDB or a snapshot of it, its value log, and its gaps."""
+    """The source of an iteration: LevelDB or a snapshot of it, its value log, and its gaps."""
 
     db: Readable
     files: Files

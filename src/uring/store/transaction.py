@@ -18,7 +18,7 @@ FEW_WRITES = 32
 
 
 class Store(Protocol):
-    """What a transaction needs of :class:`uring.store.state.StateStore`."""
+    """The part of :class:`uring.store.state.StateStore` that a transaction uses."""
 
     def get(self, key: bytes) -> bytes | None: ...
     def get_all(self, keys: Sequence[bytes], for_update: bool) -> dict[bytes, bytes | None]: ...

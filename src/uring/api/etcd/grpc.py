@@ -44,7 +44,7 @@ _RANGE = BY_NAME[b"/etcdserverpb.KV/Range"]
 
 @frozen
 class GrpcClient:
-    """What the calls of one connection share."""
+    """The state that the calls of one connection share."""
 
     login: Login
     progress_seconds: float

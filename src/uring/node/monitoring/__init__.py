@@ -1,4 +1,4 @@
-"""What a node observes about itself and its cluster, for operators.
+"""A node's observations of itself and its cluster, for operators.
 
 Start with ``health.py``, which has the report that every node sends to the others.
 """

@@ -58,7 +58,7 @@ class RevisionTimes:
 
 @frozen
 class Retention:
-    """What the history keeps at one moment."""
+    """The extent of the history at one moment."""
 
     newest: tuple[int, int]
     """The number of revisions and of bytes that are kept at any age."""
