@@ -14,6 +14,7 @@ from uring.api.client_limits import Limits
 from uring.api.etcd import grpc
 from uring.api.etcd.calls import ELECTION_SECONDS
 from uring.api.etcd.http2 import PONG_SECONDS
+from uring.api.websocket.protocol import SessionFactory
 from uring.errors import NoLeader, OutcomeUnknown
 from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.http2_frames import (
@@ -84,6 +85,15 @@ class CallTests(EtcdTestCase):
         self.engine.holding = False
         self.engine.release()
         self.assertEqual(self.engine.applied, 1)
+
+    async def test_only_call(self) -> None:
+        """The response to the only call of a connection does not wait for the end of the turn."""
+        client = await self.grpc()
+        await client.call("KV/Put", PUT, m.PutResponse)
+        self.patch(SessionFactory, "flush_later", lambda factory, protocol: None)
+        await client.call("KV/Put", PUT, m.PutResponse)
+        found = await client.call("KV/Range", m.RangeRequest(b"a"), m.RangeResponse)
+        self.assertEqual(found.kvs[0].version, 2)
 
     async def test_late_error(self) -> None:
         """A client gets an error that the engine reports after some time."""

@@ -200,6 +200,7 @@ class GrpcCall(Stream):
         except Exception as error:
             self.end(translate(error))
         self._finished(None)
+        self.connection.flush_if_idle()
 
     def _get(self, request: RangeRequest) -> None:
         """Do the same as :meth:`_respond`, in a third of the time."""
@@ -221,6 +222,7 @@ class GrpcCall(Stream):
         except Exception as error:
             self.end(translate(error))
         self._finished(None)
+        self.connection.flush_if_idle()
 
     def _start(self, work: Coroutine[Any, Any, None]) -> None:
         self._running += 1

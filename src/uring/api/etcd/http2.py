@@ -150,6 +150,10 @@ class Http2Protocol(Protocol):
         self._out.append(frame(Kind.DATA, 0, self._data_number, b"".join(self._data)))
         self._data, self._data_size = [], 0
 
+    def flush_if_idle(self) -> None:
+        if not self.running:
+            self._flush()
+
     def _flush(self) -> None:
         if self._data:
             self._end_frame()

@@ -41,6 +41,9 @@ class Connection(Protocol):
 
     def write(self, data: bytes) -> None: ...
 
+    def flush_if_idle(self) -> None:
+        """Send now, and not at the end of this turn, if no other response can follow."""
+
     def write_data(self, number: int, data: bytes) -> None:
         """Send data that fits into a frame, if possible in the last frame of this stream."""
 
