@@ -17,7 +17,7 @@ class ArgumentTests(SynchronousTestCase):
         self.addCleanup(self.client.close)
 
     def test_flags(self):
-        """A text is refused, because "no" would be true.  0 and 1 are as good as before."""
+        """A text such as "no" is refused, because it would be true.  Other values keep working."""
         client = self.client
         for name, call in (
             ("retry", lambda flag: Client("127.0.0.1:1", retry=flag).close()),
@@ -26,7 +26,8 @@ class ArgumentTests(SynchronousTestCase):
         ):
             error = self.assertRaises(InvalidType, call, "no")
             self.assertEqual(str(error), f"{name} must be True or False, not 'no'")
-            for flag in (0, 1, None):
+            self.assertRaises(InvalidType, call, "False")
+            for flag in (0, 1, 2, None, "", "yes"):
                 call(flag)
 
     def test_flags_of_calls(self):

@@ -10,6 +10,7 @@ TTL_SECONDS = 10.0
 """The default time for which a lock outlives its holder."""
 TTL_SECONDS_MIN, TTL_SECONDS_MAX = 1, 30 * 24 * 3600
 KEY_BYTES_MAX = 4096
+_NEGATIONS = frozenset({"0", "f", "false", "n", "no", "none", "off"})
 
 
 def check_text(name: str, value: Any) -> str:
@@ -28,9 +29,9 @@ def check_length(what: str, name: str, added: int) -> str:
 
 
 def check_flag(name: str, value: Any) -> bool:
-    """Return the truth of ``value``, which must not be a text such as "no", or a collection."""
-    if value not in (True, False, None):
-        raise InvalidType(f"{name} must be True or False, not {value!r:.100}")
+    """Return the truth of ``value``, which must not be a text that means the opposite."""
+    if isinstance(value, str) and value.strip().lower() in _NEGATIONS:
+        raise InvalidType(f"{name} must be True or False, not {value!r}")
     return bool(value)
 
 
