@@ -18,6 +18,10 @@ NOISE_SECONDS = (1, 5, 10)
 """The times for which the load of a partition keeps each of its random values."""
 DELAYS = (0.0, 0.2, 1.0, 2.0, 3.0)
 """The seconds after which the work on the bad partition ends its process."""
+KILLED = ((8, 3), (16, 2), (64, 3), (64, 8), (512, 4))
+"""The numbers of partitions and of workers."""
+KILL_SECONDS = ((2, 5), (3, 3))
+FIRST_KILLS = 6
 
 
 @frozen
@@ -98,26 +102,39 @@ def contain(delay, seed, later_seconds=240):
     return Containment(crashes, is_contained, needless)
 
 
-def kill_at_random(workers, seconds_between, seed, seconds=120):
-    """Return whether any partition was set aside, and the longest time without an owner."""
-    fleet, gaps, longest, aside = Fleet(64, seed), Counter(), 0, set()
-    fleet.start_many(workers, is_named=bool(seed % 2))
+@frozen
+class Kills:
+    is_aside: bool
+    """Whether any partition was set aside, or has got no owner again."""
+    take_overs: list[float]
+    """For each kill of an owner, the seconds until all its partitions had another one."""
 
-    def look():
-        nonlocal gaps, longest
-        gaps = Counter({part: gaps[part] + 1 for part in set(range(64)) - fleet.served()})
-        longest = max(longest, *gaps.values(), 0)
-        if max(gaps.values(), default=0) > 1:
-            aside.update(each["partition"] for each in fleet.view()["set_aside"])
+    @property
+    def later(self):
+        """The take-overs after the keeper could see that workers are killed at random."""
+        return self.take_overs[FIRST_KILLS:]
 
+
+def kill_at_random(partitions, workers, seconds_between, seed, kills=30):
+    """Kill workers, which a supervisor restarts.  With an odd seed, they have names."""
+    fleet, lost, aside = Fleet(partitions, seed), [], []
+    fleet.start_many(workers, is_named=bool(seed % 2), ttl=60)
     fleet.run(2)
-    end = fleet.now + fleet.random.uniform(0.1, 1) * seconds
-    while fleet.now < end:
+    for _ in range(kills):
         if fleet.running:
-            fleet.kill(fleet.random.choice(sorted(fleet.running)), restart=True)
-        fleet.run(seconds_between * fleet.random.uniform(0.5, 1.5), look)
-    fleet.run(25, look)
-    return bool(aside or gaps), longest
+            victim = fleet.random.choice(sorted(fleet.running))
+            lost.append((fleet.now, fleet.running[victim].numbers()))
+            fleet.kill(victim, restart=True)
+        fleet.run(fleet.random.uniform(*seconds_between))
+        aside += fleet.view()["set_aside"]
+    fleet.run(20)
+
+    def wait(part, since):
+        starts = (at for at, each, _ in fleet.starts if each == part and at > since)
+        return next(starts, fleet.now) - since
+
+    take_overs = [max(wait(part, at) for part in parts) for at, parts in lost if parts]
+    return Kills(bool(aside) or len(fleet.served()) < partitions, take_overs)
 
 
 def main(arguments):
@@ -151,13 +168,16 @@ def main(arguments):
         failures += len(wrong)
         crashes = sorted(Counter(it.crashes for it in found).items())
         print(f"crash after {delay} s: (crashes, runs) {crashes}; wrong: {wrong}", flush=True)
-    for workers, between in product((2, 3, 8), (2, 3, 6)) if "kills" in parts else ():
-        found = [kill_at_random(workers, between, seed) for seed in seeds]
-        wrong = [seed for seed, (is_aside, _) in zip(seeds, found, strict=True) if is_aside]
+    for (partitions, workers), between in product(KILLED, KILL_SECONDS) if "kills" in parts else ():
+        found = [kill_at_random(partitions, workers, between, seed) for seed in seeds]
+        wrong = [seed for seed, it in zip(seeds, found, strict=True) if it.is_aside]
         failures += len(wrong)
+        later = [each for it in found for each in it.later]
         print(
-            f"{workers} workers, a kill every {between} s: a partition waited for"
-            f" {max(gap for _, gap in found)} s at most; set aside with the seeds {wrong}",
+            f"{partitions} partitions, {workers} workers, a kill every {between[0]} to {between[1]}"
+            f" s: the longest take-over took {max(max(it.take_overs) for it in found):.1f} s;"
+            f" {sum(each > 1 for each in later)} of the {len(later)} later ones took more than a"
+            f" second; set aside with the seeds {wrong}",
             flush=True,
         )
     sys.exit(1 if failures else 0)

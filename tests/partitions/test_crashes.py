@@ -97,8 +97,25 @@ class BadPartitionTests(SynchronousTestCase):
 
     @slow
     def test_random_kills(self):
-        for seed in range(2):
-            self.assertFalse(kill_at_random(3, 3, seed, seconds=60)[0])
+        """They set nothing aside, also if they hit workers on probation, and soon delay nothing."""
+        for seed in (1, 2, 8):
+            found = kill_at_random(8, 3, (2, 5), seed)
+            self.assertFalse(found.is_aside)
+            self.assertLess(max(found.later), 0.5)
+
+    @slow
+    def test_beside_a_crashing_worker(self):
+        """Crashes for another reason do not hide a bad partition."""
+        for delay in (0.0, 1.2):
+            fleet = with_bad(5, delay=delay)
+            while not aside(fleet):
+                self.assertLess(len(fleet.crashes), 30)
+                fleet.start("crashing", name="crashing")
+                fleet.run(2)
+                if "crashing" in fleet.running:
+                    fleet.kill("crashing")
+                fleet.run(0.1)
+            self.assertEqual(aside(fleet), [5])
 
 
 class CrashingWorkerTests(SynchronousTestCase):

@@ -160,7 +160,11 @@ class Crashes:
         # If the same worker crashes again while others run, it is more likely the cause.
         others = any(each.program != member.program for each in self.members.values())
         if ages or not self.members:  # the only worker crashes even without the suspects
-            self.suspects.blame(ages, counts and is_named and count > 0 and others)
+            uptimes = (elapsed(each.joined_at, self._now) for each in self.members.values())
+            has_other_cause = counts and is_named and count > 0 and others
+            self.suspects.blame(ages, has_other_cause, max(uptimes, default=0.0))
+        else:  # this does not end a calm, because one worker may crash all the time
+            self.suspects.tolerate()
         if self.suspects.new_aside:
             self.programs.clear()  # the partition was the cause
 

@@ -6,8 +6,13 @@ a little longer than the previous owner did.  Another crash leaves only these fe
 
 A partition is set *aside* when it has ended three workers alone.  Before the second and the third
 of these trials, no worker may crash for some seconds.  Workers that are killed for another reason
-also crash during this calm, which clears the suspect.  Each false alarm lets partitions move at
-once for one more crash.
+also crash during this calm, and the count begins again.  If there is never a calm, a suspect is set
+aside after many failed trials, provided that another worker has stayed up meanwhile.
+
+A false alarm, or a crash that the main suspect does not explain, shows that workers also end for
+other reasons.  Each of them lets partitions move at once for one more crash.  For two minutes, a
+partition is then in *doubt* unless its owners crash as soon as they get it: much more evidence is
+needed before it has to wait.
 """
 
 from __future__ import annotations
@@ -32,8 +37,13 @@ CALM_SECONDS = (4.0, 8.0)
 SLOW_SECONDS, SLOW_CRASHES = 6.0, 8
 """If owners last longer than this, chance explains more: suspects wait only after so many."""
 TOLERANCE_MAX = 3
-CRASHES_MAX = 16
-"""The crashes in a row that set a partition aside if there is never a calm."""
+QUICK_SECONDS = 1.0
+"""Chance hardly explains crashes that follow the start of the work within this time."""
+DOUBT_CRASHES, DOUBT_ALONE = 12, 5
+"""In doubt, the crashes after which a suspect waits, and those alone that set it aside."""
+FAILED_TRIALS, SURVIVOR_SECONDS = 7, 30.0
+"""The failed trials in a row that set a single suspect aside if there is never a calm, and the time
+for which another worker must have run then, unless the crashes are quick."""
 ASIDE_SECONDS, ASIDE_SECONDS_MAX = 30.0, 900.0
 """The pause before the first retry, which doubles with each one, and its maximum."""
 RETRY_SECONDS = 15.0
@@ -51,7 +61,9 @@ class Suspect(Struct, frozen=True, omit_defaults=True):
     delay: float = 0.0
     """The seconds for which its recent owners have lasted."""
     alone: int = 0
-    """The crashes in a row in which it was the only suspect."""
+    """The crashes in which it was the only suspect, without any other crash between them."""
+    failed_trials: int = 0
+    """The same, regardless of other crashes."""
     asides: int = 0
     """How often it has been set aside, without a successful retry since then."""
 
@@ -79,8 +91,9 @@ class Suspects:
     crashed_at: float = 0.0
     """The time of the last crash of an owner."""
     tolerance: int = 0
-    """The number of recent false alarms."""
+    """The number of recent false alarms, and of crashes that had other causes."""
     false_alarm_at: float = 0.0
+    """The time of the last of them."""
     waits: list[float] = field(factory=list, init=False)
     """The seconds after which something changes by itself."""
     new_aside: list[int] = field(factory=list, init=False)
@@ -94,32 +107,54 @@ class Suspects:
     def is_on_trial(self, part: int) -> bool:
         return part in self.parts and self.parts[part].state == "trial"
 
-    def blame(self, ages: Mapping[int, float], has_other_cause: bool) -> None:
-        """Note the crash of a worker that has had partitions for ``ages`` seconds."""
+    def blame(self, ages: Mapping[int, float], has_other_cause: bool, survived: float) -> None:
+        """Note the crash of a worker that has had partitions for ``ages`` seconds.
+
+        The oldest of the other workers has ``survived`` for so many seconds.
+        """
         self.crashed_at = self.now
+        crashes = {part: self.parts[part].crashes for part in ages if part in self.parts}
+        most = max([1, *crashes.values()])
+        if any(each.crashes > most and not each.asides for each in self.parts.values()):
+            self.tolerate()
         tried = [part for part in ages if self.is_on_trial(part)]
+        # A trial explains the crash, but must not hide suspects that have not had to wait yet.
+        blamed = [part for part in crashes if crashes[part] > 1] if tried else list(ages)
         if len(tried) != 1:  # so single suspects are not the only cause of crashes
             self.parts |= {n: replace(it, alone=0) for n, it in self.parts.items() if it.alone}
-        for part in tried or ages:
+        for part in blamed:
             before = self.parts.get(part)
             if before is None:
                 self.parts[part] = Suspect()
             elif before.state != "aside":
                 self.parts[part] = self._blamed(
-                    before, ages[part], len(tried) == 1, has_other_cause
+                    before, ages[part], tried == [part], has_other_cause, survived
                 )
         self.new_aside += (part for part in tried if self.parts[part].state == "aside")
 
-    def _blamed(self, before: Suspect, age: float, is_alone: bool, is_excused: bool) -> Suspect:
+    def tolerate(self) -> None:
+        """Note that a worker has crashed for another reason than the suspects."""
+        self.tolerance, self.false_alarm_at = min(self.tolerance + 1, TOLERANCE_MAX), self.now
+
+    def _blamed(
+        self, before: Suspect, age: float, is_alone: bool, is_excused: bool, survived: float
+    ) -> Suspect:
+        if before.crashes > 1:  # after this time it is cleared, unless the clock has changed
+            age = min(age, before.trial_seconds)
         delay = round(min(max(age, before.delay / 2), WATCHED_SECONDS), 1)
         crashes, alone = before.crashes + 1, before.alone + 1 if is_alone else 0
-        # False alarms show that other partitions pass their trials in spite of the crashes.
-        is_obvious = is_alone and self.tolerance and crashes >= CRASHES_MAX
-        if before.asides or alone > len(CALM_SECONDS) or is_obvious:
+        failed_trials = before.failed_trials + is_alone
+        is_in_doubt = self.tolerance and delay > QUICK_SECONDS
+        is_proven = alone >= (DOUBT_ALONE if is_in_doubt else len(CALM_SECONDS) + 1)
+        has_survivor = survived >= (SURVIVOR_SECONDS if delay > QUICK_SECONDS else QUICK_SECONDS)
+        is_obvious = is_alone and has_survivor and failed_trials >= FAILED_TRIALS
+        if before.asides or is_proven or is_obvious:
             return Suspect(crashes, "aside", self.now, delay, asides=before.asides + 1)
         enough = SLOW_CRASHES if delay > SLOW_SECONDS else 2 + self.tolerance
+        if is_in_doubt and crashes < DOUBT_CRASHES and not before.alone:
+            return Suspect(crashes, delay=delay)
         if before.state == "trial" or (crashes >= enough and not is_excused):
-            return Suspect(crashes, "waiting", 0.0, delay, alone)
+            return Suspect(crashes, "waiting", 0.0, delay, alone, failed_trials)
         return Suspect(crashes, delay=delay)
 
     # -- time ------------------------------------------------------------------------------------
@@ -149,7 +184,7 @@ class Suspects:
                 if each.delay <= SLOW_SECONDS and not each.asides:
                     cleared = max(cleared, each.crashes)
         if cleared > max((it.crashes for it in self.parts.values() if not it.asides), default=0):
-            self.tolerance, self.false_alarm_at = min(self.tolerance + 1, TOLERANCE_MAX), self.now
+            self.tolerate()
 
     def retry(self, part: int) -> None:
         """End the pause of a partition that is set aside."""
