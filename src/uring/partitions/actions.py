@@ -1,4 +1,4 @@
-"""What operators can do with workers and partitions.
+"""The actions of operators on workers and partitions.
 
 Each action is a pure function from the keys that were read to a transaction, which fails if they
 have changed.  The keeper does the rest.  An action that has been done already changes nothing.

@@ -36,7 +36,7 @@ _ENCODE = msgspec.json.encode
 
 @frozen
 class Assignment:
-    """What the keeper must do next."""
+    """The next steps of the keeper."""
 
     txn: Txn | None
     """None if nothing has to change."""

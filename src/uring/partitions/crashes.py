@@ -33,7 +33,7 @@ class Member(Struct, frozen=True, array_like=True):
     """A running worker."""
 
     program: str
-    """What identifies the worker over restarts; empty if nothing does."""
+    """The identity of the worker over restarts; empty if it has none."""
     joined_at: float
     is_leaving: bool = False
 

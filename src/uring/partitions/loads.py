@@ -50,7 +50,7 @@ _NOTED, _SAMPLE = Decoder(Noted), Decoder(Sample)
 
 @frozen
 class Loads:
-    """What is known about the loads of the partitions with one name."""
+    """The known loads of the partitions with one name."""
 
     measured: list[float | None]
     """The load of each partition; None if no worker reports it."""

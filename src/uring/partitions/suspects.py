@@ -51,7 +51,7 @@ RETRY_SECONDS = 15.0
 
 
 class Suspect(Struct, frozen=True, omit_defaults=True):
-    """What is known about a partition whose owner has crashed."""
+    """The record of a partition whose owner has crashed."""
 
     crashes: int = 1
     """The number of owners in a row that have crashed."""

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from attrs import define, field
 
-from uring.client.arguments import check_seconds, check_text, check_timeout
+from uring.client.arguments import check_length, check_seconds, check_text, check_timeout
 from uring.client.errors import InvalidValue
 from uring.client.fencing import LockLost
 from uring.client.key_calls import KeyCalls
@@ -39,7 +39,7 @@ def check_name(name: str) -> str:
     """Return ``name``.  Raises ValueError if it is not a valid name of partitions."""
     if not check_text("the name of partitions", name) or "/" in name or not name.isprintable():
         raise InvalidValue(f"{name!r}: the name of partitions has printable characters, and no /")
-    return name
+    return check_length("the name of partitions", name, len("partitions//owners//") + 16 + 5)
 
 
 @define(eq=False)
