@@ -31,7 +31,7 @@ from uring.keyspace.commands import (
 )
 from uring.keyspace.limits import LEASES_SHOWN
 from uring.keyspace.records import CLIENT, KeyValue
-from uring.recipes.running_keys import is_in_queue, is_lock_key, purpose_of
+from uring.recipes.running_keys import is_in_queue, is_lock_key, is_worker_key, purpose_of
 
 SEARCH_QUERIES = 16
 """The number of lists of leases in one search.  Those of etcd are short."""
@@ -77,7 +77,9 @@ class Queue:
     @classmethod
     def of(cls, name: bytes, items: Iterable[KeyValue]) -> Queue:
         """Return the queue in ``items``, which may include other keys."""
-        own = (Turn.of(item) for item in items if is_in_queue(name, item.key, item.lease))
+        # The key of a worker ends with the ID of its lease, too.
+        others = (item for item in items if not is_worker_key(item.key))
+        own = (Turn.of(item) for item in others if is_in_queue(name, item.key, item.lease))
         turns = sorted(own, key=lambda turn: turn.token)
         held, limit = 0, math.inf
         for turn in turns:

@@ -63,6 +63,8 @@ async def break_(client: RestClient, settings: Settings, name: str, token: int |
     The lease of a holder is revoked, with all its keys, and its fenced writes fail from then on.
     It is told to stop, but other work may go on for a moment, or for as long as the process hangs.
     """
+    if not name:
+        raise click.UsageError('NAME is empty; "uring locks" lists the names')
     removed = await client.break_lock(name, token)
     if settings.json:
         show_json(removed)

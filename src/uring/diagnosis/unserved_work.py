@@ -47,7 +47,8 @@ def _check_partitions(found: Mapping[str, Any]) -> Iterator[Finding]:
     if count:
         if awaited:
             reason = f"they wait for {', '.join(awaited)} to start again"
-            advice = "start it again; when its grace time is over, other workers get them"
+            end_wait = shlex.join(["uring", "partitions", "end-wait", name, awaited[0]])
+            advice = f"start it again, or let other workers get them now: {end_wait}"
         elif found["workers"] and found.get("suspects"):
             reason = f"{as_text(found['suspects'])} may have ended their workers, and start in turn"
             advice = "look again in some seconds"

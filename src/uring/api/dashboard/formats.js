@@ -35,9 +35,12 @@ export function duration(seconds) {
 // For how long a lock or a lease is held.  With etcd as the engine, this is not known.
 export const age = ({ seconds, exact }) => exact ? duration(seconds) : seconds ? `> ${duration(seconds)}` : "";
 
-// When that was, on the clock of this machine; with the day where that is not today.
-export function moment(secondsAgo) {
-  const at = new Date(Date.now() - 1000 * secondsAgo);
+// When that was, on the clock of this machine.
+export const moment = (secondsAgo) => timeOf(Date.now() / 1000 - secondsAgo);
+
+// A time in seconds since 1970; with the day where that is not today.
+export function timeOf(seconds) {
+  const at = new Date(1000 * seconds);
   if (Number.isNaN(at.getTime())) return "-";
   return at.toDateString() === new Date().toDateString() ? TIME.format(at) : `${DAY.format(at)} ${TIME.format(at)}`;
 }

@@ -1,6 +1,6 @@
 // The past of a set of partitions: the load of its workers over time, and the recent moves.
 
-import { duration, figure, listed, moment, whole } from "./formats.js";
+import { duration, figure, listed, timeOf, whole } from "./formats.js";
 import { clipped, element, having, shape } from "./page.js";
 import { partitionsText } from "./partition_states.js";
 
@@ -66,13 +66,13 @@ function wayOf({ from, to }) {
   return [from.length && `from ${listed(from)}`, to.length && `to ${listed(to)}`].filter(Boolean).join(" ");
 }
 
-export function moveList({ moves, now }) {
+export function moveList({ moves }) {
   if (!moves.length) return element("p", "empty", "Nothing has moved yet.");
   const rows = moves.map((move) => {
     const way = wayOf(move);
     const what = having(element("span", "clip", move.count === 1 ? partitionsText(move.ranges) : `${whole(move.count)} partitions`), { title: partitionsText(move.ranges, move.count) });
     const reason = element("span", ["crash", "failure"].includes(move.reason) ? "tag warn" : "tag", REASONS[move.reason] ?? move.reason);
-    return element("li", null, element("time", null, moment(now - move.at)), what, reason, way && clipped("muted way", way));
+    return element("li", null, element("time", null, timeOf(move.at)), what, reason, way && clipped("muted way", way));
   });
   return having(element("ol", "moves", ...rows), { tabindex: 0, "aria-label": "Recent moves" });
 }

@@ -1,7 +1,7 @@
 // The table of the workers of a set.
 
 import { actionButton } from "./actions.js";
-import { byName, duration, figure, moment, whole } from "./formats.js";
+import { byName, duration, figure, timeOf, whole } from "./formats.js";
 import { button, clipped, element, having, update } from "./page.js";
 import { drain, undrain } from "./partition_actions.js";
 import { rangesText } from "./partition_states.js";
@@ -74,7 +74,7 @@ export class WorkerTable {
       worker.weight !== 1 && element("span", "tag", `weight ${worker.weight}`),
     ];
     const process = clipped("muted process", [processText(worker, set.now), worker.value].filter(Boolean).join(" · "));
-    if (worker.started_at !== null) process.title += `\nstarted ${moment(set.now - worker.started_at)}`;
+    if (worker.started_at !== null) process.title += `\nstarted ${timeOf(worker.started_at)}`;
     const share = (set.loads ? loadOf(worker) : worker.load) / (most || 1);
     const bar = element("span", "meter", having(element("i"), { style: `width:${(100 * share).toFixed(1)}%;background:${color}` }));
     const action = worker.state === "active" ? drain : worker.state === "leaving" ? null : undrain;

@@ -11,6 +11,7 @@ from attrs import define
 from msgspec import Meta
 from twisted.web.http import Request
 
+from uring.api.rest.parameters import text_after
 from uring.api.rest.routes import Routes, as_json, body
 from uring.api.schema.arguments import Arguments
 from uring.auth.permissions import Permission
@@ -33,6 +34,11 @@ class PartitionsBody(Arguments, frozen=True):
     partitions: Annotated[list[int], Meta(min_length=1, max_length=COUNT_MAX)]
 
 
+def _name_in(request: Request) -> str:
+    """Return the name in the path.  The one that a handler gets may still be escaped."""
+    return text_after(request.path.split(b"/")[2], b"")
+
+
 @define(eq=False, slots=False)
 class PartitionRoutes(Routes):
     app = Routes.app
@@ -45,36 +51,38 @@ class PartitionRoutes(Routes):
 
     @app.route("/partitions/<name>", methods=["GET"])
     async def partitions(self, request: Request, name: str) -> bytes:
+        name = _name_in(request)
         found = await self._load(name, await self.query(request, partitions_range(name)))
         return as_json(request, 200, await self._view(found))
 
     @app.route("/partitions/<name>/drain", methods=["POST"])
     async def drain_worker(self, request: Request, name: str) -> bytes:
         worker = body(request, WorkerBody).worker
-        return await self._act(request, name, lambda found: actions.drain(found, worker))
+        return await self._act(request, lambda found: actions.drain(found, worker))
 
     @app.route("/partitions/<name>/undrain", methods=["POST"])
     async def undrain_worker(self, request: Request, name: str) -> bytes:
         worker = body(request, WorkerBody).worker
-        return await self._act(request, name, lambda it: actions.undrain(it, worker, time.time()))
+        return await self._act(request, lambda it: actions.undrain(it, worker, time.time()))
 
     @app.route("/partitions/<name>/pause", methods=["POST"])
     async def pause_partitions(self, request: Request, name: str) -> bytes:
         parts = body(request, PartitionsBody).partitions
-        return await self._act(request, name, lambda found: actions.pause(found, parts))
+        return await self._act(request, lambda found: actions.pause(found, parts))
 
     @app.route("/partitions/<name>/resume", methods=["POST"])
     async def resume_partitions(self, request: Request, name: str) -> bytes:
         parts = body(request, PartitionsBody).partitions
-        return await self._act(request, name, lambda it: actions.resume(it, parts, time.time()))
+        return await self._act(request, lambda it: actions.resume(it, parts, time.time()))
 
     @app.route("/partitions/<name>/end-wait", methods=["POST"])
     async def end_wait(self, request: Request, name: str) -> bytes:
         worker = body(request, WorkerBody).worker
-        return await self._act(request, name, lambda found: actions.end_wait(found, worker))
+        return await self._act(request, lambda found: actions.end_wait(found, worker))
 
-    async def _act(self, request: Request, name: str, action: Callable[[Partitions], Txn]) -> bytes:
+    async def _act(self, request: Request, action: Callable[[Partitions], Txn]) -> bytes:
         """Commit an action, and respond with the partitions as they are then."""
+        name = _name_in(request)
         keys = partitions_range(name)
         # Without this, a token that may only read would succeed if nothing has to change.
         self.engine.require(Permission("write", ((keys.key, keys.end),)))
