@@ -78,6 +78,25 @@ class EtcdEngineTests(WorkerTestCase):
             async with client.lock("jobs") as lock:
                 self.assertGreater(lock.token, first)
 
+    async def test_steering(self) -> None:
+        """The commands steer workers that use etcd directly, but need a process for that."""
+        await self.start_daemons(1)
+        self.endpoints = self.addresses[0]
+        async with (
+            Client(self.etcd, reactor=self.reactor) as direct,
+            direct.partitions("my jobs", 4, balance="load") as jobs,
+        ):
+            await self.uring("partitions", "pause", "my jobs", "1-3")
+
+            async def has_one():
+                return [part.number for part in jobs.now] == [0]
+
+            await self.until(has_one)
+            said = await self.uring("doctor", code=8)
+        self.assertIn("3 of 4 are paused", said)
+        self.assertNotIn("no leader", said)
+        await self.uring("-e", self.etcd, "partitions", code=2, warns="--engine")
+
     async def test_copy(self) -> None:
         """Keys and rings are copied from a node to etcd while they change, and back."""
         self.endpoints = ""

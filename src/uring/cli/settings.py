@@ -207,6 +207,11 @@ class Settings:
 
 
 def _endpoints(given: str) -> tuple[str, ...]:
+    if given.startswith(("etcd://", "etcds://")):  # it may contain a password
+        raise ValueError(
+            "the commands cannot use etcd directly; start a process with `twistd -n --pidfile="
+            " uring --engine etcd://... -e 127.0.0.1:8080`, and name that endpoint"
+        )
     found = tuple(map(endpoint, split_list(given)))
     if not found:
         raise ValueError("name at least one node, as host:port")

@@ -58,6 +58,9 @@ def _cluster(cluster: Cluster) -> dict[str, Any]:
 def _show_text(view: ClusterView, findings: list[Finding]) -> None:
     ahead = clocks(view)
     for cluster in view.clusters:
+        if any(each.status.get("engine") for each in cluster.results):  # it has no members
+            click.echo(f"cluster {cluster.id}: the data is in etcd\n")
+            continue
         members, leader = len(cluster.members), cluster.leader
         leads = f"node {leader.id} leads" if leader is not None else "no leader"
         click.echo(f"cluster {cluster.id}: {members} member{'s' * (members != 1)}, {leads}")
