@@ -28,6 +28,16 @@ class BalancingTests(SynchronousTestCase):
         self.assertGreater(found.before, 3)
         self.assertFalse(found.wrong(128), found)
 
+    @slow
+    def test_writes_of_many_workers(self):
+        """200 workers that start together, and whose loads keep changing, report in turn."""
+        fleet = Fleet(400)
+        fleet.rates = zipf(400, 0.3)
+        fleet.start_many(200, balance="load", ttl=600)
+        fleet.run(28, lambda: fleet.vary(0.9))
+        self.assertGreater(len(fleet.reports), 300)
+        self.assertLess(max(Counter(map(int, fleet.reports)).values()), 20)
+
     def test_weights(self):
         fleet = Fleet(64)
         fleet.rates = zipf(64, 0.6)
