@@ -124,7 +124,7 @@ async def read_queues(engine: Engine, names: Sequence[bytes], stale: bool = Fals
             await _read_rest(engine, name, page, stale)
             for name, page in zip(batch, first_pages, strict=True)
         ]
-        work = partial(list, map(Queue.of, batch, found))
+        work = partial(list[Queue], map(Queue.of, batch, found))
         queues += await engine.compute(work) if sum(map(len, found)) > FEW_TURNS else work()
     return [queue for queue in queues if queue.holders]
 
