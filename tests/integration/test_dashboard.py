@@ -299,3 +299,6 @@ class TokenTests(BrowserTestCase):
         self.assertNotIn("other-job", await self.until_in(page, "#locks", "app/job"))
         await page.click("#lock-list button[aria-disabled]")
         await self.until_in(page, "#toast", "This token can only read.")
+        await self.until_in(page, "#leases", "This token gives access to none of them.")
+        await client.break_lock("app/job")
+        await self.until_in(page, "#locks", "Nobody holds a lock that this token gives access to.")

@@ -7,6 +7,12 @@ from tests.selection import slow
 
 FOCUSED = "document.activeElement.getAttribute('aria-label')"
 PIXELS = "document.querySelector('.map canvas').toDataURL()"
+TIMES_OF_A_MOVE = """(async () => {
+  const script = document.querySelector("script[type=module]").src;
+  const { moveList } = await import(new URL("partition_history.js", script));
+  const moves = [{ at: Date.now() / 1000, reason: "join", count: 2, ranges: [], from: [], to: [] }];
+  return [0, 5].map((age) => moveList({ moves, now: moves[0].at + age }).textContent);
+})()"""
 
 
 @slow
@@ -26,6 +32,7 @@ class WorkTests(BrowserTestCase):
             self.assertLess(await page.evaluate(bottom), DESKTOP[1])
             self.assertEqual(await page.evaluate("document.images.length"), 0)
             served = await page.evaluate(PIXELS)
+            self.assertEqual(*await page.evaluate(TIMES_OF_A_MOVE))  # however old the answer is
 
             await page.evaluate("document.querySelector('.map').focus()")
             await self.press(page, "Home", "ArrowRight", "ArrowRight", "Tab", "Tab")

@@ -3,7 +3,7 @@
 import { age, counted, duration, keyText, whole } from "./formats.js";
 import { $, clipped, element, empty, having, icon, update } from "./page.js";
 import { Panel } from "./panels.js";
-import { readPages } from "./requests.js";
+import { readPages, rights } from "./requests.js";
 
 const READ_MAX = 2000;
 const PAGES_MAX = 40; // those of etcd are short
@@ -36,7 +36,8 @@ function draw(data) {
   update($("lease-list"), ...rows);
   empty("leases-note", !data ? panel.absence
     : !data.isWhole || others.length > SHOWN_MAX ? "There are more. The command uring lease list shows all."
-      : rows.length ? "" : leases.length ? "All leases belong to workers, locks or schedules." : "There are no leases.");
+      : rows.length ? "" : rights.prefixes.length ? "This token gives access to none of them."
+      : leases.length ? "All leases belong to workers, locks or schedules." : "There are no leases.");
 }
 
 const read = () => readPages("/lease?limit=1000", "leases", (items, pages) => items.length >= READ_MAX || pages >= PAGES_MAX);

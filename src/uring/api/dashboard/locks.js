@@ -4,7 +4,7 @@ import { actionButton } from "./actions.js";
 import { age, byName, counted, keyText, listed, shortened, whole } from "./formats.js";
 import { $, button, clipped, element, empty, having, icon, update, write } from "./page.js";
 import { Panel } from "./panels.js";
-import { readPages } from "./requests.js";
+import { readPages, rights } from "./requests.js";
 
 const FEW = 6;
 const SHOWN_MAX = 200;
@@ -73,7 +73,8 @@ function draw(data) {
   update($("lock-list"), ...shown.map(row));
   empty("locks-note", !data ? panel.absence
     : !data.isWhole || showsAll && found.length > SHOWN_MAX ? "There are more. The command uring locks lists all."
-      : found.length ? "" : wanted ? "No lock matches." : "Nobody holds a lock or leads an election.");
+      : found.length ? "" : wanted ? "No lock matches."
+      : rights.prefixes.length ? "Nobody holds a lock that this token gives access to." : "Nobody holds a lock or leads an election.");
   const toggle = () => { showsAll = !showsAll; panel.redraw(); };
   update($("locks-more"), found.length > FEW && button("link", toggle, showsAll ? "Show fewer" : `Show all ${whole(found.length)}`));
 }
