@@ -20,7 +20,6 @@ from contrib.disks import Folder
 from tests.examples.checks import problems_of_ledger
 from tests.examples.programs import COMMANDS, running
 
-CALLERS = 16
 ACCOUNTS = 3
 VICTIMS = ("leader", "follower", "leader", "follower", "leader")
 
@@ -38,7 +37,7 @@ def load(program, cluster, requests):
         return account, program.deposit(account, 1)
 
     parts = 1 + len(VICTIMS)
-    with ThreadPoolExecutor(CALLERS) as callers:
+    with ThreadPoolExecutor(program.callers) as callers:
         for part, victim in enumerate((None, *VICTIMS)):
             node = victim and getattr(cluster, victim)()
             calls = [callers.submit(deposit, number) for number in range(part, requests, parts)]

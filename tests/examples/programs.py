@@ -4,9 +4,11 @@ import json
 import os
 import signal
 import socket
+import sqlite3
 import subprocess
 import sys
-from contextlib import contextmanager, suppress
+import time
+from contextlib import closing, contextmanager, suppress
 
 from bench.cluster import fetch
 from contrib import ROOT, SOURCE
@@ -15,7 +17,8 @@ from contrib.cluster import free_ports
 REQUEST_SECONDS = 120
 STOP_SECONDS = 60
 _FLASK = "gunicorn --preload --workers 2 --bind 127.0.0.1:{port} examples.accounts.with_flask:app"
-_CELERY = "celery --app examples.accounts.with_celery worker --prefetch-multiplier 16"
+_CELERY = "celery --app examples.accounts.with_celery worker -l info --prefetch-multiplier 16"
+_END = "SELECT 1 FROM celery_taskmeta WHERE task_id = ? AND status IN ('SUCCESS', 'FAILURE')"
 COMMANDS = {
     "flask-threads": f"{_FLASK} --threads 8",
     "flask-gevent": f"{_FLASK} --worker-class gevent",
@@ -26,6 +29,8 @@ COMMANDS = {
 
 
 class WebServer:
+    callers = 16
+
     def __init__(self, port):
         self._port = port
 
@@ -39,30 +44,40 @@ class WebServer:
 
 
 class CeleryWorker:
-    def __init__(self, ledger):
+    callers = 96
+    """The worker sleeps for a second whenever it finds the queue in SQLite empty."""
+
+    def __init__(self, ledger, log):
         from celery import Celery
 
         self._app = Celery(
             broker=f"sqla+sqlite:///{ledger}.queue", backend=f"db+sqlite:///{ledger}.results"
         )
+        self._results, self._log = f"{ledger}.results", log
         # Two processes must not create the tables at the same time.
         self._app.AsyncResult("none").ready()
         with self._app.connection() as connection:
             connection.default_channel.queue_declare("celery")
 
     def is_ready(self):
-        return True  # tasks wait in the queue
+        """Tasks would wait in the queue, but also for a worker that has failed to start."""
+        return " ready." in self._log.read_text(errors="replace")
 
     def deposit(self, account, amount):
         task = self._app.send_task("deposit", (account, amount))
-        return task.get(REQUEST_SECONDS, interval=0.1)
+        # Celery's own polling creates an engine of SQLAlchemy each time, which starves the worker.
+        with closing(sqlite3.connect(self._results, timeout=REQUEST_SECONDS)) as results:
+            deadline = time.monotonic() + REQUEST_SECONDS
+            while time.monotonic() < deadline and not results.execute(_END, [task.id]).fetchall():
+                time.sleep(0.25)
+        return task.get(max(deadline - time.monotonic(), 1))
 
 
 @contextmanager
 def running(name, endpoints, ledger, log):
     """Start an example, and yield its client.  At the end, it must stop on SIGTERM."""
     (port,) = free_ports(1)
-    program = CeleryWorker(ledger) if name.startswith("celery") else WebServer(port)
+    program = CeleryWorker(ledger, log) if name.startswith("celery") else WebServer(port)
     environment = {
         **{name: value for name, value in os.environ.items() if not name.startswith("CELERY_")},
         "URING_ENDPOINTS": ",".join(endpoints),
