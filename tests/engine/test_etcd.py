@@ -119,6 +119,13 @@ class ScriptedTests(SynchronousTestCase):
 
 
 class SharedEtcdTests(EtcdTestCase):
+    async def test_own_token(self) -> None:
+        """A process knows a token as soon as it has confirmed its creation."""
+        engine = await self.start_engine()
+        token = tokens.Token("0" * 16, tokens.digest("secret"), "admin")
+        await update(engine, tokens.QUERY, lambda found: tokens.add(found, token))
+        self.assertIsNotNone(engine.access.find(f"{token.id}.secret"))
+
     async def test_tokens(self) -> None:
         """A request that was checked with older tokens is checked again, and has no effect."""
         engine, other = await self.start_engine(), await self.start_engine()

@@ -6,6 +6,7 @@ If that has changed, the request is checked against the new tokens, and sent aga
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any
 
 from attrs import define
@@ -110,8 +111,12 @@ class Writes:
                     raise Repeated
                 permit.renew()
                 return (await replay(self._reads, first, markers[0], marks[0][0]),)
-        if cluster.access.revision == checked_at and not _changes_system_keys(txn):
+        if cluster.access.revision == checked_at and not _changes(txn, SYSTEM):
             cluster.tokens_valid_at = max(cluster.tokens_valid_at, revision)
+        elif _changes(txn, AUTH):
+            # Otherwise, the next request with a new first token would count as one without any.
+            with suppress(UringError):
+                await cluster.catch_up()
         if is_nested:
             response = response.responses[0].response_txn or m.TxnResponse()
         result = cluster.names.txn_result(txn, response, revision)
@@ -150,10 +155,10 @@ def _puts(op: Op) -> bool:
     return isinstance(op, Put)
 
 
-def _changes_system_keys(op: Op) -> bool:
+def _changes(op: Op, prefix: bytes) -> bool:
     if isinstance(op, Txn):
-        return any(map(_changes_system_keys, (*op.then, *op.otherwise)))
-    return op.key[:1] == SYSTEM and not isinstance(op, Range)
+        return any(_changes(each, prefix) for each in (*op.then, *op.otherwise))
+    return op.key.startswith(prefix) and not isinstance(op, Range)
 
 
 def _in_doubt(refusal: Refusal) -> OutcomeUnknown:
