@@ -23,7 +23,7 @@ from uring.etcd_engine.grpc.methods import Method
 from uring.etcd_protocol import messages as m
 
 COMPACT = Method("KV/Compact", m.Response)
-ALARM = Method("Maintenance/Alarm", m.AlarmResponse)
+ALARM = Method("Maintenance/Alarm", m.AlarmResponse, has_header=False)
 _ADD_MEMBER = Method("Cluster/MemberAdd", m.MemberAddResponse)
 _REMOVE_MEMBER = Method("Cluster/MemberRemove", m.MembersResponse)
 _PROMOTE_MEMBER = Method("Cluster/MemberPromote", m.MembersResponse)

@@ -121,6 +121,14 @@ class ChannelTests(SynchronousTestCase):
         member.answer(None, 8, "grpc: received message larger than max (3 vs. 2)")
         self.assertIsInstance(self.failureResultOf(writing, Refusal).value.to_error(), TooLarge)
 
+    def test_without_header(self):
+        """etcd 3.4 lists its alarms without a header."""
+        _, member = self.begin()
+        listing = Deferred.fromCoroutine(self.channel.call(methods.LIST_ALARMS, m.AlarmRequest()))
+        member.answer(m.TxnResponse(HEADER))
+        member.answer(m.AlarmResponse())
+        self.assertEqual(self.successResultOf(listing), m.AlarmResponse())
+
     def test_login(self):
         """The client logs in again for each way in which etcd refuses a token."""
         writing, member = self.begin("etcd://me:secret@a:1")

@@ -274,7 +274,7 @@ def _response(method: Method[R], messages: list[bytes]) -> R:
         response = decode(method.response, messages[0])
     except (IndexError, DecodingError):
         response = None
-    if response is None or response.header is None:
+    if response is None or (response.header is None and method.has_header):
         raise CallFailed("it does not answer as etcd does", Kind.IN_DOUBT)
     return response
 

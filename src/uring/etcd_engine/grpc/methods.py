@@ -17,6 +17,8 @@ class Method(Generic[R]):
     response: type[R]
     is_read: bool = False
     """Whether it changes nothing, however often it is called."""
+    has_header: bool = True
+    """Whether its response has a header in all versions of etcd."""
 
 
 RANGE = Method("KV/Range", m.RangeResponse, is_read=True)
@@ -29,6 +31,6 @@ KEEP_ALIVE = Method("Lease/LeaseKeepAlive", m.LeaseKeepAliveResponse)
 TIME_TO_LIVE = Method("Lease/LeaseTimeToLive", m.LeaseTimeToLiveResponse, is_read=True)
 LEASES = Method("Lease/LeaseLeases", m.LeaseLeasesResponse, is_read=True)
 STATUS = Method("Maintenance/Status", m.StatusResponse, is_read=True)
-LIST_ALARMS = Method("Maintenance/Alarm", m.AlarmResponse, is_read=True)
+LIST_ALARMS = Method("Maintenance/Alarm", m.AlarmResponse, is_read=True, has_header=False)
 RAISE_REVISION = Method("Maintenance/RaiseRevision", m.Response)
 AUTHENTICATE = Method("Auth/Authenticate", m.AuthenticateResponse, is_read=True)
