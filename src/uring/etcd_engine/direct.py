@@ -20,7 +20,7 @@ from uring.client.authorities import authorities
 from uring.client.configuration import Configuration
 from uring.client.connection import SUBPROTOCOL
 from uring.client.network import Http, Network, Receiver, Stream
-from uring.client.runtime.base import Condition, Runtime, Task
+from uring.client.runtime.base import Cancellable, Condition, Runtime, Task
 from uring.client.transport import Answer, Request
 from uring.client.witness import WatchedLease, Witness
 from uring.errors import Unauthorized
@@ -33,6 +33,11 @@ from uring.etcd_engine.markers import KEEP_SECONDS
 from uring.etcd_engine.members import WithoutMembers, not_supported
 from uring.etcd_engine.translation import Translation
 from uring.keyspace.keys import AUTH
+
+UNGATHERED_MAX = 2
+"""The number of unanswered commands from which on further ones are gathered."""
+GATHER_SECONDS = 0.005
+"""The longest time for which they wait for the answers to earlier ones."""
 
 
 def prepare(runtime: Runtime, given: Configuration) -> Callable[[], DirectNetwork]:
@@ -189,6 +194,7 @@ class _Conversation:
     """Has the methods of :class:`uring.client.framing.WebSocket`."""
 
     _session: Session
+    _timer: Cancellable
 
     def __init__(
         self,
@@ -199,6 +205,7 @@ class _Conversation:
         self._network, self._on_text, self._on_close = network, on_text, on_close
         self.subprotocol = ""
         self.is_open = self.is_connected = False
+        self._gathered: list[bytes] = []
         self._replies: list[bytes] = []
         self._changed = Condition(network.host)
 
@@ -225,7 +232,23 @@ class _Conversation:
         self.is_open = self.is_connected = True
 
     def send(self, *texts: bytes) -> None:
-        if self.is_open:
+        """Carry out commands.  Behind others, they wait for more, to share a request to etcd.
+
+        The tasks of one loop send their commands together anyway.  Threads do not.
+        """
+        if not self.is_open:
+            return
+        if not self._gathered and self._session.in_flight < UNGATHERED_MAX:
+            self._session.received(*texts)
+            return
+        if not self._gathered:
+            self._timer = self._network.host.call_later(GATHER_SECONDS, self._pass_on)
+        self._gathered += texts
+
+    def _pass_on(self) -> None:
+        texts, self._gathered = self._gathered, []
+        if texts:
+            self._timer.cancel()
             self._session.received(*texts)
 
     def close(self) -> None:
@@ -233,6 +256,7 @@ class _Conversation:
 
     def abort(self, reason: str = "it was dropped") -> None:
         if self.is_open:
+            self._pass_on()
             self.is_open = False
             self._session.close()
             self._network.host.call_soon(partial(self._closed, reason))
@@ -257,6 +281,8 @@ class _Conversation:
         replies, self._replies = self._replies, []
         for text in replies:
             self._on_text(text)
+        if self._session.in_flight < UNGATHERED_MAX:
+            self._pass_on()
 
 
 class _Rest:
