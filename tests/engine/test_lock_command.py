@@ -36,6 +36,13 @@ class LockContract:
         self.assertEqual([each["Acquired"]["rid"] for each in messages if "rid" not in each], [2])
         self.assertIsNone(await self.ask("Lock", rid=5, lease=FIRST))
 
+    async def test_lost_at_once(self):
+        """A holder learns of a loss that comes before its watch has begun."""
+        await self.ask("Lock", rid=1, lease=FIRST, ttl=60)
+        self.peer.send("Revoke", rid=2, lease=FIRST)
+        messages = await self.receive(), await self.receive()
+        self.assertEqual([each["Lost"]["rid"] for each in messages if "rid" not in each], [1])
+
     async def test_revoke_does_not_overtake(self):
         """A client that gives up before the reply leaves nothing behind."""
         self.peer.send("Lock", rid=1, name="jobs", lease=FIRST, ttl=60)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import deque
 from collections.abc import Callable
 from typing import Any
@@ -9,7 +10,7 @@ from typing import Any
 from attrs import define, field
 from twisted.internet.defer import CancelledError, Deferred
 
-from uring.client.runtime.base import Condition, Runtime, resolve
+from uring.client.runtime.base import Cancellable, Condition, Runtime, resolve
 from uring.errors import InternalError, Overloaded, Unavailable, UringError
 from uring.etcd_engine.cluster import Cluster
 from uring.etcd_engine.grpc import errors, methods
@@ -35,6 +36,10 @@ their way to the stream.  These arrive within a tenth of a second, and reports a
 """
 DENIALS_MAX = 3
 """Older releases say "permission denied" also for a token that has expired."""
+HOLDER_DELAY_SECONDS = 0.02
+"""The holder of a lock watches its key only after this time, by which many have released it.  The
+watch has its first revision, so it misses nothing."""
+_LOCK_KEY = re.compile(rb"/[0-9a-f]{16}\Z")
 _PROGRESS_REQUEST = encode(m.WatchRequest(progress_request=m.Empty()))
 
 
@@ -57,6 +62,7 @@ class EtcdWatch:
     subscription: Subscription = field(init=False)
     _stream: tuple[Connection, Call] | None = field(default=None, init=False)
     _running: Deferred[None] | None = field(default=None, init=False)
+    _delay: Cancellable | None = field(default=None, init=False)
     _readable: Condition = field(init=False)
     """Notified when the client reads again."""
     _is_subscribed: bool = field(default=False, init=False)
@@ -83,12 +89,20 @@ class EtcdWatch:
         )
 
     def start(self) -> None:
+        if self.watch.start and _LOCK_KEY.search(self.watch.prefix):
+            self._delay = self._runtime.call_later(HOLDER_DELAY_SECONDS, self._begin)
+        else:
+            self._begin()
+
+    def _begin(self) -> None:
         self._running = Deferred.fromCoroutine(self._run())
         self._running.addErrback(self._failed)
 
     def close(self) -> None:
         self.subscription.mode = Mode.ENDED
         self._on_close(self)
+        if self._delay is not None:
+            self._delay.cancel()
         self._end_stream()
         running, self._running = self._running, None
         if running is not None:
