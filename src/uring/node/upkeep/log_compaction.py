@@ -25,10 +25,11 @@ need after the snapshots that they are receiving."""
 REPLAY_STEPS = 300_000
 """The work of the state machine after which the database is flushed.  A node that is killed must
 repeat it before it serves again, which takes some seconds."""
-PAUSE_SECONDS, PAUSE_STEPS = 1.0, 1000
+PAUSE_SECONDS, PAUSE_STEPS = 1.0, 100
 """A load has ended if the state machine does less than this work in this time."""
-RESTED_STEPS = 20_000
-"""The work from which the database is flushed at the end of a load, when that delays nobody."""
+RESTED_STEPS = 40_000
+"""The work from which the database is flushed at the end of a load.  Applying it again takes about
+a second.  Less is not worth a flush, after which LevelDB merges tables."""
 CLIENTS_FIRST_SECONDS = 0.05
 """The changes of a heavy entry are written this much later.  The thread takes the interpreter from
 the reactor, which should first answer the clients that have waited."""
