@@ -5,6 +5,7 @@ from tests.engine.contract import until
 from tests.engine.test_engines import EtcdTestCase, NodeTestCase
 from tests.selection import slow
 from uring.api.guard import Guard
+from uring.etcd_engine.engine import EtcdEngine
 
 FIRST, SECOND = 2**52 + 9, 2**52 + 1
 
@@ -62,3 +63,11 @@ class EtcdTests(LockContract, EtcdTestCase):
     async def setUp(self):
         super().setUp()
         self.connect(await self.start_engine())
+
+    async def test_queue_comes_with_the_key(self):
+        """A short queue needs no request of its own."""
+        self.patch(EtcdEngine, "query", lambda *arguments: self.fail("the queue was read again"))
+        # Leases are not below the prefix of a test, so the others would meet these.
+        first = await self.ask("Lock", rid=1, lease=FIRST + 100, ttl=60)
+        second = await self.ask("Lock", rid=2, lease=SECOND + 100, ttl=60)
+        self.assertEqual((first["ahead"], second["ahead"]), (0, 1))

@@ -112,6 +112,10 @@ class FakeEngine:
         return True
 
     @property
+    def is_remote(self) -> bool:
+        return False
+
+    @property
     def is_member(self) -> bool:
         """See Engine."""
         return bool(self.known)

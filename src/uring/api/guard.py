@@ -237,6 +237,10 @@ class Guard:
     # -- whether the node serves clients ---------------------------------------------------------
 
     @property
+    def is_remote(self) -> bool:
+        return self.engine.is_remote
+
+    @property
     def is_member(self) -> bool:
         return self.engine.is_member
 

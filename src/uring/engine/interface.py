@@ -60,6 +60,10 @@ class Engine(Protocol):
     """Locks of this process, by name.  Requests that would only conflict take one of them first."""
 
     @property
+    def is_remote(self) -> bool:
+        """Whether the state is in other processes, so that even a stale read takes a request."""
+
+    @property
     def is_member(self) -> bool:
         """Whether the node belongs to the cluster, as far as it knows."""
 

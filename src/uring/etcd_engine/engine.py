@@ -317,6 +317,10 @@ class EtcdEngine(WithoutMembers):
         """See Engine.  The engine itself needs no token."""
 
     @property
+    def is_remote(self) -> bool:
+        return True
+
+    @property
     def is_member(self) -> bool:
         return True
 

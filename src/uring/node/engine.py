@@ -176,6 +176,10 @@ class NodeEngine:
     # -- whether the node serves clients ---------------------------------------------------------
 
     @property
+    def is_remote(self) -> bool:
+        return False
+
+    @property
     def is_member(self) -> bool:
         return self.node.serving.is_member
 

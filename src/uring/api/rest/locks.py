@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-from functools import partial
 from typing import Any
 
 from attrs import define
@@ -50,7 +49,10 @@ class LockRoutes(Routes):
             names, last = [given.name.encode()] if given.name.startswith(given.prefix) else [], 0
         queues = await read_queues(self.engine, names, is_stale)
         count = sum(len(queue.holders) + len(queue.waiters) for queue in queues)
-        work = partial(list, map(self._queue_to_json, queues))
+
+        def work() -> list[dict[str, Any]]:
+            return [self._queue_to_json(queue) for queue in queues]
+
         locks = await self.engine.compute(work) if count > FEW_TURNS else work()
         return as_json(request, 200, {"locks": locks, "after": last or None})
 

@@ -32,6 +32,7 @@ from uring.keyspace.commands import (
     Grant,
     Put,
     Range,
+    RangeResult,
     Refused,
     Txn,
     TxnResult,
@@ -122,10 +123,10 @@ class Contender:
 
     async def _join(self) -> None:
         rid = self._arguments.rid
-        self._token, known = self._arguments.token, 0
+        self._token, known, page = self._arguments.token, 0, None
         if not self._token:
-            self._token, known = await self._create_key()
-        place = await self._find_place(known) if self._token else None
+            self._token, known, page = await self._create_key()
+        place = await self._find_place(known, page) if self._token else None
         if place is None:
             self._end(replies.reply(rid, 404, None))
         elif not self._is_closed:
@@ -134,14 +135,17 @@ class Contender:
             self._send_now(replies.reply(rid, 200, data))
             self._watch(place)
 
-    async def _create_key(self) -> tuple[int, int]:
+    async def _create_key(self) -> tuple[int, int, RangeResult | None]:
         """Create the lease and the key in one log entry, unless an earlier attempt has.
 
-        Return the token, which is 0 if the lease has ended, and a revision at which the key exists.
+        Return the token, which is 0 if the lease has ended, a revision at which the key exists,
+        and the first page of the queue if it was read, too.
         """
         given, key = self._arguments, self._key
         put = Put(key, value_bytes(given.value), given.lease)
-        txn = Txn((Compare(key, "create", "=", 0),), (put,), (Range(key),))
+        # In the log of the nodes, all of them would read the queue.  On etcd, this saves a request.
+        reads = (self._page(self._folder, FIRST_PAGE_KEYS),) if self._engine.is_remote else ()
+        txn = Txn((Compare(key, "create", "=", 0),), (put, *reads), (Range(key),))
         # Without these permissions, the lease or the key would be left behind.
         self._engine.require(needed(Txn((), (put, self._page(self._folder, 1)))))
         commands: list[Command] = [txn]
@@ -151,29 +155,30 @@ class Contender:
         self._engine.submit(commands, answers.callback, None, self._client)
         *granted, result = await answers
         if isinstance(result, TxnResult):
+            last: Any = result.results[-1]
             if result.succeeded:
-                return result.revision, result.revision
-            existing: Any = result.results[0]
-            return existing.items[0].create_revision, result.revision
+                return result.revision, result.revision, last if reads else None
+            return last.items[0].create_revision, result.revision, None
         if isinstance(result, Refused) and result.code == "conflict":
             ((lease, _),) = await read(self._engine, GetLease(given.lease))
             if not lease.alive:
                 if not granted or not isinstance(granted[0], Refused | UringError):
-                    return 0, 0
+                    return 0, 0, None
                 result = granted[0]
         raise replies.to_error(result)
 
     def _page(self, start: bytes, limit: int) -> Range:
         return Range(max(start, self._folder + b"0"), self._folder + b"g", limit, keys_only=True)
 
-    async def _find_place(self, known: int) -> Place | None:
-        """Read the queue; return None if the key is gone.
+    async def _find_place(self, known: int, page: RangeResult | None = None) -> Place | None:
+        """Read the queue, or what follows its first ``page``; return None if the key is gone.
 
         Any state from revision ``known`` on will do, because keys can only leave the part of the
         queue before this one.  If it is 0, the read is linearizable.
         """
         first = self._page(self._folder, FIRST_PAGE_KEYS)
-        (page,) = await read(self._engine, first, stale=known > 0)
+        if page is None:
+            (page,) = await read(self._engine, first, stale=known > 0)
         if page.revision < known:
             (page,) = await read(self._engine, first)
         revision, exists, count = page.revision, False, 0
