@@ -31,11 +31,10 @@ class LockTests:
 
     def test_lost_before_the_thread_runs(self):
         """Blocking work does not begin if its thread runs only after the loss."""
-        start, election, begun = Runtime.start_thread, self.client.election("jobs"), []
+        start, election, begun = Runtime.to_thread, self.client.election("jobs"), []
         late = threading.Event()
-        self.keys()  # connecting needs a thread, too
 
-        def start_late(runtime, function, ended):
+        def start_late(runtime, function):
             def run():
                 if not late.is_set():
                     late.set()
@@ -44,11 +43,11 @@ class LockTests:
                     self.wait_until(lambda: losses)
                 return function()
 
-            start(runtime, run, ended)
+            return start(runtime, run)
 
         losses, lose = [], FencedKey._lose
         self.patch(FencedKey, "_lose", lambda *arguments: losses.append(lose(*arguments)))
-        self.patch(Runtime, "start_thread", start_late)
+        self.patch(Runtime, "to_thread", start_late)
         election.run(self.flavour.work(lambda leadership: begun.append(leadership.is_held)))
         self.assertEqual((len(losses), begun), (1, [True]))
 
