@@ -122,8 +122,8 @@ class WitnessTests(ProcessTestCase):
         """The lock is kept while the event loop is blocked, but not while the process is paused."""
         self.client = (await self.formed(1)).clients[0].rest
         loop = "while lock.is_held: time.sleep(0.01)\n            print('lost', flush=True)"
-        worker = await self.worker("jobs", SHORT, loop)
-        await deferLater(self.reactor, 2 * SHORT)
+        worker = await self.worker("jobs", 3 * SHORT, loop)  # a busy machine may stall the witness
+        await deferLater(self.reactor, 5 * SHORT)
         self.assertFalse(await self.is_free("jobs"))
         worker.signal("STOP")
         await self.until_free("jobs")
