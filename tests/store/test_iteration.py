@@ -281,3 +281,15 @@ class TombstoneWorkTests(SynchronousTestCase):
             self.database.write({b"q%05d" % (number + 3): b"", b"q%05d" % number: None})
             self.assertEqual(self.first(b""), b"q%05d" % max(3, number + 1))
         self.assertLess(self.db.work, 100 * COUNT)
+
+
+class CachedValueTests(DirectoryTestCase):
+    def test_values_in_the_cache_are_not_copied(self):
+        state, value = self.open().state, bytes(3000)
+        transaction = state.begin()
+        transaction.put(b"k1", value)
+        transaction.commit(0, 0)
+        state.write_all()
+        self.assertIs(next(state.iterate(b"k"))[1], value)
+        state.cache.clear()
+        self.assertEqual(list(state.iterate(b"k")), [(b"k1", value)])

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager, suppress
-from itertools import chain
+from itertools import chain, islice
 from time import monotonic, thread_time
 from typing import NamedTuple
 
@@ -15,8 +15,8 @@ from attrs import define, field
 
 from uring.store.failures import Health
 from uring.store.gaps import Gaps
-from uring.store.leveldb import MIB, LevelDB, Readable, open_cursor, read, seek_all
-from uring.store.records import COVERED, DATA
+from uring.store.leveldb import MIB, Cursor, LevelDB, Readable, open_cursor, read, seek_all
+from uring.store.records import APPENDED_END, COVERED, DATA
 from uring.store.value_log import Files, ValueLog, resolve
 
 SEEK_KEYS, SEEK_SECONDS = 4, 0.1
@@ -34,6 +34,7 @@ _CHUNK, _CHUNK_BYTES = 256, 4 * MIB
 seek, which reads the last value of the previous one again."""
 _FIRST_CHUNK, _FIRST_CHUNK_BYTES = 4, 4096
 """The limits at the start of an iteration, because many callers need only the first items."""
+_DATA_BYTES = len(DATA)
 
 
 class Source(NamedTuple):
@@ -170,35 +171,62 @@ def range_of(prefix: bytes, start: bytes, stop: bytes) -> tuple[bytes, bytes]:
 
 
 def iterate_state(
-    reading: Reading, start: bytes, stop: bytes, with_values: bool = True
+    reading: Reading,
+    start: bytes,
+    stop: bytes,
+    with_values: bool = True,
+    cached: Callable[[bytes], bytes | None] = {}.get,
 ) -> Iterator[tuple[bytes, bytes]]:
     """Yield the records of the replicated state from ``start`` up to, but not including, ``stop``.
 
-    Without ``with_values``, all values are empty.  The gate is released after every few hundred
-    items, or earlier if they are large.  Raises :exc:`StoreFailed`.
+    Without ``with_values``, all values are empty.  ``cached`` returns values that are in memory:
+    copies of them would need new pages, which takes longer than the rest of the iteration.
+
+    The gate is released after every few hundred items, or earlier if they are large.  Raises
+    :exc:`StoreFailed`.
     """
+    return chain.from_iterable(_chunks(reading, start, stop, cached if with_values else None))
+
+
+def _chunks(
+    reading: Reading, start: bytes, stop: bytes, cached: Callable[[bytes], bytes | None] | None
+) -> Iterator[list[tuple[bytes, bytes]]]:
     count_max, bytes_max = _FIRST_CHUNK, _FIRST_CHUNK_BYTES
     while start < stop:
-        with reading() as source:
-            items, is_last = _read_chunk(source, start, stop, with_values, count_max, bytes_max)
-        yield from items
-        if is_last:
+        with reading() as source, open_cursor(source.db) as cursor:
+            names = islice(source.gaps.walk(cursor, DATA + start, DATA + stop), count_max)
+            if cached is None:
+                items, size = [(name[_DATA_BYTES:], b"") for name in names], 0
+            else:
+                items, size = _with_values(names, cursor, source.files, cached, bytes_max)
+        yield items
+        if len(items) < count_max and size <= bytes_max:
             return
         start = items[-1][0] + b"\x00"
         count_max, bytes_max = min(8 * count_max, _CHUNK), min(8 * bytes_max, _CHUNK_BYTES)
 
 
-def _read_chunk(
-    source: Source, start: bytes, stop: bytes, with_values: bool, count_max: int, bytes_max: int
-) -> tuple[list[tuple[bytes, bytes]], bool]:
-    """Return some items, and whether no others follow."""
-    items: list[tuple[bytes, bytes]] = []
-    size = 0
-    with open_cursor(source.db) as cursor:
-        for key in source.gaps.walk(cursor, DATA + start, DATA + stop):
-            value = resolve(source.files, key, cursor.value()) if with_values else b""
-            items.append((key[len(DATA) :], value))
-            size += len(value)
-            if len(items) == count_max or size > bytes_max:
-                return items, False
-    return items, True
+def _with_values(
+    names: Iterator[bytes],
+    cursor: Cursor,
+    files: Files,
+    cached: Callable[[bytes], bytes | None],
+    bytes_max: int,
+) -> tuple[list[tuple[bytes, bytes]], int]:
+    """Return the items that ``names`` moves the cursor to, and the size of their values.
+
+    The first item that exceeds ``bytes_max`` is the last one.
+    """
+    items, size = [], 0
+    for name in names:
+        key = name[_DATA_BYTES:]
+        value = cached(key)
+        if value is None:
+            value = cursor.value()
+            if name < APPENDED_END:  # saves a call for the keys of clients
+                value = resolve(files, name, value)
+        items.append((key, value))
+        size += len(value)
+        if size > bytes_max:
+            break
+    return items, size

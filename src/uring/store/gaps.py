@@ -81,7 +81,7 @@ class Gaps:
                     break
                 previous, began = key, perf_counter()
                 cursor.next()
-                key = key_at(cursor)
+                key = cursor.key() if cursor.valid() else END  # key_at, without the call
                 if perf_counter() - began > SLOW_SECONDS:
                     self._add_if_slow(previous + b"\x00", key, began, used)
                     used = thread_time()

@@ -18,6 +18,7 @@ if it is full while the previous one is still being flushed."""
 MERGED_BYTES = 16 * MIB
 """The size of the values that are merged at once.  LevelDB needs about as much free space."""
 SEEKS_AFTER_MISS = 16
+"""The keys that are sought directly after a step has missed one, as the next ones are far, too."""
 END = b"\xff"
 """Greater than all keys of a data directory."""
 

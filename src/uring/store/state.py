@@ -163,7 +163,8 @@ class StateStore:
 
     def iterate_range(self, start: bytes, stop: bytes, with_values: bool) -> Iterator[Item]:
         """Yield the items from ``start`` up to ``stop``; some lack values if none are wanted."""
-        stored = partial(iterate_state, self.database.reading, with_values=with_values)
+        reading, cached = self.database.reading, self.cache.records.get
+        stored = partial(iterate_state, reading, with_values=with_values, cached=cached)
         with self.database.gate, self.health:  # an installation clears the pending changes
             return self._pending.overlay().iterate(stored, start, stop)
 

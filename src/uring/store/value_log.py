@@ -33,9 +33,10 @@ UNFLUSHED_BYTES = WRITE_BUFFER // 2
 INLINE_BYTES = 4 << 20
 """The limit for the values of one batch that are stored in LevelDB.  It would keep several copies
 of them in memory, and read a whole value again with each small key in the same block."""
-WRITE_BYTES = 3 << 20
+WRITE_BYTES = 1 << 20
 """Values are joined up to this size.  The disk gets a very large value in such parts, one
-after the other, because the journal's syncs wait for everything that it has been given."""
+after the other, because the journal's syncs wait for everything that it has been given.  malloc
+would get new pages from the kernel for each part of 2 MiB or more."""
 SUFFIX = ".values"
 MARK = b"\xff"
 """The first byte of a pointer.  No appended value begins with it."""
