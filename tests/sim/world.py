@@ -123,6 +123,12 @@ class World:
         ids = range(1, self.size + SPARES + 1)
         sizes = (1 << 24,) if self.stage.is_open else (1 << 16, 1 << 18, 1 << 20)
         size = self.random("journal").choice(sizes)
+        # A follower writes all that is in flight as one record, so real nodes send far less than
+        # fits into a journal.
+        self.raft_choices["max_inflight_bytes"] = size // 4
+        self.raft_choices["max_append_bytes"] = min(
+            self.raft_choices["max_append_bytes"], size // 4
+        )
         self.hosts = {i: Host(i, Files(self.random(f"files {i}"), size)) for i in ids}
         holders = self.random("holders")
         self.holders = [Holder(self, i) for i in range(holders.choice((0, 0, 0, 2)))]
