@@ -158,7 +158,7 @@ class SteadyLoadTests(SynchronousTestCase):
         """Send the notice of ``commit``, and soon afterwards the next entry."""
         self.outbox.send([append(commit)])
         self.outbox.committed([3])
-        self.clock.advance(BATCH_SECONDS / 5)
+        self.clock.advance((BATCH_SECONDS - NOTICE_SECONDS) / 4 + 0.0001)
         self.outbox.send([append(commit, Entry(term=1, index=10, data=bytes(size)))])
 
     def commits(self) -> list[int]:

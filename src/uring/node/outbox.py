@@ -31,7 +31,7 @@ from uring.raft.storage import data_size
 
 NOTICE_SECONDS = 0.005
 """The delay of a notice, if the latest entries came within this time after the previous Append."""
-BATCH_SECONDS = 0.02
+BATCH_SECONDS = 0.05
 """The longest time that entries wait, and notices for followers without clients."""
 BATCH_BYTES = 64 << 10
 """Entries do not wait if they have at least this size together."""
