@@ -6,6 +6,7 @@ from tests.keyspace.base import KeyspaceTestCase
 from uring.keyspace import leases, version_1
 from uring.keyspace.commands import (
     KEEP_LEASE,
+    Compare,
     DeleteRange,
     Expire,
     GetLease,
@@ -16,6 +17,7 @@ from uring.keyspace.commands import (
     Put,
     Refused,
     Revoke,
+    Txn,
 )
 from uring.keyspace.limits import LEASE_KEYS_SHOWN, LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN
 
@@ -55,6 +57,15 @@ class LeaseTests(KeyspaceTestCase):
         self.assertEqual([(each.revision, each.name) for each in applied.events], [(5, A), (5, B)])
         self.assertEqual([key for key, _ in self.state.iterate(b"k")], [C])
         self.assertEqual(self.one(Revoke(1)), Lease(1, 0, False))
+
+    def test_revoked_after_a_comparison(self) -> None:
+        """A lease ends with its own keys, whichever key was compared before."""
+        for attached in ([], [A], [B], [A, B]):
+            lease = self.one(Grant(5000)).id
+            self.apply(*[Put(key, b"", lease if key in attached else 0) for key in (A, B)])
+            check = Txn((Compare(A, "create", ">", 0),), (), (DeleteRange(A),))
+            applied = self.apply(check, Revoke(lease))
+            self.assertEqual([each.name for each in applied.events], attached)
 
     def test_large(self) -> None:
         """The end of a lease with much data has several revisions, which the history stores apart.

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from attrs import define, field, frozen
+from attrs import define, field
+from msgspec import Struct
 
 from uring.keyspace.state import Readable
 
@@ -16,8 +17,7 @@ class OverBudget(Exception):
     """A request needs more work than it is allowed."""
 
 
-@frozen
-class Budget:
+class Budget(Struct, frozen=True):
     """The work that a request is allowed."""
 
     keys: int

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from operator import attrgetter
 
-from attrs import define, field
+from msgspec import Struct
 
 from uring.keyspace import leases
 from uring.keyspace.budget import Work
@@ -53,8 +53,7 @@ _SORT_KEYS = {
 }
 
 
-@define
-class Batch:
+class Batch(Struct):
     """The revision and the changes while a batch of commands is applied."""
 
     revision: int
@@ -62,15 +61,17 @@ class Batch:
     version: int
     """The cluster version whose rules apply."""
     work: Work
-    events: list[Event] = field(factory=list, init=False)
-    leases: list[Lease] = field(factory=list, init=False)
+    events: list[Event] = []
+    leases: list[Lease] = []
     """Leases that were granted, renewed or ended, as they are now."""
-    ending: dict[int, list[bytes]] = field(factory=dict, init=False)
+    ending: dict[int, list[bytes]] = {}
     """The keys of leases that the next commands end, as far as they were read in advance."""
-    auth_changed: bool = field(default=False, init=False)
-    has_omitted: bool = field(default=False, init=False)
+    compared: bytes = b""
+    """The first key that a transaction has last compared.  Unlock ends the lease of this key."""
+    auth_changed: bool = False
+    has_omitted: bool = False
     """Whether results lack values (see omitted_values.py)."""
-    floor: int = field(default=0, init=False)
+    floor: int = 0
     """The oldest revision that can be read, if a command has changed it."""
 
 

@@ -108,6 +108,11 @@ def keys_of(state: Readable, lease: int, limit: int = LEASE_KEYS_MAX) -> list[by
     return [key[len(prefix) :] for key in islice(state.iterate_keys(prefix), count)]
 
 
+def is_only_key(state: Readable, lease: int, name: bytes) -> bool:
+    """Tell whether ``name`` is attached to ``lease``, and no other key is."""
+    return count_keys(state, lease) == 1 and state.get(_attached(lease, name)) is not None
+
+
 def keys_of_neighbours(
     transaction: Transaction, ids: Sequence[int], limit: int
 ) -> dict[int, list[bytes]]:

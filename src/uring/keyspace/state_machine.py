@@ -303,6 +303,7 @@ def _change(
 ) -> Result:
     """Apply a transaction, or a single operation as a transaction."""
     whole = command if isinstance(command, Txn) else Txn((), (command,))
+    batch.compared = whole.compares[0].key if whole.compares else b""
     if batch.version == 1:
         result = version_1.apply(transaction, whole, batch, is_kept)
     else:
@@ -352,7 +353,11 @@ def _end_lease(transaction: Transaction, command: Revoke | Expire, batch: Batch)
 def _end_in_parts(transaction: Transaction, lease: Lease, batch: Batch) -> Lease:
     """Delete a lease with its keys if they fit into one revision, otherwise some of the keys."""
     size_max = LEASE_PART_BYTES if lease.is_ending else DELETED_BYTES_MAX
-    names = batch.ending.pop(lease.id, None) or leases.keys_of(transaction, lease.id)
+    read_before = batch.ending.pop(lease.id, None)
+    if batch.compared and leases.is_only_key(transaction, lease.id, batch.compared):
+        names = [batch.compared]  # an iteration would take half of the time of an Unlock
+    else:
+        names = read_before or leases.keys_of(transaction, lease.id)
     items, is_all = _first_keys(leases.attached(transaction, names, batch.work), size_max)
     if not is_all:
         items, _ = _first_keys(iter(items), LEASE_PART_BYTES)

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from attrs import define, field
+from msgspec import Struct
 
 from uring.keyspace.state_machine import Applied
 from uring.node.context import Context
@@ -26,8 +27,7 @@ SLICE_STEPS = 4096
 """A slice ends with the entry by which its work reaches this number, after some 20 ms."""
 
 
-@define
-class Outcomes:
+class Outcomes(Struct):
     """The effects of entries that were applied in one transaction."""
 
     entries: Sequence[Entry]
@@ -35,8 +35,8 @@ class Outcomes:
     """Messages for the Raft core."""
     began: float
     """When this began, in seconds of the node's clock."""
-    applied: list[Applied] = field(factory=list)
-    conf_changes: list[dict[str, object]] = field(factory=list)
+    applied: list[Applied] = []
+    conf_changes: list[dict[str, object]] = []
     """Events for watches of the members."""
     is_heavy: bool = False
     """Whether the last entry has taken this slice far beyond its limit."""

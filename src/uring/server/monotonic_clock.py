@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from functools import partial
 from typing import Any
 
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
@@ -24,7 +25,8 @@ def use_monotonic_time(reactor: Any) -> None:
     """
     now = reactor.seconds()
     pending = [(call, call.getTime() - now) for call in reactor.getDelayedCalls()]
-    reactor.seconds = monotonic_seconds
+    # The same as monotonic_seconds, without a call in Python: a put reads the clock 25 times.
+    reactor.seconds = partial(time.clock_gettime, _CLOCK)
     for call, remaining in pending:
         call.seconds = monotonic_seconds
         call.reset(max(0.0, remaining))

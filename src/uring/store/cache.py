@@ -62,8 +62,7 @@ class RecordCache:
 
     def _store(self, writes: Mapping[bytes, bytes | None]) -> None:
         """Store records, and keep ``_size`` equal to the size of all records."""
-        replaced_values = map(self.records.get, writes)
-        self._size -= _length_of(replaced_values)
+        self._size -= size_of((), map(self.records.get, writes))  # the replaced values
         count_before = len(self.records)
         self.records.update(writes)
         # A dictionary has its new keys at the end.  The other keys are in the size already.
@@ -89,8 +88,5 @@ class RecordCache:
 
 def size_of(keys: Collection[bytes], values: Iterable[Sized | None]) -> int:
     """Return the estimated memory of records in bytes."""
-    return sum(map(len, keys)) + _length_of(values) + len(keys) * RECORD_OVERHEAD
-
-
-def _length_of(values: Iterable[Sized | None]) -> int:
-    return sum(map(len, filter(None, values)))
+    lengths = sum(map(len, keys)) + sum(map(len, filter(None, values)))
+    return lengths + len(keys) * RECORD_OVERHEAD

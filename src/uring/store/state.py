@@ -178,7 +178,7 @@ class StateStore:
     def begin(self) -> StateTransaction:
         """Begin a transaction.  Only one can be open, as they are not isolated from each other."""
         self.health.check()
-        return StateTransaction(self, self._installations)
+        return StateTransaction(self, self.cache.records, self._installations)
 
     def apply(self, transaction: StateTransaction, index: int, term: int) -> None:
         """Add the changes of a transaction; only :meth:`StateTransaction.commit` calls this."""
@@ -186,8 +186,9 @@ class StateStore:
             raise RuntimeError("a snapshot was installed since the transaction began")
         if index < self.applied_index:
             raise ValueError(f"applied index falls from {self.applied_index} to {index}")
-        was_behind = self.is_behind
-        self._pending.add(transaction.writes, transaction.appended)
+        pending = self._pending
+        was_behind = bool(pending.writing) and self.is_behind
+        pending.add(transaction.writes, transaction.appended)
         self.cache.update(transaction.writes)
         self.applied_index, self.applied_term = index, term
         if transaction.conf_state is not None:
@@ -198,8 +199,7 @@ class StateStore:
             self.cluster_version = transaction.cluster_version
         # The thread that writes is too slow, so this one helps.  It would take too long with large
         # changes or with deletions, which are written here only if the caller has not waited.
-        pending = self._pending
-        if pending.has_job and pending.current.size >= self.gather_bytes:
+        if pending.current.size >= self.gather_bytes and pending.has_job:
             is_quick = pending.size < LARGE * self.gather_bytes and not pending.has_deletions()
             if is_quick or was_behind:
                 self.write_all()
@@ -221,7 +221,7 @@ class StateStore:
     @property
     def wants_write(self) -> bool:
         """Whether there are so many pending changes that :meth:`write` should be called."""
-        return not self._pending.has_job and self._pending.size >= self.gather_bytes
+        return self._pending.size >= self.gather_bytes and not self._pending.has_job
 
     def write(self) -> Job:
         """Return the job that writes all pending changes to LevelDB.  Raises :exc:`StoreFailed`."""

@@ -31,6 +31,8 @@ class StateTransaction:
     """The changes of a transaction.  Only its own reads see them before :meth:`commit`."""
 
     _store: Store
+    _cached: Mapping[bytes, bytes | None]
+    """Records that the store has in memory."""
     installations: int
     """The number of snapshots that the store had installed when this transaction began."""
     writes: dict[bytes, bytes | None] = field(factory=dict, init=False)
@@ -44,7 +46,9 @@ class StateTransaction:
 
     def get(self, key: bytes) -> bytes | None:
         """Return the value under ``key``, or None.  Raises :exc:`StoreFailed`."""
-        return self.writes[key] if key in self.writes else self._store.get(key)
+        if key in self.writes:
+            return self.writes[key]
+        return self._cached[key] if key in self._cached else self._store.get(key)
 
     def get_all(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
         """See :meth:`uring.store.state.StateStore.get_all`."""

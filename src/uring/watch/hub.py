@@ -110,13 +110,14 @@ class Hub:
         for each in applied:
             self.history.append(each)
         events = [event for each in applied for event in each.events] if self._all else []
-        if not events:
+        watched = events and self._live.candidates(events)
+        if not (watched or (events and self._waiting)):
             return
         # The revision of a failed transaction is that of the change before it.
         if not self._may_send(events[0].revision + (type(events[0]) is not Change)):
             return
         now = self.clock.seconds()
-        if watched := self._live.candidates(events):
+        if watched:
             sent = 0
             for subscription, batch in self._live.match(notifications(watched)):
                 self._send_live(subscription, batch, now, is_late=sent >= LIVE_EVENTS)

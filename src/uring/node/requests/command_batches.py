@@ -18,6 +18,7 @@ from bisect import insort
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
+from itertools import repeat
 from operator import attrgetter
 from typing import Any
 
@@ -155,7 +156,7 @@ class Proposals:
         self.is_light_call = (
             waiting <= SINGLE_COMMANDS
             and (self.is_light_call or not self.waiting)
-            and all(is_light(each, self.count_keys) for each in commands)
+            and all(map(is_light, commands, repeat(self.count_keys)))
         )
         self.waiting, self.waiting_bytes = waiting, size
         deadline = self.seconds() + settings.request_timeout
@@ -378,8 +379,12 @@ class Proposals:
 
 def _count_parts(commands: Sequence[Command]) -> int:
     """Return the number of comparisons and operations in the transactions among ``commands``."""
-    changes = [each.command if type(each) is Once else each for each in commands]
-    return sum([count_parts(each) for each in changes if type(each) is Txn])
+    parts = 0
+    for each in commands:
+        change = each.command if type(each) is Once else each
+        if type(change) is Txn:
+            parts += count_parts(change)
+    return parts
 
 
 def _rest_of(request: QueuedCommands, results: list[Any]) -> QueuedCommands:

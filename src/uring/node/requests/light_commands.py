@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from uring.keyspace.commands import Command, Expire, Once, Op, Revoke, RevokeWithin, Txn
+from uring.keyspace.commands import Command, Expire, Once, Op, Put, Revoke, RevokeWithin, Txn
 
 LIGHT_KEYS = 8
 
 
 def is_light(command: Command | Op, count_keys: Callable[[int], int]) -> bool:
     """Tell whether ``command`` touches few keys; ``count_keys`` counts those of a lease."""
-    if isinstance(command, Once):
-        return is_light(command.command, count_keys)
+    if type(command) is Once:
+        command = command.command
+    if type(command) is Put:
+        return True
     if isinstance(command, Revoke | RevokeWithin | Expire):
         return count_keys(command.lease) <= LIGHT_KEYS
     if isinstance(command, Txn):

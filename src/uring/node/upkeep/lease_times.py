@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from itertools import count
 
-from attrs import define, field, frozen
+from attrs import define, field
+from msgspec import Struct
 
 from uring.keyspace.changes import Change, Event
 from uring.keyspace.commands import Lease
@@ -24,8 +25,7 @@ Rank = tuple[int, int]
 """The order of leases: the number of the grant, 0 if this node has not seen it, and the ID."""
 
 
-@frozen
-class Since:
+class Since(Struct, frozen=True):
     """The time of an event; if not ``is_exact``, it may have been earlier."""
 
     at: float
