@@ -16,7 +16,7 @@ from attrs import frozen
 
 from uring.auth.permissions import needed
 from uring.engine.interface import Engine
-from uring.engine.requests import read, write
+from uring.engine.requests import compute, read, write
 from uring.errors import NotFound
 from uring.keyspace.commands import (
     Compare,
@@ -31,7 +31,7 @@ from uring.keyspace.commands import (
 )
 from uring.keyspace.limits import LEASES_SHOWN
 from uring.keyspace.records import CLIENT, KeyValue
-from uring.recipes.running_keys import is_in_queue, is_lock_key, is_worker_key, purpose_of
+from uring.recipes.running_keys import is_in_queue, is_lock_key, purpose_of
 
 SEARCH_QUERIES = 16
 """The number of lists of leases in one search.  Those of etcd are short."""
@@ -77,9 +77,7 @@ class Queue:
     @classmethod
     def of(cls, name: bytes, items: Iterable[KeyValue]) -> Queue:
         """Return the queue in ``items``, which may include other keys."""
-        # The key of a worker ends with the ID of its lease, too.
-        others = (item for item in items if not is_worker_key(item.key))
-        own = (Turn.of(item) for item in others if is_in_queue(name, item.key, item.lease))
+        own = (Turn.of(item) for item in items if is_in_queue(name, item.key, item.lease))
         turns = sorted(own, key=lambda turn: turn.token)
         held, limit = 0, math.inf
         for turn in turns:
@@ -124,9 +122,13 @@ async def read_queues(engine: Engine, names: Sequence[bytes], stale: bool = Fals
             await _read_rest(engine, name, page, stale)
             for name, page in zip(batch, first_pages, strict=True)
         ]
-        work = partial(list[Queue], map(Queue.of, batch, found))
-        queues += await engine.compute(work) if sum(map(len, found)) > FEW_TURNS else work()
-    return [queue for queue in queues if queue.holders]
+        is_large = sum(map(len, found)) > FEW_TURNS
+        queues += await compute(engine, partial(_held_queues, batch, found), is_large)
+    return queues
+
+
+def _held_queues(names: Sequence[bytes], items: Sequence[list[KeyValue]]) -> list[Queue]:
+    return [queue for queue in map(Queue.of, names, items) if queue.holders]
 
 
 async def _read_rest(engine: Engine, name: bytes, page: RangeResult, stale: bool) -> list[KeyValue]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred
 
@@ -12,6 +12,7 @@ from uring.engine.interface import Engine
 from uring.errors import Conflict, Overloaded, UringError, error_class
 from uring.keyspace.commands import Command, Query, Range, RangeResult, Refused, Txn, TxnResult
 
+T = TypeVar("T")
 ATTEMPTS = 20
 
 
@@ -27,6 +28,11 @@ async def read(engine: Engine, *queries: Query, stale: bool = False) -> Sequence
     answers: Deferred[Sequence[Any]] = Deferred()
     engine.query(queries, partial(_answer, answers), stale)
     return await answers
+
+
+async def compute(engine: Engine, work: Callable[[], T], is_large: bool) -> T:
+    """Return the result of ``work``, which runs in a thread if it ``is_large``."""
+    return await engine.compute(work) if is_large else work()
 
 
 async def update(

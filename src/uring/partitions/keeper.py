@@ -11,7 +11,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Sequence
 from math import inf
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, field
 from twisted.internet.defer import Deferred
@@ -19,7 +19,7 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
 from uring.engine.interface import Engine
-from uring.engine.requests import read, write
+from uring.engine.requests import compute, read, write
 from uring.errors import Unavailable, UringError
 from uring.keyspace.changes import Change
 from uring.keyspace.commands import ASSIGNMENT, Range
@@ -40,7 +40,6 @@ ROUND_SECONDS = 5.0
 """The shortest time between two rounds of balancing by load."""
 LARGE_KEYS = 500
 """The number of keys above which an assignment is computed in a thread."""
-T = TypeVar("T")
 
 
 @define
@@ -168,13 +167,13 @@ class Keeper:
             )
             return
         is_large = len(keys.items) > LARGE_KEYS
-        found = await self._compute(is_large, lambda: load(name, keys.items))
+        found = await compute(self._engine, lambda: load(name, keys.items), is_large)
         if not found.count:  # they were deleted, or never existed
             for each in self._by_name():
                 each.pop(name, None)
             return
         too_new, now = self._too_new(found), self._wall_time()
-        next_ = await self._compute(is_large, lambda: assign(found, too_new, now, is_round))
+        next_ = await compute(self._engine, lambda: assign(found, too_new, now, is_round), is_large)
         if not self._is_leader():
             return
         if next_.txn is not None:
@@ -216,16 +215,15 @@ class Keeper:
             )
 
     async def _measure(self, found: Partitions, last: Assignment, is_large: bool) -> None:
-        unserved, details = await self._compute(
-            is_large, lambda: (found.count_unserved(), gauges(found, last.crashes, last.loads))
+        unserved, details = await compute(
+            self._engine,
+            lambda: (found.count_unserved(), gauges(found, last.crashes, last.loads)),
+            is_large,
         )
         if self._is_leader():
             measures = self._engine.measures
             measures.partitions[found.name] = found.count, len(found.workers), unserved
             measures.partition_details[found.name] = details
-
-    async def _compute(self, is_large: bool, work: Callable[[], T]) -> T:
-        return await self._engine.compute(work) if is_large else work()
 
     def _too_new(self, found: Partitions) -> frozenset[int]:
         """Return the new workers that must wait, because others may start at the same time."""

@@ -31,12 +31,13 @@ def is_lock_key(key: bytes, lease: int) -> bool:
 
 
 def is_in_queue(name: bytes, key: bytes, lease: int) -> bool:
-    """Tell whether clients count ``key`` as a turn at the lock ``name``.
+    """Tell whether ``key`` is a turn at the lock ``name``.
 
-    In the form of uring's clients, it counts with any lease or without one.
+    In the form of uring's clients, it counts with any lease or without one.  The key of a worker
+    ends with the ID of its lease, too, but is no turn.
     """
     found = _LOCK.fullmatch(key)
-    if found is None or key[: found.start(1)] != name + b"/":
+    if found is None or key[: found.start(1)] != name + b"/" or is_worker_key(key):
         return False
     return len(found[1]) == LOCK_DIGITS or is_lock_key(key, lease)
 

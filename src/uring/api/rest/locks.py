@@ -14,6 +14,7 @@ from uring.api.rest.parameters import ReadParameters, parse_query
 from uring.api.rest.routes import Routes, as_json, body, shielded
 from uring.api.schema.arguments import Arguments, Id, Key, LeaseId, Prefix
 from uring.api.schema.values import text_or_base64
+from uring.engine.requests import compute
 
 LOCK_VALUE_BYTES = 256
 """Bytes of the value that the holder of a lock has stored, in a list."""
@@ -53,7 +54,7 @@ class LockRoutes(Routes):
         def work() -> list[dict[str, Any]]:
             return [self._queue_to_json(queue) for queue in queues]
 
-        locks = await self.engine.compute(work) if count > FEW_TURNS else work()
+        locks = await compute(self.engine, work, count > FEW_TURNS)
         return as_json(request, 200, {"locks": locks, "after": last or None})
 
     @app.route("/locks/break", methods=["POST"])

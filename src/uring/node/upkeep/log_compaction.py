@@ -57,14 +57,14 @@ class Compaction:
     _throttled: tuple[int, float] | None = field(default=None, init=False)
     """The used bytes of the journal and the time when it was first found nearly full."""
 
-    def start_if_needed(self, has_blocked: bool = False) -> None:
+    def start_if_needed(self, is_heavy: bool = False) -> None:
         """Write the state if much is in memory, and flush the database if the journal is long.
 
-        ``has_blocked`` tells that clients have just waited for a heavy entry.
+        ``is_heavy`` tells that clients have just waited for a heavy entry.
         """
         context = self.context
         log, state = context.directory.log, context.directory.state
-        self._write_if_needed(has_blocked)
+        self._write_if_needed(is_heavy)
         entries = state.applied_index - state.synced_index
         if (
             entries >= context.settings.log_entries_max
@@ -84,7 +84,7 @@ class Compaction:
             if steps - before < PAUSE_STEPS and before - self._flushed_steps >= RESTED_STEPS:
                 self.flush()
 
-    def _write_if_needed(self, has_blocked: bool = False) -> None:
+    def _write_if_needed(self, is_heavy: bool = False) -> None:
         """Write the pending changes, not in the background thread, where a flush takes seconds."""
         context, state = self.context, self.context.directory.state
         if self._is_writing or context.installing or not (state.wants_write or state.is_behind):
@@ -103,7 +103,7 @@ class Compaction:
                 failed = "the state could not be written"
                 context.runner.run_in_thread(context.reader, job, failed, done)
 
-        if has_blocked:
+        if is_heavy:
             self._delayed_write = context.clock.callLater(CLIENTS_FIRST_SECONDS, begin)
         else:
             begin()
