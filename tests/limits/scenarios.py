@@ -17,6 +17,7 @@ from attrs import define
 
 from tests.etcd_clients.servers import Server, locate, until
 from uring.keyspace.limits import DELETED_KEYS_MAX, LEASE_KEYS_MAX, TXN_CHANGES_MAX
+from uring.store.cache import CACHE_BYTES
 
 MIB = 1 << 20
 PATIENCE_SECONDS = 300
@@ -124,6 +125,12 @@ def reads(node):
     yield "delete all keys", lambda: node.etcd("kv/deleterange", everything, 400)
 
 
+def _displace_cache(node):
+    """Write so much that the nodes have all earlier values only on their disks."""
+    node.fill("filler/", CACHE_BYTES // MIB + 1, MIB)
+    time.sleep(3)  # the flush is not part of the next request
+
+
 def many_keys(node):
     puts = [{"request_put": {"key": b64(f"many/{n}")}} for n in range(TXN_CHANGES_MAX)]
     yield "the most puts", lambda: node.etcd("kv/txn", {"success": nested(puts)})
@@ -132,6 +139,10 @@ def many_keys(node):
         node.fill(folder, DELETED_KEYS_MAX, size)
         deletion = partial(node.etcd, "kv/deleterange", prefix(folder, prev_kv=True))
         yield f"delete 10,000 keys, {size // 100} MB", deletion
+    folder = f"old-{time.time_ns()}/"
+    node.fill(folder, DELETED_KEYS_MAX, 3000)
+    _displace_cache(node)
+    yield "the same from the disk", partial(node.etcd, "kv/deleterange", prefix(folder))
     (lease,) = node.grant(1)
     node.fill(f"leased-{lease}/", LEASE_KEYS_MAX, lease=lease)
     yield "revoke 10,000 keys", lambda: node.etcd("lease/revoke", {"ID": lease})
@@ -164,6 +175,11 @@ def large_values(node):
     node.fill("large/", 64, MIB)
     ops = [{"request_put": {"key": b64("a")}}, {"request_range": prefix("large/")}]
     yield "write and read 64 MiB", lambda: node.etcd("kv/txn", {"success": ops})
+    node.fill("small/", DELETED_KEYS_MAX, 3000)
+    _displace_cache(node)
+    yield "the same from the disk", lambda: node.etcd("kv/txn", {"success": ops})
+    both = [*ops, {"request_delete_range": prefix("small/")}]
+    yield "the same, and delete 30 MB", lambda: node.etcd("kv/txn", {"success": both})
     gets = [{"Get": {"key": f"large/{n % 64:07}"}} for n in range(1024)]
     yield "1024 gets of 1 MiB", lambda: node.commands(gets)
     txn = {"then": gets[:60]}

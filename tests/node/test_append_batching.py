@@ -15,6 +15,7 @@ from tests.support.node import TICK
 from tests.support.watching import Recorder
 from uring.keyspace.commands import DeleteRange
 from uring.keyspace.encoding import Proposal, encode
+from uring.node import applier
 from uring.node.outbox import BATCH_BYTES, BATCH_SECONDS, Outbox
 from uring.peers.messages import Forward, Report
 from uring.raft.messages import Append, Heartbeat, Message
@@ -146,6 +147,7 @@ class LeaderTests(MembershipTestCase):
     def test_heavy_entry(self) -> None:
         """Followers learn of the commit before the reply, unless the entry is applied quickly."""
         mesh, told = self.bench.mesh, []
+        self.patch(applier, "HEAVY_STEPS", 5)
         for command in (put("k", "v"), DeleteRange(b"k", b"l")):
             self.bench.clock.advance(BATCH_SECONDS)
 

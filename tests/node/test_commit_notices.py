@@ -58,19 +58,6 @@ class CommitNoticesTests(SynchronousTestCase):
         self.outgoing([append(5, Entry(term=1, index=11))])
         self.assertEqual(self.outgoing([append(6)]), {2: [append(6)]})
 
-    def test_spare_follower(self) -> None:
-        """After an idle time, only a follower waits that the commit has not needed."""
-        self.clock.advance(1)
-        self.outgoing([append(5, Entry(term=1, index=11))])
-        self.outbox.committed([3])
-        self.clock.advance(1)
-        self.outbox.committed([])  # both have answered in the same turn
-        self.assertEqual(self.outgoing([append(6), append(6, to=3)]), {2: [append(6)]})
-        self.clock.advance(NOTICE_SECONDS)
-        self.assertEqual(self.late, [(3, [append(6, to=3)])])
-        self.outbox.reported(3, has_watches=True)
-        self.assertEqual(self.outgoing([append(7, to=3)]), {3: [append(7, to=3)]})
-
     def test_slow_disk(self) -> None:
         """Notices are delayed if a client writes soon after each commit, even after slow ones."""
         self.clock.advance(1)

@@ -58,6 +58,7 @@ LIMITS: tuple[tuple[str, tuple[ModuleType, ...], tuple[object, ...]], ...] = (
     ("LIVE_EVENTS", (hub,), (0,)),
     ("SMALL_BATCH", (hub,), (1,)),
     ("SEEK_KEYS", (database,), (1,)),
+    ("HEAVY_STEPS", (applier,), (1, 15)),
 )
 """A limit, the modules that have it, and its small values."""
 

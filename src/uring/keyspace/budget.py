@@ -5,16 +5,24 @@ Work is counted in keys and bytes, never in time: every replica must stop at the
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from sys import maxsize
 
 from attrs import define, field
 from msgspec import Struct
 
 from uring.keyspace.state import Readable
 
+CHECKED_KEYS, CHECKED_BYTES = 128, 8 << 10
+"""Long work calls :meth:`Work.check` after so many keys, and after each record of this size."""
+
 
 class OverBudget(Exception):
     """A request needs more work than it is allowed."""
+
+
+class Interrupted(Exception):
+    """The caller does not want the work to go on now, and must discard the transaction."""
 
 
 class Budget(Struct, frozen=True):
@@ -38,11 +46,21 @@ class Work:
     """Keys that were visited in ranges, or deleted with their leases."""
     size: int = 0
     """Bytes of the names and records that were read, replaced or deleted."""
+    check_from: int = maxsize
+    """The steps from which :meth:`check` asks ``interrupts``."""
+    interrupts: Callable[[], bool] = lambda: False
 
     @property
     def steps(self) -> int:
         """A measure of the time that the work has taken; a step takes some microseconds."""
         return self.parts + 8 * self.alone + self.keys + (self.size >> 10)
+
+    def check(self, coming: int = 0) -> None:
+        """Raise Interrupted if the work should not go on; ``coming`` steps are about to follow."""
+        if self.steps + coming >= self.check_from:
+            self.check_from = maxsize
+            if self.interrupts():
+                raise Interrupted
 
 
 @define(eq=False)
@@ -67,6 +85,8 @@ class Metered:
             self._work.size += len(key) + len(record)
             if self._work.size > self._size_max:
                 raise self._excess()
+            if len(record) >= CHECKED_BYTES:
+                self._work.check()
         return record
 
     def iterate(
@@ -78,6 +98,8 @@ class Metered:
             work.size += len(key) + len(record)
             if work.keys > self._keys_max or work.size > self._size_max:
                 raise self._excess()
+            if not work.keys % CHECKED_KEYS or len(record) >= CHECKED_BYTES:
+                work.check()
             yield key, record
 
     def iterate_keys(self, prefix: bytes, start: bytes = b"", stop: bytes = b"") -> Iterator[bytes]:

@@ -18,7 +18,7 @@ from collections.abc import Iterator, Sequence
 from itertools import islice, repeat
 from operator import attrgetter
 
-from uring.keyspace.budget import Work
+from uring.keyspace.budget import CHECKED_BYTES, Work
 from uring.keyspace.commands import (
     GetLeases,
     Grant,
@@ -146,6 +146,8 @@ def attached(transaction: Transaction, names: list[bytes], work: Work) -> Iterat
     for name, record in read_all(transaction, names):
         if record is not None:
             work.size += len(name) + len(record)
+            if len(record) >= CHECKED_BYTES:
+                work.check()
             yield KeyValue(name, record)
 
 

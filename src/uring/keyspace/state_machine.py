@@ -99,7 +99,10 @@ class StateMachine:
     """All work so far, by which a node divides its time, and shows that it makes progress."""
 
     def apply(self, transaction: Transaction, index: int, data: bytes) -> Applied:
-        """Apply the entry at ``index``.  Never raises, whatever ``data`` contains."""
+        """Apply the entry at ``index``.  No content of ``data`` causes an exception.
+
+        Raises :exc:`uring.keyspace.budget.Interrupted` if the caller asks for that in :attr:`work`.
+        """
         try:
             batch = decode(data)
         except ProposalError:
@@ -357,6 +360,7 @@ def _end_in_parts(transaction: Transaction, lease: Lease, batch: Batch) -> Lease
     if batch.compared and leases.is_only_key(transaction, lease.id, batch.compared):
         names = [batch.compared]  # an iteration would take half of the time of an Unlock
     else:
+        batch.work.check(leases.count_keys(transaction, lease.id))
         names = read_before or leases.keys_of(transaction, lease.id)
     items, is_all = _first_keys(leases.attached(transaction, names, batch.work), size_max)
     if not is_all:

@@ -72,6 +72,7 @@ def attempt(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult |
     batch.work.parts += parts
     if parts > TXN_PARTS_MAX:
         raise OverBudget(validation.TOO_MANY_PARTS)
+    batch.work.check()
     wrong = validation.problem(command, batch.version)
     if wrong:
         return Refused("bad_request", wrong)
@@ -149,6 +150,7 @@ class Run:
             size = len(op.key) + len(old)
             self.batch.work.size += size
             self._count_replaced(size)
+            self.batch.work.check()
         elif op.value is None or op.lease == KEEP_LEASE:
             raise Conflict(NOTHING_TO_KEEP)
         if op.lease and op.lease != KEEP_LEASE and op.lease not in self._leases:

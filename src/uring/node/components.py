@@ -10,6 +10,7 @@ from uring.keyspace.state_machine import RULES
 from uring.node.applier import Applier, Outcomes
 from uring.node.backup.running import Backups
 from uring.node.context import Context
+from uring.node.heavy_entries import HeavyEntries
 from uring.node.members.admission import Admission
 from uring.node.members.cluster_version import ClusterVersion
 from uring.node.members.membership import MembershipChanges
@@ -31,7 +32,6 @@ from uring.node.upkeep.lease_expiry import LeaseExpiry
 from uring.node.upkeep.lease_times import LeaseTimes
 from uring.node.upkeep.log_compaction import Compaction
 from uring.node.upkeep.token_repair import TokenRepair
-from uring.store.failures import StoreFailed
 from uring.store.view import StateView
 from uring.watch import Hub
 from uring.watch.history import History
@@ -54,7 +54,6 @@ class Components:
             context.measures,
             version=lambda: min(state.cluster_version, RULES),
             has_room=lambda: state.has_room,
-            count_keys=self._count_keys,
             complete=self.queries.complete,
         )
         self.reads = LinearizableReads(settings, life)
@@ -97,7 +96,8 @@ class Components:
         self.history_compaction = HistoryCompaction(
             context, self.queries, self.proposals.add, self.health.least_spare_bytes
         )
-        self.applier = Applier(context, self.cluster_version)
+        heavy = HeavyEntries(context, self._has_clients, self.serving.is_current)
+        self.applier = Applier(context, self.cluster_version, heavy)
         self.outbox = Outbox(clock, context.send, context.runner.guard)
         self.proposer = Proposer(context, self.proposals, self.serving, self.outbox)
 
@@ -107,11 +107,8 @@ class Components:
             return None
         return self.context.directory.state.view()
 
-    def _count_keys(self, lease: int) -> int:
-        try:
-            return leases.count_keys(self.context.directory.state, lease)
-        except StoreFailed:  # the node stops with its next tick
-            return 0
+    def _has_clients(self) -> bool:
+        return bool(self.proposals.waiting or self.reads.waiting or self.hub.count(b""))
 
     def _load_tokens(self) -> None:
         """Read the tokens from the state, and check the waiting requests against them."""

@@ -9,10 +9,6 @@
   one Append, and need only one sync for them.  If a fast follower slows down, another one overtakes
   it, and its Appends are no longer delayed.
 
-Even without a load, the notice for such a follower waits until the leader has applied the entry.
-The nodes then do not all apply a heavy entry at the same time, and those that share processors can
-serve again sooner.
-
 This only delays and joins messages, and withholds commit indexes, which does not affect the safety
 of Raft.
 """
@@ -68,8 +64,6 @@ class Outbox:
     _followers: dict[int, _Follower] = field(factory=dict, init=False)
     _unneeded: Sequence[int] = field(default=(), init=False)
     """The followers that the last commit did not wait for."""
-    _spare: Sequence[int] = field(default=(), init=False)
-    """The same for the last commit that did not have all acknowledgements at once."""
     _committed_at: float = field(default=float("-inf"), init=False)
     _is_steady: bool = field(default=False, init=False)
     """Whether the last commit has closely followed the one before."""
@@ -101,7 +95,7 @@ class Outbox:
         """Record a commit.  The followers in ``lacking`` have not acknowledged its entry yet."""
         before, self._committed_at = self._committed_at, self._clock.seconds()
         self._is_steady = self._committed_at - before < BATCH_SECONDS / 2
-        self._unneeded, self._spare = lacking, lacking or self._spare
+        self._unneeded = lacking
 
     # -- sending -----------------------------------------------------------------------------------
 
@@ -159,8 +153,7 @@ class Outbox:
             return BATCH_SECONDS
         if append.entries or follower.commit < follower.awaited:
             return 0.0
-        is_spare = append.to in self._spare and not follower.has_clients
-        return NOTICE_SECONDS if self._is_busy or is_spare else 0.0
+        return NOTICE_SECONDS if self._is_busy else 0.0
 
     def _overtakes(self, frame: list[Message], notice: _Held, follower: _Follower) -> bool:
         """Tell whether ``frame`` has small entries that must leave now, while ``notice`` waits."""
@@ -194,6 +187,13 @@ class Outbox:
                 self._wake_at(held.due)
             else:
                 follower.held = None
+                self._send(to, [held.append])
+
+    def flush(self) -> None:
+        """Send all that is held."""
+        for to, follower in self._followers.items():
+            held, follower.held = follower.held, None
+            if held is not None:
                 self._send(to, [held.append])
 
     def stop(self) -> None:

@@ -77,8 +77,7 @@ class RaftLoop:
             if self.node.applier.waiting and runner.is_running:
                 more = self._apply() or more
             if self._notices:
-                notices, self._notices = self._notices, []
-                self._send(notices)
+                self._send_notices()
             more = more and self._has_work()
             if self.node.applier.can_apply or (
                 more and context.clock.seconds() - began > TURN_SECONDS
@@ -131,20 +130,25 @@ class RaftLoop:
                 self.node.applier.waiting.append(ready.apply)
 
     def _replies_first(self, ready: Ready) -> bool:
-        """Tell whether ``ready`` only commits the entry that a client of the leader waits for.
-
-        Followers must begin a heavy entry at once.  Otherwise the next write would wait for the
-        leader to apply it, and then for them.
-        """
+        """Tell whether ``ready`` only commits the entry that one client of the leader waits for."""
         return (
             ready.apply is not None
             and len(ready.apply.entries) == 1
             and ready.apply.entries[0].kind is EntryKind.NORMAL
             and not (ready.append is not None and ready.append.entries)
-            and self.node.proposals.waiting > 0
-            and self.node.proposals.is_light_call
+            and 0 < self.node.proposals.waiting <= SINGLE_COMMANDS
             and self.context.raft.is_leader
+            and InstallSnapshot not in map(type, ready.messages)
         )
+
+    def _send_notices(self) -> None:
+        notices, self._notices = self._notices, []
+        self.node.outbox.send(notices)
+
+    def announce_commit(self) -> None:
+        """Send the commit index now, although it could wait."""
+        self._send_notices()
+        self.node.outbox.flush()
 
     def _request_read_index(self) -> None:
         if self.node.reads.is_index_needed and self.context.raft.leader_id:
@@ -160,6 +164,8 @@ class RaftLoop:
         if not applier.can_apply:
             return False
         outcomes = applier.apply_next()
+        if outcomes is None:
+            return False
         self.node.on_applied(outcomes)
         return bool(outcomes.entries)
 

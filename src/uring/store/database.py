@@ -175,7 +175,7 @@ def iterate_state(
     start: bytes,
     stop: bytes,
     with_values: bool = True,
-    cached: Callable[[bytes], bytes | None] = {}.get,
+    cached: Callable[[bytes], bytes | None] = lambda key: None,
 ) -> Iterator[tuple[bytes, bytes]]:
     """Yield the records of the replicated state from ``start`` up to, but not including, ``stop``.
 

@@ -18,7 +18,6 @@ from bisect import insort
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
-from itertools import repeat
 from operator import attrgetter
 from typing import Any
 
@@ -35,7 +34,6 @@ from uring.keyspace.limits import COMMAND_BYTES_MAX
 from uring.keyspace.sessions import WINDOW
 from uring.keyspace.state_machine import Applied
 from uring.keyspace.validation import count_parts
-from uring.node.requests.light_commands import is_light
 from uring.node.settings import NodeSettings
 
 BATCH_COMMANDS_MAX = 2048
@@ -97,11 +95,8 @@ class Proposals:
     """Returns the cluster version whose rules apply to new batches."""
     has_room: Callable[[], bool] = lambda: True
     """Tells whether the store has written the earlier changes."""
-    count_keys: Callable[[int], int] = lambda lease: 0
     complete: Callable[[Done, Sequence[Any]], None] = call_back
     """Answers a request after it has read the values that its results lack."""
-    is_light_call: bool = field(default=False, init=False)
-    """Whether the waiting commands are a single call that is certainly applied quickly."""
     _queue: deque[QueuedCommands] = field(factory=deque, init=False)
     _batches: dict[int, Batch] = field(factory=dict, init=False)
     """By sequence number, ascending."""
@@ -153,11 +148,6 @@ class Proposals:
         is_full = waiting > settings.waiting_commands or size > settings.waiting_bytes
         if is_full or count > BATCH_COMMANDS_MAX or (count > 1 and parts > BATCH_PARTS_MAX):
             return Overloaded("too many commands are waiting on this node; try again later")
-        self.is_light_call = (
-            waiting <= SINGLE_COMMANDS
-            and (self.is_light_call or not self.waiting)
-            and all(map(is_light, commands, repeat(self.count_keys)))
-        )
         self.waiting, self.waiting_bytes = waiting, size
         deadline = self.seconds() + settings.request_timeout
         self._requests = number = self._requests + 1
