@@ -31,7 +31,9 @@ UNLIMITED = b"\xff" * 8192
 """Greater than all keys of the replicated state, which have little more than 4096 bytes."""
 _CHUNK, _CHUNK_BYTES = 256, 4 * MIB
 """The limits for the items that are read at once, while a gate is held.  Each chunk begins with a
-seek, which reads the last value of the previous one again."""
+seek, which reads one block of each level, however large the value in it is."""
+_LONG_CHUNKS = 8
+"""The chunks of a long iteration grow to this many times :data:`_CHUNK`, which saves seeks."""
 _FIRST_CHUNK, _FIRST_CHUNK_BYTES = 4, 4096
 """The limits at the start of an iteration, because many callers need only the first items."""
 _DATA_BYTES = len(DATA)
@@ -191,7 +193,7 @@ def iterate_state(
 def _chunks(
     reading: Reading, start: bytes, stop: bytes, cached: Callable[[bytes], bytes | None] | None
 ) -> Iterator[list[tuple[bytes, bytes]]]:
-    count_max, bytes_max = _FIRST_CHUNK, _FIRST_CHUNK_BYTES
+    count_max, bytes_max, count = _FIRST_CHUNK, _FIRST_CHUNK_BYTES, 0
     while start < stop:
         with reading() as source, open_cursor(source.db) as cursor:
             names = islice(source.gaps.walk(cursor, DATA + start, DATA + stop), count_max)
@@ -203,7 +205,9 @@ def _chunks(
         if len(items) < count_max and size <= bytes_max:
             return
         start = items[-1][0] + b"\x00"
-        count_max, bytes_max = min(8 * count_max, _CHUNK), min(8 * bytes_max, _CHUNK_BYTES)
+        count += len(items)
+        count_max = min(8 * count_max, max(_CHUNK, count // 2), _LONG_CHUNKS * _CHUNK)
+        bytes_max = min(8 * bytes_max, _CHUNK_BYTES)
 
 
 def _with_values(
