@@ -175,7 +175,7 @@ class ConfigTests(SynchronousTestCase):
             self.assertEqual(nodes, expected)
 
     def test_refusals(self) -> None:
-        """What cannot form a cluster is refused."""
+        """Arguments that cannot form a cluster are refused."""
         one = {"port": 1, "id": "1", "bootstrap": True}
         documents: list[Any] = [
             {},
@@ -292,7 +292,7 @@ class ServerTests(TestCase):
         self.assertEqual(unasked, [])
 
     async def test_unasked_end(self) -> None:
-        """Who ends by itself is reported with its code and the end of its output."""
+        """A node that ends by itself is reported with its code and the end of its output."""
         told: Deferred[Any] = Deferred()
         server = self.server("import sys; print('no disk'); sys.exit(3)")
         server.on_exit = lambda *args: told.callback(args)

@@ -1,4 +1,4 @@
-"""What the documents say exists: files, headings, commands, options, routes."""
+"""The files, headings, commands, options and routes in the documents exist."""
 
 from __future__ import annotations
 
@@ -169,7 +169,7 @@ class BackupTests(TestCase):
 
 
 class TutorialTests(SynchronousTestCase):
-    """What ``tox -e tutorial`` relies on; it runs the commands."""
+    """The assumptions of ``tox -e tutorial``, which runs the commands."""
 
     def test_blocks(self) -> None:
         """Every block says in which terminal it runs, and what is expected is really asked for."""

@@ -39,7 +39,7 @@ WITHOUT_CODES = {
 """Modules that translate errors of a library which has nothing but texts."""
 
 TEXTS = frozenset(("detail", "reason", "why"))
-"""What the text of an error is called."""
+"""The names under which the text of an error is passed."""
 SEARCHES = frozenset(("startswith", "endswith", "find", "index", "count", "search", "match"))
 
 
@@ -138,7 +138,7 @@ class TextTests(SynchronousTestCase):
         self.assertEqual(wrong, [])
 
     def test_found(self) -> None:
-        """What was once written is found, and codes are no texts."""
+        """Messages that were once in the source are found, and codes do not count as texts."""
         for body in (
             'return "try again later" not in str(reply.error)',
             'return A if "[401]" in why else B',

@@ -285,7 +285,7 @@ class LayeringTests(SynchronousTestCase):
         self.assertEqual(found, ["uring.store.binding"])
 
     def test_no_random_numbers(self) -> None:
-        """What is replicated draws no random numbers: every replica must compute the same."""
+        """Replicated code draws no random numbers: every replica must compute the same."""
         wrong = [
             module
             for module in self.modules

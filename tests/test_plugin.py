@@ -1,4 +1,4 @@
-"""What twist and twistd see of uring."""
+"""The plugin as twist and twistd see it."""
 
 from __future__ import annotations
 

@@ -315,7 +315,7 @@ class PreflightTests(SiteTestCase):
 
 
 class ExactTests(SiteTestCase):
-    """What must come back as it was sent."""
+    """Keys and values that must be returned unchanged."""
 
     async def test_keys_that_look_alike(self) -> None:
         """R37: composed and decomposed, reversed and invisible characters are different keys."""

@@ -36,7 +36,7 @@ class Hasty:
 
 
 class TurnTests(SiteTestCase):
-    """What is cut into slices is served all the same, in order and whole."""
+    """Requests that are served in slices are complete, and in order."""
 
     async def setUp(self) -> None:  # type: ignore[override]
         await super().setUp()

@@ -254,7 +254,7 @@ class TextTests(SiteTestCase):
 
 
 class LogTests(SiteTestCase):
-    """What strangers do to the log."""
+    """The log lines that unauthenticated clients can cause."""
 
     async def test_pongs_and_bad_frames(self) -> None:
         """W20: pongs that nobody asked for, bad frames and handshakes fill no log of any level.

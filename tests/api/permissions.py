@@ -1,4 +1,4 @@
-"""Who may do what, as data: each route and each command once, with what it needs.
+"""The permission that each route and each command needs, as data.
 
 Keys that begin with p/ are those of the tenant, whose token is of role write with the prefix p/.
 ``{mine}`` and ``{other}`` are leases with a key of p/ and one of q/.

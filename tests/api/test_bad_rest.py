@@ -1,4 +1,4 @@
-"""What REST must refuse: each case has its answer, and others are served afterwards."""
+"""Invalid REST requests: each case is answered, and others are still served."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class BadBodyTests(SiteTestCase):
     """Bodies."""
 
     async def test_bodies_that_are_no_object(self) -> None:
-        """What is not one JSON object with the right fields is a 400 that says why."""
+        """A body that is not one JSON object with the right fields gets a 400 with the reason."""
         for body in (
             b"",
             b" ",
@@ -256,7 +256,7 @@ class BadRequestTests(SiteTestCase):
         await self.alive()
 
     async def test_other_protocols(self) -> None:
-        """What is no HTTP/1 request is refused or closed."""
+        """Data that is not an HTTP/1 request is refused, or the connection is closed."""
         for data in (
             b"GET /status\r\n\r\n",
             b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\r\n\r\n",

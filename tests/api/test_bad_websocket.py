@@ -1,4 +1,4 @@
-"""What a WebSocket must refuse: each case has its answer, and others are served afterwards."""
+"""Invalid input on a WebSocket: each case is answered, and others are still served."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class BadMessageTests(SiteTestCase):
         self.assertEqual(version["rid"], 99)
 
     async def test_no_json(self) -> None:
-        """What is no JSON object with one field is answered, not fatal."""
+        """A message that is not a JSON object with one field gets an error reply."""
         for text in (
             b"",
             b" ",
@@ -217,7 +217,7 @@ class BadFrameTests(SiteTestCase):
 
 
 class HandshakeTests(SiteTestCase):
-    """Who may open a WebSocket."""
+    """The handshakes that are accepted."""
 
     async def test_foreign_pages(self) -> None:
         """Pages of other origins may not connect; this origin and no page at all may."""

@@ -122,7 +122,7 @@ class ArrayTests(SynchronousTestCase):
         self.assertTrue(all(each["error"]["detail"] for each in answers[1:-1]))
 
     def test_errors_of_the_node(self) -> None:
-        """What the node refuses is refused for each command."""
+        """A refusal by the node is the reply to each command."""
         talk = Conversation()
         talk.engine.error = Overloaded("too much")
         answers = talk.ask([put(1), get(2), {"Delete": {"rid": 3, "key": "k"}}])
@@ -173,7 +173,7 @@ class ArrayTests(SynchronousTestCase):
             self.assertEqual(len(answers), limit)
 
     def test_answers_that_are_too_large(self) -> None:
-        """What the whole answer cannot hold is left out: a read is refused, a write unknown."""
+        """Results beyond the size limit are left out: a read is refused, a write unknown."""
         talk = Conversation(limits=evolve(Limits(), batch_answer_bytes=5000))
         talk.ask([put(n, f"k{n}", "v" * 2000) for n in range(4)])
         answers = talk.ask([*(get(n, f"k{n}") for n in range(4)), put(4, "k0", "new")])
@@ -304,7 +304,7 @@ class ListTests(SiteTestCase):
         self.assertFalse(any("rid" in each for each in answers))
 
     async def test_what_is_refused_as_a_whole(self) -> None:
-        """What is no list of commands is a 400, and nothing is run."""
+        """A body that is not a list of commands gets a 400, and nothing is run."""
         command = {"Put": {"key": "k", "store": "v"}}
         many = [command] * (self.limits.batch_commands + 1)
         for body in ([], {}, command, b"", b"[", b"[1,", many, b"[" + b"0," * 900_000 + b"0]"):
@@ -331,7 +331,7 @@ class ListTests(SiteTestCase):
         self.assertEqual(codes, [200, 503, 503])
 
     async def test_answers_that_are_too_large(self) -> None:
-        """What the whole answer cannot hold is left out, and said so."""
+        """Results beyond the size limit are left out, and the reply says so."""
         await self.ask([{"Put": {"key": "k", "store": "v" * 60_000}}])
         answers = await self.ask([{"Get": {"key": "k"}}] * 3)
         self.assertEqual([each["code"] for each in answers], [200, 413, 413])

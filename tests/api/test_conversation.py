@@ -178,7 +178,7 @@ class Conversation(RuleBasedStateMachine):
 
     @rule(text=st.sampled_from(("", "x" * 4097)))
     def bad_key(self, text: str) -> None:
-        """What is refused at the door is answered at once."""
+        """A request that the API itself refuses is answered at once."""
         rid = self.take(1)
         self.say({"As": {"protocol": "KV", "cmd": {"Get": {"rid": rid, "key": text}}}})
         assert (self.replies[-1]["rid"], self.replies[-1]["code"]) == (rid, 400)

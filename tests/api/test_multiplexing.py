@@ -1,4 +1,4 @@
-"""What a client needs to use one WebSocket for everything: options of writes, watches, pacing."""
+"""One WebSocket for everything: options of writes, watches, and pacing."""
 
 import msgspec
 from attrs import evolve

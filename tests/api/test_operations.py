@@ -1,4 +1,4 @@
-"""What machines that watch over nodes ask: /metrics, /livez, /readyz, /cluster."""
+"""The routes for monitoring: /metrics, /livez, /readyz, /cluster."""
 
 from __future__ import annotations
 
@@ -133,21 +133,21 @@ class ClusterTests(SiteTestCase):
         self.assertEqual(response.json()[0]["role"], "Leader")
 
     async def test_timeline(self) -> None:
-        """What happened lately is told, oldest first."""
+        """Recent events are listed, the oldest first."""
         response = await self.request("GET", "/cluster/timeline")
         self.assertEqual([each["kind"] for each in response.json()["events"]], ["leader"])
         shorter = await self.request("GET", "/cluster/timeline?last=3")
         self.assertEqual(shorter.json()["events"], [])
 
     async def test_warnings(self) -> None:
-        """What a node warned of lately is told."""
+        """The recent warnings of a node are listed."""
         told = (await self.request("GET", "/warnings")).json()["warnings"]
         self.assertEqual([each["text"] for each in told], ["the disk is slow"])
         self.assertEqual((await self.request("GET", "/warnings?last=3")).json()["warnings"], [])
         self.assertEqual((await self.request("GET", "/warnings?last=x")).code, 400)
 
     async def test_findings(self) -> None:
-        """What is wrong with the cluster is told as uring doctor tells it."""
+        """The problems of the cluster are listed as by uring doctor."""
         response = await self.request("GET", "/cluster/findings")
         self.assertEqual(response.json(), {"healthy": True, "findings": []})
         self.engine.leader = 0

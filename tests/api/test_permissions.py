@@ -172,7 +172,7 @@ class RouteTests(AccessTestCase):
         self.assertEqual((await self.head("POST", "/kv", batch, NOBODY)).code, 401)
 
     async def test_a_lease_of_the_ring(self) -> None:
-        """Who may not change the ring ends no lease that a node of it lives by."""
+        """A token that may not change the ring cannot end the lease of one of its nodes."""
         await self.head("POST", "/mring", {"size": 8}, ADMIN)
         lease = await Rings(self.engine).join(NewNode("n1", is_worker=True), "i", "h:1", 60_000)
         path = f"/lease/{lease.id}"
@@ -211,7 +211,7 @@ class RouteTests(AccessTestCase):
         self.assertEqual((found.code, len(long)), (403, 2))
 
     async def test_bad_headers(self) -> None:
-        """What is no token of ours is told how to send one; spelling of the scheme is free."""
+        """The error for an invalid token says how to send one; the scheme has any case."""
         for value in ("", "Bearer", "Bearer x", "Basic dTpw", self.tokens[READ], "Bearer \xfc.x"):
             found = await self.request("GET", "/status", Authorization=value)
             self.assertEqual(found.code, 401, value)
@@ -365,7 +365,7 @@ class LifeTests(AccessTestCase):
         self.assertNotIn(secret, state)
 
     async def test_bad_bodies(self) -> None:
-        """What cannot be made is answered with what can."""
+        """The error for an impossible token says which ones are possible."""
         bad: list[Any] = [
             {},
             {"role": "root"},
@@ -408,7 +408,7 @@ class LifeTests(AccessTestCase):
         self.assertEqual((await socket.ask({"Get": {"rid": 4, "key": "secret"}}))["data"], "1")
 
     async def test_a_token_goes(self) -> None:
-        """Who has a token that is removed may do nothing from then on, and is told so."""
+        """A removed token allows nothing from then on, and the error says so."""
         await self.protect()
         socket = await self.socket(READ)
         await socket.ask({"Subscribe": {"rid": 1, "channel": "kv"}})
@@ -427,7 +427,7 @@ class LifeTests(AccessTestCase):
         self.assertEqual(told, {"rid": 1, "code": 200, "data": None})
 
     async def test_a_late_node(self) -> None:
-        """What a node allowed before it knew the first token is checked again, and refused."""
+        """Requests from before a node knew the first token are checked again, and refused."""
         self.engine.holding = True
         asked: Deferred[Response] = Deferred.fromCoroutine(
             self.ask("POST", "/tokens", {"role": "admin"})

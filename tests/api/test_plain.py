@@ -36,7 +36,7 @@ class Parser:
 
 
 class ParserTests(SynchronousTestCase):
-    """What is plain."""
+    """The requests that the fast parser accepts."""
 
     def test_plain(self) -> None:
         """Whole requests are taken apart, also in the middle of what came."""
@@ -53,7 +53,7 @@ class ParserTests(SynchronousTestCase):
                 self.assertEqual((found.body, found.end), (b"", len(data) - 5))
 
     def test_headers_that_come_again(self) -> None:
-        """What was found of headers holds for the same ones, whatever other ones were between."""
+        """A cached result for some headers stays right after requests with other headers."""
         requests = Parser()
         for data, body in ((GET, b""), (GET, b""), (POST, BODY), (GET, b""), (POST, BODY)):
             found = requests.parse(data + b"more", 0)
@@ -192,7 +192,7 @@ class SameAnswerTests(SiteTestCase):
         return count
 
     async def test_every_answer_is_counted_once(self) -> None:
-        """What /metrics counts does not depend on the way of a request."""
+        """The counts in /metrics do not depend on the parser of a request."""
         answers = self.engine.measures.answers
         extras: tuple[dict[str, str], ...] = ({}, {"X_Slow": "1"}, {"Connection": "close"})
         for number, extra in enumerate(extras, 1):
@@ -337,7 +337,7 @@ class ConversationTests(SiteTestCase):
             self.assertEqual(response.json(), {"key": "k", "value": {"base64": "/w=="}})
 
     async def test_a_fault_of_ours(self) -> None:
-        """What fails inside is a 500 without a word of it, logged."""
+        """An internal error is logged, and answered with a 500 without details."""
         self.patch(type(self.engine), "query", lambda *args: 1 / 0)
         for extra in ({}, {"X_Slow": "1"}):
             response = await self.request("GET", "/kv/k", **extra)

@@ -8,7 +8,7 @@ from uring.keyspace.commands import Compact
 
 
 class NodeRouteTests(SiteTestCase):
-    """What concerns nodes and members."""
+    """The routes for nodes and members."""
 
     async def test_root_status_and_version(self) -> None:
         """A newcomer's first three requests are answered, without a leader too."""
@@ -58,7 +58,7 @@ class NodeRouteTests(SiteTestCase):
         self.assertEqual((await self.request("POST", "/leader/9")).code, 404)
 
     async def test_bad_ids_and_addresses(self) -> None:
-        """What is no id or no address gets a 400 that says what one is."""
+        """An invalid ID or address gets a 400 that describes a valid one."""
         for path in ("/node/0", "/node/x", "/node/-1", f"/node/{2**63}", "/node/1e3"):
             self.assertEqual((await self.request("GET", path)).code, 400, path)
         for address in ("nowhere", ":1", "h:0", "h:65536", 7, None):

@@ -40,7 +40,7 @@ def make_factory(clock: Clock) -> SessionFactory:
 
 
 class TurnTests(SynchronousTestCase):
-    """What leaves in one turn."""
+    """The replies that are sent in one turn."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -83,7 +83,7 @@ class PublishTests(SiteTestCase):
 
 
 class GarbageTests(SiteTestCase):
-    """What connections leave behind."""
+    """The memory that remains after connections have ended."""
 
     async def test_nothing_is_left_for_the_collector(self) -> None:
         """No connection leaves a cycle, whether it becomes a WebSocket, is used, or is closed."""

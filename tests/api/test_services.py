@@ -35,7 +35,7 @@ class RawTests(ServiceTestCase):
         self.assertEqual(list(shown["value"]), ["base64"])
 
     async def test_text(self) -> None:
-        """What is UTF-8 is a text to everybody else."""
+        """A value that is valid UTF-8 is returned as text by the other routes."""
         self.assertEqual((await self.put("a", "é".encode())).code, 201)
         self.assertEqual((await self.request("GET", "/kv/a")).json(), {"key": "a", "value": "é"})
         self.assertEqual((await self.put("a", b"")).code, 200)
@@ -110,7 +110,7 @@ class ConditionTests(ServiceTestCase):
         self.assertEqual(other.code, 200)
 
     async def test_bad_conditions(self) -> None:
-        """What is no revision of ours is refused, and nothing is stored."""
+        """An invalid revision is refused, and nothing is stored."""
         for name, value in (
             ("If-Match", "1"),
             ("If-Match", 'W/"1"'),
@@ -213,7 +213,7 @@ class ListTests(ServiceTestCase):
         self.assertEqual(sorted(found), sorted(keys))
 
     async def test_bad_queries(self) -> None:
-        """What is no number, no cursor, unknown or given twice is refused."""
+        """Invalid numbers and cursors, and unknown or repeated parameters, are refused."""
         for query in (
             "limit=0",
             f"limit={PAGE_MAX + 1}",
@@ -233,7 +233,7 @@ class ListTests(ServiceTestCase):
 
 class TxnTests(ServiceTestCase):
     async def test_branches(self) -> None:
-        """What holds decides which branch is done, and each operation is answered."""
+        """The comparisons choose the branch, and each operation has a result."""
         body = {
             "compare": [{"key": "a", "target": "created", "to": 0}],
             "then": [{"Put": {"key": "a", "store": "1"}}],
@@ -263,7 +263,7 @@ class TxnTests(ServiceTestCase):
         self.assertEqual((await self.request("POST", "/txn", many)).code, 400)
 
     async def test_refused(self) -> None:
-        """What makes no sense is refused as a whole, with what to do."""
+        """An invalid transaction is refused as a whole, with a remedy."""
         put = {"Put": {"key": "a", "store": "1"}}
         bodies: list[Any] = [
             {},
@@ -394,7 +394,7 @@ class SocketTests(ServiceTestCase):
             self.assertEqual((await socket.ask({name: {"rid": 6, "lease": 1}}))["code"], 404, name)
 
     async def test_refused(self) -> None:
-        """What makes no sense is answered, and the socket stays open."""
+        """An invalid command gets an error reply, and the socket stays open."""
         socket = await self.websocket()
         bad: list[dict[str, Any]] = [
             {"Txn": {"rid": 1}},

@@ -53,7 +53,7 @@ class SessionTestCase(SynchronousTestCase):
 
 
 class ConversationTests(SessionTestCase):
-    """What is said, and what is answered."""
+    """Messages and their replies."""
 
     def test_select_first(self) -> None:
         """A command without a selected protocol is told to select one, and changes nothing."""
@@ -120,7 +120,7 @@ class ConversationTests(SessionTestCase):
         self.assertIn("outcome unknown", reply["error"]["detail"])
 
     def test_a_fault_of_ours(self) -> None:
-        """What breaks inside is answered with 500 and logged once; the session goes on."""
+        """An internal error is answered with 500 and logged once; the session goes on."""
         self.select("KV")
 
         def broken(engine: FakeEngine, commands: Sequence[Command], *others: Any) -> None:
@@ -147,7 +147,7 @@ class FlowTests(SessionTestCase):
         self.assertEqual((self.session.in_flight, self.busy), (0, [True, False]))
 
     def test_a_closed_session_keeps_its_commands(self) -> None:
-        """What was asked before the socket closed is still done; nobody is called back."""
+        """Commands are still carried out after the socket has closed, without replies."""
         self.select("KV")
         self.engine.holding = True
         for rid in range(4):

@@ -125,7 +125,7 @@ class SocketTests(WatchTestCase):
         self.assertEqual(reply["code"], 404)
 
     async def test_marks(self) -> None:
-        """Who gave a rid is told how far things are while nothing happens; others are not."""
+        """Only a subscription with a rid gets progress messages."""
         told, quiet = await self.websocket(None), await self.websocket(None)
         await told.ask({"Subscribe": {"rid": 1, "channel": "kv", "progress": 2}})
         quiet.send({"Subscribe": {"channel": "kv"}})
@@ -136,7 +136,7 @@ class SocketTests(WatchTestCase):
         self.assertEqual(len((await quiet.ask({"Version": {"rid": 2}})) or ()), 3)
 
     async def test_ended(self) -> None:
-        """Who cannot be told any more learns why, and where to resume."""
+        """A subscription that ends gets the reason, and the revision to resume at."""
         socket = await self.websocket(None)
         await socket.ask({"Subscribe": {"rid": 1, "channel": "kv", "from": 50}})
         await socket.ask({"Version": {"rid": 2}})
@@ -165,7 +165,7 @@ class SocketTests(WatchTestCase):
         self.assertEqual(self.engine.hub.count(CLIENT), 1)
 
     async def test_refused(self) -> None:
-        """What cannot be watched is answered, and the socket stays open."""
+        """An invalid watch gets an error reply, and the socket stays open."""
         socket = await self.websocket(None)
         for args in (
             {"channel": "kv", "from": -1},
@@ -200,7 +200,7 @@ class SocketTests(WatchTestCase):
 
 
 class Events:
-    """What came over a stream, taken apart."""
+    """The parsed content of a stream."""
 
     def __init__(self, received: bytes) -> None:
         _, _, body = received.partition(b"\r\n\r\n")
@@ -269,7 +269,7 @@ class StreamTests(WatchTestCase):
             self.assertEqual([number for _, number, _ in events], [None, 4, 5])
 
     async def test_id_of_the_beginning(self) -> None:
-        """Who began without a revision has an id to come back with before anything happens."""
+        """A stream without a start revision gets an id for resuming before any change."""
         self.puts(2, 5)
         client = await self.stream("channel=kv")
         self.assertEqual((await self.events(client, 1))[0][1], 5)
@@ -335,7 +335,7 @@ class StreamTests(WatchTestCase):
         self.assertEqual(numbers, [*range(2, 202)])
 
     async def test_refused(self) -> None:
-        """What cannot be watched is a problem, not a stream."""
+        """An invalid watch gets a problem details object, not a stream."""
         for query in (
             "",
             "channel=snot",

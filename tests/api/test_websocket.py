@@ -12,7 +12,7 @@ from uring.errors import OutcomeUnknown, Unavailable
 
 
 class ControlTests(SiteTestCase):
-    """What works in every state."""
+    """The commands that work with every selected protocol."""
 
     async def test_select(self) -> None:
         """Each protocol can be selected, again and again."""
@@ -94,7 +94,7 @@ class KvTests(SiteTestCase):
         self.assertEqual((await socket.receive(3))[-1], {"rid": 1, "code": 201, "data": None})
 
     async def test_errors_of_the_node(self) -> None:
-        """What the node cannot do is an error reply with the code of REST."""
+        """A refused command gets an error reply with the same code as in REST."""
         socket = await self.websocket()
         for error, code in ((Unavailable("no leader"), 503), (OutcomeUnknown("unknown"), 504)):
             self.engine.error = error

@@ -138,7 +138,7 @@ class WriterTests(SchedulesTestCase):
 
 
 class EarlierReleaseTests(SchedulesTestCase):
-    """What 0.2.0 stores and computes, whose processes may run beside ours."""
+    """The stored forms and results of 0.2.0, whose processes may run beside ours."""
 
     STORED = (
         '{"timetable":{"cron":"0 3 * * *","every":null,"zone":"Europe/Berlin"},"next":2000,'

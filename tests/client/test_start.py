@@ -1,4 +1,4 @@
-"""What a short program must import."""
+"""The modules that a short program must import."""
 
 import subprocess
 import sys
@@ -37,7 +37,7 @@ class ImportTests(ProcessTestCase):
 
 class JsonTests(SynchronousTestCase):
     def test_refused(self):
-        """What JSON cannot express is not silently turned into something else."""
+        """A value that JSON cannot express is not silently turned into something else."""
         for value in (b"bytes", float("nan"), "\ud800", {1, 2}):
             self.assertRaises(InvalidType, encode, {"then": [value]})
 

@@ -1,4 +1,4 @@
-"""What programs that were written for a release can rely on.
+"""The promises to programs that were written for a release.
 
 ``releases/`` has one file for each release, which never changes.  Each line is one name, option,
 route, message, error code or metric.  ``surface.py`` writes such a file.

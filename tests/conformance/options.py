@@ -18,7 +18,7 @@ STUB = Settings(
     check_quorum=False,
     pre_vote=False,
 )
-"""What ``add-nodes`` starts from: hardly any limit and no option."""
+"""The defaults of ``add-nodes``: hardly any limit and no option."""
 
 
 def is_true(text: str) -> bool:

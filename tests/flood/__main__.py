@@ -152,7 +152,7 @@ async def run(reactor: Any, words: list[str]) -> None:
 
 @frozen
 class Outcome:
-    """What one run found: times in ms, memory in bytes."""
+    """The results of one run: times in ms, memory in bytes."""
 
     quiet: float
     flooded: float

@@ -1,4 +1,4 @@
-"""What floods a node: ``python -m tests.flood.attackers KIND PORT SECONDS``, one process each.
+"""Floods: ``python -m tests.flood.attackers KIND PORT SECONDS``, one process each.
 
 Plain sockets in threads: what a script of a stranger would be.  They run at the lowest priority, so
 that on a small machine they compete with the node that they attack, not with everybody.

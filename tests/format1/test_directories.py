@@ -316,7 +316,7 @@ class InterruptionTests(ConversionTestCase):
                 self.assertEqual(directory.identity.cluster_id, new_id)
 
     def test_old_program_goes_on(self):
-        """What an attempt has left is not used, because the old program may have run since."""
+        """The remains of an attempt are not used, because the old program may have run since."""
         path = self.unpack("power-cut")
         with patch.multiple(directories, _decide=DEFAULT, _complete=DEFAULT, shutil=DEFAULT):
             convert(path)

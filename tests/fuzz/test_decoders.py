@@ -16,7 +16,7 @@ class DecoderTests(SynchronousTestCase):
     """Each refuses as it says that it does, or decodes what its encoder would have made."""
 
     def test_good_bytes(self) -> None:
-        """What the fuzzing begins with is understood."""
+        """The initial inputs of the fuzzer are valid."""
         for target in TARGETS.values():
             for good in target.good:
                 target.run(good)

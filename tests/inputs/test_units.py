@@ -30,7 +30,7 @@ class DurationTests(SynchronousTestCase):
         self.assertEqual([parse_duration(each, "ms") for each in ("100", "0.1s")], [100, 100])
 
     def test_refused(self):
-        """What is malformed or ambiguous gets one short line with examples."""
+        """Malformed or ambiguous input gets one short line with examples."""
         for given in (*MALFORMED, "1M", "1h30", "1,5h", "5MiB", 10**400):
             error = self.assertRaises(ValueError, parse_duration, given)
             self.assertRegex(str(error), r"\A.{2,70} is not a duration; write it like .*30s.*\Z")
@@ -64,7 +64,7 @@ class SizeTests(SynchronousTestCase):
         self.assertEqual(sizes, [64, 1024, 1, 16])
 
     def test_refused(self):
-        """What is malformed gets an error with examples."""
+        """Malformed input gets an error with examples."""
         for given in (*MALFORMED, "inf", "1.5", "1MiB 1KiB", "5s"):
             self.assertIn("64MiB", str(self.assertRaises(ValueError, parse_size, given)))
 

@@ -1,4 +1,4 @@
-"""What tests of the dashboard share: a browser, and how to use the page."""
+"""Shared by the tests of the dashboard: a browser, and actions on the page."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ from tests.integration.base import free_ports
 from tests.integration.browsing import DESKTOP, EVIL, PHONE, BrowserTestCase
 
 CONTRAST_MIN = 4.5
-"""What WCAG 2 asks for texts at level AA."""
+"""The contrast that WCAG 2 requires for texts at level AA."""
 CONTRASTS = """(() => {
   const parse = (color) => {
     const found = color.match(/[0-9.]+/g).map(Number);

@@ -1,4 +1,4 @@
-"""What the dashboard shows while something is wrong, or is changing."""
+"""The dashboard during faults and changes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.integration.browsing import DESKTOP, BrowserTestCase
 
 
 class TroubleTests(BrowserTestCase):
-    """What has happened, and what is wrong now."""
+    """Past events and present problems."""
 
     async def test_killed_leader(self) -> None:
         """A page that is opened after the leader was killed, and silent, shows both."""

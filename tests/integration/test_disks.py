@@ -124,7 +124,7 @@ class SmallDiskTests(SmallDiskTestCase):
         self.assertEqual(await again.get("k"), "v")
 
     async def test_read_only(self) -> None:
-        """What has become read-only is refused as such."""
+        """A file system that has become read-only is refused with this reason."""
         server, client = await self.node(1)
         await self.up(client)
         await server.stop()

@@ -123,7 +123,7 @@ class ConsoleTests(ProcessTestCase):
         self.assertTrue((self.data / "node-1.log").exists())
 
     async def test_mistakes(self) -> None:
-        """What makes no sense is said, the rest is run, and the exit code tells of it."""
+        """An invalid line is reported, the rest is run, and the exit code shows the error."""
         console = self.start()
         self.process.write(b"explode 1\nkill 17\nwrite one\nkill\npartition 1,2 2,3\nread x\n")
         self.process.closeStdin()
@@ -162,7 +162,7 @@ class ConsoleTests(ProcessTestCase):
 
 
 class DiallerTests(SynchronousTestCase):
-    """Who is on a connection, by what it begins with."""
+    """The sender of a connection is recognised by its first bytes."""
 
     def test_hello(self) -> None:
         """A node is known once its hello is there, and not before."""

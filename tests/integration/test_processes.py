@@ -28,7 +28,7 @@ RUNNERS = {
 
 
 class RefusalTests(ProcessTestCase):
-    """What a node refuses to start with."""
+    """Settings and directories with which a node refuses to start."""
 
     async def refused(self, text: str, *words: str) -> None:
         """Both runners end with a non-zero code and say ``text`` in one line."""
@@ -141,7 +141,7 @@ class DoorTests(ProcessTestCase):
     """Every node is a door to the same cluster."""
 
     async def test_subscription_on_another_node(self) -> None:
-        """What is written through one follower is seen by a subscriber of another."""
+        """A write through one follower is seen by a subscriber at another."""
         cluster = await self.shared(3)
         leader = await self.leader(*cluster.clients)
         writer, listener = [each for each in cluster.clients if each.node_id != leader]

@@ -58,12 +58,12 @@ EXPECTED = {
     "uring restore --check today.backup": r"",
     "uring -e 127.0.0.1:9081 get beep": r"^still-here$",
 }
-"""What a command prints (a regular expression, by lines); others need only succeed."""
+"""The output of commands (a regular expression, by lines); others need only succeed."""
 
 AFTERWARDS = {
     "watch": (r"put +a/1 +one", r"put +a/2 +two", r"del +a/1"),
 }
-"""What a terminal that stays has printed at the end."""
+"""The final output of a terminal that stays open."""
 
 
 @frozen
@@ -193,7 +193,7 @@ class Walk:
         return self._terminals[name]
 
     def _exports(self, terminal: Terminal) -> None:
-        """What the tutorial asks for in words: the same two lines."""
+        """The step that the tutorial describes in words: the same two lines."""
         for block in blocks((self._folder / TUTORIAL).read_text("utf-8")):
             for command in block.commands:
                 if command.startswith("export "):

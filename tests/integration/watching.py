@@ -26,7 +26,7 @@ BATCH = 50
 
 @define
 class Trial:
-    """What is to happen, and what the subscriber saw."""
+    """The planned changes, and those that the subscriber has seen."""
 
     cluster: Cluster
     reactor: Any

@@ -39,7 +39,7 @@ COMMANDS: list[Command] = [
 
 class ProposalTests(SynchronousTestCase):
     def test_round_trip(self) -> None:
-        """What was encoded is decoded again, every command included."""
+        """Each kind of command survives encoding and decoding."""
         proposal = Proposal(3, 5, 7, 6, COMMANDS)
         self.assertEqual(decode(encode(proposal)), proposal)
 

@@ -49,7 +49,7 @@ class FirstTimeTests(SynchronousTestCase):
         self.assertFalse(self.first(5, floor=1))
 
     def test_lost_disk(self) -> None:
-        """What a proposer sent before it lost its disk, and what it sends now, are told apart."""
+        """A proposer's batches from before and after the loss of its disk are told apart."""
         before, now = (9 << 32) + 5, (4 << 32) + 1
         self.assertTrue(self.first(1, incarnation=before))
         self.assertTrue(self.first(1, incarnation=now))

@@ -59,7 +59,7 @@ class BackupTestCase(SynchronousTestCase):
 
 class TakingTests(BackupTestCase):
     def test_of_one_moment(self) -> None:
-        """What is written while the backup is read is not in it."""
+        """A backup lacks the writes that happen while it is read."""
         self.put(600)
         source = self.bench.node.engine.begin_backup()
         self.piece(source)
@@ -111,7 +111,7 @@ class RestoringTests(BackupTestCase):
         return path
 
     def test_new_cluster(self) -> None:
-        """What was restored has the keys, another cluster's id, one member, higher revisions."""
+        """A restored cluster has the keys, a new ID, one member, and higher revisions."""
         self.put(600)
         path = self.restored(self.whole(self.bench.node.engine.begin_backup()))
         directory = open_directory(path, 7, journal_bytes=JOURNAL_BYTES)

@@ -170,10 +170,10 @@ class TurnTests(PeriodicTestCase):
 
 
 class KeepingTests(PeriodicTestCase):
-    """What is in the directory."""
+    """The files in the directory of backups."""
 
     def test_restorable(self) -> None:
-        """What is kept is a whole backup, which only its owner can read."""
+        """Each file is a complete backup, which only its owner can read."""
         self.pass_time(30)
         (name,) = self.names()
         path = self.path / name
@@ -232,7 +232,7 @@ class KeepingTests(PeriodicTestCase):
         self.assertIn("not a member", self.status()["problem"])
 
     def test_partial_one_of_a_process_that_ended(self) -> None:
-        """What a process left half written is removed by the next one."""
+        """A half-written file is removed by the next process."""
         (self.path / ".uring-63636363-node1-partial").write_bytes(b"half")
         self.pass_time(30)
         (name,) = self.names()
@@ -240,7 +240,7 @@ class KeepingTests(PeriodicTestCase):
 
 
 class FailureTests(PeriodicTestCase):
-    """What fails is shown, tried again, and never stops the node."""
+    """A failed backup is reported and repeated, and never stops the node."""
 
     def failed(self) -> str:
         self.pass_time(30)

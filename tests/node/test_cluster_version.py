@@ -134,7 +134,7 @@ class RaisingTests(UpgradeTestCase):
         self.assertEqual(self.node.cluster_version.current, VERSION)
 
     def test_member_that_is_away(self) -> None:
-        """What a member that is not connected can do is unknown, whatever it said before."""
+        """The version of a disconnected member is unknown, whatever it reported before."""
         self.add(2, VERSION)
         self.admission.on_hello(hello(2, cluster_version=NEWER))
         self.bench.mesh.away.add(2)

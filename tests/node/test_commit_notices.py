@@ -18,7 +18,7 @@ def append(commit: int, *entries: Entry, to: int = 2) -> Append:
 
 
 class CommitNoticesTests(SynchronousTestCase):
-    """What leaves, and when."""
+    """The messages that are sent, and their delays."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -116,7 +116,7 @@ class CommitNoticesTests(SynchronousTestCase):
         self.assertEqual(self.outgoing([entries]), {2: [append(5), entries]})
 
     def test_proposer_does_not_wait(self) -> None:
-        """Who has forwarded what is now committed is told at once; and later waits again."""
+        """A follower learns at once of the commit of its own batch, but not of later ones."""
         self.outbox.awaited(2, 7)
         self.assertEqual(self.outgoing([append(6)]), {2: [append(6)]})
         self.assertEqual(self.outgoing([append(7)]), {2: [append(7)]})

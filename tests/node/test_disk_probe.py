@@ -61,7 +61,7 @@ class ProbeTests(SynchronousTestCase):
         return DiskProbe(self.directory, submit, self.clock.seconds)
 
     def test_one_for_all(self) -> None:
-        """Who asks while it is measured, or right afterwards, gets the same answer."""
+        """Requests during a measurement, or right after it, get the same answer."""
         probe = self.probe()
         first, second = probe.ask(), probe.ask()
         self.assertEqual(len(self.jobs), 1)

@@ -41,7 +41,7 @@ class GrowthTests(SynchronousTestCase):
     """Which commands may make the state larger."""
 
     def test_commands(self) -> None:
-        """What stores grows it; what removes or renews does not, also inside of others."""
+        """Puts need space; deletions and renewals do not, also within other commands."""
         check = cas("k", None, "v").compares
         growing: list[Command] = [
             put("k", "v"),

@@ -92,7 +92,7 @@ class ReportTests(SynchronousTestCase):
         self.assertEqual(own["instance"], node.engine.status()["instance"])
 
     def test_unreadable(self) -> None:
-        """What is no report, or too long for one, is passed over; the node goes on."""
+        """A malformed or oversized report is ignored, and the node continues."""
         self.bench.pass_time(EVERY_SECONDS + 0.2)
         for body in (b"", b"\xc1", b"\x91" * 2000, bytes(BODY_BYTES_MAX + 1)):
             self.tell(body=body)

@@ -73,7 +73,7 @@ class LeaseExpiryTests(SynchronousTestCase):
         self.assertEqual((self.said, self.remaining(1)), ([], None))
 
     def test_new_leader_gives_the_whole_time(self) -> None:
-        """Who comes to lead begins anew with what is stored, however long it had been."""
+        """A new leader gives each stored lease its whole time again."""
         self.stored = [Lease(1, 2000, True, 7)]
         self.pass_(60, leads=False)
         self.pass_(2 + STEP)
@@ -82,7 +82,7 @@ class LeaseExpiryTests(SynchronousTestCase):
         self.assertEqual(self.said, [Expire(1, 7)])
 
     def test_deposed(self) -> None:
-        """Who leads no more measures nothing, and begins anew when it leads again."""
+        """A former leader measures no leases, and begins again when it is elected again."""
         self.stored = [Lease(1, 2000, True)]
         self.pass_(2.0)
         self.pass_(10, leads=False)

@@ -47,7 +47,7 @@ class LeaseTimesTests(SynchronousTestCase):
         self.assertEqual(self.times.since(8), Since(120.0, False))
 
     def test_catching_up(self) -> None:
-        """What a node applies while it catches up may have happened long before."""
+        """The entries that a node applies while it catches up may be old."""
         self.is_current = False
         self.grant(110.0, 1)
         self.assertEqual(self.times.since(1), Since(110.0, False))

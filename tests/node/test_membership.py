@@ -35,7 +35,7 @@ def hello(node_id: int, **changes: Any) -> Hello:
 
 
 class MemberTests(SynchronousTestCase):
-    """What is kept of a member."""
+    """The stored record of a member."""
 
     def test_round_trips(self) -> None:
         """A member survives the state's line and the log's context."""
@@ -196,7 +196,7 @@ class AddTests(MembershipTestCase):
         self.assertEqual(self.bench.node.engine.members()[3], "127.0.0.1:8083")
 
     def test_request_of_another_node(self) -> None:
-        """What another node asks for and cannot be done is answered with the reason."""
+        """An impossible request of another node is answered with the reason."""
         self.add(2)
         request = AdminRequest(to=1, from_=2, action="add", node_id=3, address="", age=0)
         self.bench.node.peers.receive(2, [request])
@@ -215,7 +215,7 @@ class RemoveTests(MembershipTestCase):
         self.assertIn("only voter", self.refusal(self.bench.node.membership.request("remove", 1)))
 
     def test_stranger(self) -> None:
-        """What is no member cannot be removed, nor be made the leader."""
+        """A node that is not a member cannot be removed, or be made the leader."""
         self.failureResultOf(self.bench.node.membership.request("remove", 9), NotFound)
         self.failureResultOf(self.bench.node.engine.transfer_leadership(9), NotFound)
 
@@ -449,7 +449,7 @@ class DiskTests(MembershipTestCase):
         self.assertCountEqual(self.records(ConfChangeKind.ADD_NODE)[1:], expected)
 
     def test_acknowledgement_of_an_unrecorded_disk(self) -> None:
-        """What a learner acknowledges before its disk is recorded may be lost with that disk."""
+        """A learner's acknowledgements before its disk is recorded may be lost with that disk."""
         self.pending(self.bench.node.membership.request("add", 2, "127.0.0.1:8082"))
         self.bench.settle()
         self.admission.on_hello(hello(2))

@@ -182,7 +182,7 @@ class AnswerTests(NodeTestCase):
 
 
 class DiskTests(NodeTestCase):
-    """What a disk that fails or hangs does to a node."""
+    """A node whose disk fails or hangs."""
 
     def test_failed_write_is_final(self) -> None:
         """After one failed write the node stops, says why, and has answered nothing."""

@@ -136,7 +136,7 @@ class BatchTests(ProposalsTestCase):
         self.assertEqual(self.read("c"), "3")
 
     def test_too_many_together(self) -> None:
-        """What is more than one batch may have becomes several."""
+        """Commands that do not fit into one batch are divided among several."""
         answers: list[Any] = []
         self.proposals.add([put("a", "1")] * (BATCH_COMMANDS_MAX + 1), answers.extend)
         self.proposals.add([put("a", "x" * (BATCH_BYTES_MAX // 3))] * 4, answers.extend)
@@ -319,7 +319,7 @@ class RefuseTests(ProposalsTestCase):
 
 class UnresolvedTests(ProposalsTestCase):
     def test_same_bytes(self) -> None:
-        """What has no answer is proposed again as it was, in order, and applies once."""
+        """Unanswered batches are proposed again unchanged, in order, and apply once."""
         self.add(put("a", "1"))
         first = self.take()
         self.add(put("a", "2"))
@@ -357,7 +357,7 @@ class SweepTests(ProposalsTestCase):
         self.assertEqual((self.proposals.unresolved(), self.proposals.waiting), ([], 0))
 
     def test_gathered(self) -> None:
-        """What was never proposed is told so: a definite answer."""
+        """A command that was never proposed gets a definite error."""
         self.add(put("a", "1"))
         self.clock.advance(5)
         self.proposals.tick()
@@ -466,7 +466,7 @@ class TokensTests(ProposalsTestCase):
         self.assertEqual((self.proposals.waiting, self.proposals.waiting_bytes), (0, 0))
 
     def test_not_proposed_yet(self) -> None:
-        """What waits to be proposed is checked when the tokens change."""
+        """Queued commands are checked again when the tokens change."""
         self.put("p/a")
         self.put("q/a", "q/b")
         self.change_tokens()

@@ -348,7 +348,7 @@ class CurrentTests(ServingTestCase):
 
 
 class LeaderTests(ServingTestCase):
-    """What nodes forward that are not members."""
+    """Batches that are forwarded by nodes that are not members."""
 
     def setUp(self) -> None:
         self.bench = make_bench(self.mktemp())
@@ -416,7 +416,7 @@ class TokenTests(ServingTestCase):
         return tokens.load(self.tokens())[-1]
 
     def test_requests_under_way(self) -> None:
-        """What tokens allowed that are gone is refused; what is still allowed is done, in order."""
+        """Commands of removed tokens are refused; the others are carried out in order."""
         node = self.bench.node
         admin = self.add(ADMIN)
         other = self.add(WRITER)

@@ -79,7 +79,7 @@ class TransferTestCase(SynchronousTestCase):
 
 
 class TransferTests(TransferTestCase):
-    """What can happen on the way."""
+    """Faults during a transfer."""
 
     def test_newcomer_gets_the_state_in_chunks(self) -> None:
         """A newcomer that needs what the log no longer has gets the state, then the log."""
@@ -104,7 +104,7 @@ class TransferTests(TransferTestCase):
         self.complete()
 
     def test_lost_chunks_and_acknowledgements(self) -> None:
-        """What is lost on the way is sent again, and nothing is taken twice."""
+        """Lost chunks are sent again, and none is stored twice."""
         count = 0
 
         def every_third(message: Any) -> bool:

@@ -1,4 +1,4 @@
-"""What a node remembers of the last day."""
+"""The events of the last day that a node remembers."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ class TimelineTests(SynchronousTestCase):
         self.assertEqual(self.told(), [(100.0, "silent", 2)])
 
     def test_own_pause(self) -> None:
-        """Who stood still itself says so, and calls nobody silent for it."""
+        """A node that was suspended records that, and does not call others silent."""
         self.now += 30.0
         self.members[1] = Seen(self.now)
         self.sweep()
@@ -108,7 +108,7 @@ class TimelineTests(SynchronousTestCase):
         self.assertEqual([event[1:] for event in self.told()], [("campaign", 2, 7)] * 2)
 
     def test_campaign_that_is_over(self) -> None:
-        """What a member told of itself before somebody led is no news afterwards."""
+        """A member's reports from before an election are not recorded again afterwards."""
         self.members[2] = Seen(self.now, role="Candidate", term=2)
         self.sweep()
         self.timeline.leader(self.now, 2, 2)
@@ -117,7 +117,7 @@ class TimelineTests(SynchronousTestCase):
         self.assertEqual([kind for _, kind, *_ in self.told()], ["campaign", "leader"])
 
     def test_members(self) -> None:
-        """Who comes and who goes is told; who was there from the start is no news."""
+        """Added and removed members are recorded, but not the initial ones."""
         self.members[3] = Seen(self.now)
         self.sweep()
         del self.members[3]
@@ -133,7 +133,7 @@ class TimelineTests(SynchronousTestCase):
         self.assertEqual(([each["was"] for each in shown["events"]], shown["since"]), ([1], 30.0))
 
     def test_day(self) -> None:
-        """What is older than a day is forgotten, and no more is promised."""
+        """Events are forgotten after a day, and the timeline claims no longer period."""
         self.timeline.leader(self.now, 1, 1)
         self.now += KEPT_SECONDS
         self.members = {1: Seen(self.now), 2: Seen(self.now)}

@@ -29,7 +29,7 @@ WORKERS, PARTITIONS = 20, 60
 OPTIONS = Options([], "", PARTITIONS, 2.0, does_jobs=True, balance="load", sample_seconds=0.5)
 """Few workers would live long enough for a report at the ordinary interval."""
 CLIENTS = 0
-"""Whom the relays take for the sender if it is no node."""
+"""The sender that the relays assume for a connection that is not from a node."""
 PAUSE_SECONDS, CUT_SECONDS = (0.5, 5.0), (0.2, 5.0)
 KINDS = {"kill": 3, "kill the witness": 1, "pause": 5, "cut": 4, "block": 4, "set back": 2}
 """Faults of workers, and how frequent they are."""

@@ -1,4 +1,4 @@
-"""What operators and workers can do with partitions, on a Clock."""
+"""The actions of operators and workers on partitions, on a Clock."""
 
 import os
 import socket

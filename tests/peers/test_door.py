@@ -38,7 +38,7 @@ class Recorder(Protocol):
 
 
 class DoorTests(SynchronousTestCase):
-    """Who is behind the door, byte by byte."""
+    """The detection of a connection's protocol, byte by byte."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -77,7 +77,7 @@ class DoorTests(SynchronousTestCase):
             self.assertEqual((kind, recorder.received), ("http", data))
 
     def test_tls_where_there_is_none(self) -> None:
-        """Who speaks TLS to a port without it is told so at once, not left waiting."""
+        """A client that speaks TLS to a plain port gets an error at once."""
         transport = self.connect()
         transport.protocol.dataReceived(b"\x16\x03\x01\x02")
         self.assertEqual(self.built, [])
@@ -127,7 +127,7 @@ class DoorTests(SynchronousTestCase):
         self.assertEqual(len(self.factory.undecided), 2)
 
     def test_full_house(self) -> None:
-        """Who cannot be served is disconnected."""
+        """A connection that cannot be served is closed."""
         self.factory.http.buildProtocol = lambda addr: None
         https = PeerOrHttpFactory(None, self.factory.http, self.clock, https=CertificateOptions())
         for factory, data in ((self.factory, b"GET"), (https, TLS_HANDSHAKE)):

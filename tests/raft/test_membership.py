@@ -369,7 +369,7 @@ class Encoding(SynchronousTestCase):
         transition: ConfChangeTransition,
         context: bytes,
     ) -> None:
-        """What is written is read back, and leaving takes no byte."""
+        """A change survives encoding and decoding, and leaving a joint one takes no byte."""
         written = ConfChange(change(*steps).changes, transition, context)
         data = encode_conf_change(written)
         self.assertEqual(written, decode_conf_change(data))

@@ -179,7 +179,7 @@ class Logs(SynchronousTestCase):
             self.assertEqual(count, len(self.log.slice(3, 7, limit)), limit)
 
     def test_compacted(self) -> None:
-        """What is gone cannot be read, except the term just before the first entry."""
+        """Compacted entries cannot be read, except the term just before the first entry."""
         self.storage.compact(2)
         self.assertRaises(Compacted, self.log.slice, 2, 4, NO_LIMIT)
         self.assertRaises(Compacted, self.log.term, 1)
@@ -252,7 +252,7 @@ class Storing(SynchronousTestCase):
         self.assertEqual(members, storage.create_snapshot(6).meta.conf_state)
 
     def test_compact_twice(self) -> None:
-        """What was dropped cannot be dropped again."""
+        """Compacted entries cannot be compacted again."""
         storage = MemoryStorage()
         storage.append(entries(1, 1, 1))
         storage.compact(1)

@@ -33,7 +33,7 @@ def acknowledge(bench: Bench, from_: int, index: int) -> None:
 
 
 class Leading(SynchronousTestCase):
-    """What a leader does with a command (5.3, first half)."""
+    """A leader's handling of a command (5.3, first half)."""
 
     def test_appends_and_sends_in_parallel(self) -> None:
         """The leader appends the command to its log and sends it to the others in parallel."""
@@ -196,7 +196,7 @@ class Leading(SynchronousTestCase):
 
 
 class Following(SynchronousTestCase):
-    """What a follower does with an Append (figure 2, AppendEntries RPC)."""
+    """A follower's handling of an Append (figure 2, AppendEntries RPC)."""
 
     def test_refuses_where_logs_differ(self) -> None:
         """If the follower does not find the preceding entry, it refuses the new ones."""

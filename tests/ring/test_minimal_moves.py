@@ -78,7 +78,7 @@ class LoadTests(SynchronousTestCase):
         self.assertEqual(targets(2, nodes(3), {}), {0: 1, 1: 1, 2: 0})
 
     def test_keeping(self) -> None:
-        """Who owns one more than others keeps it, even if it was added later."""
+        """A node that owns one more than the others keeps it, even if it was added later."""
         self.assertEqual(targets(8, nodes(3), {0: 2, 1: 3, 2: 3}), {0: 2, 1: 3, 2: 3})
         self.assertEqual(fewest_moves(8, nodes(3), {0: 2, 1: 3, 2: 3}), 0)
 

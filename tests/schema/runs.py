@@ -1,4 +1,4 @@
-"""What schemathesis is told, and how its command is run."""
+"""The options of schemathesis, and how its command is run."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ WITH_CONDITIONS = """\
 [checks.positive_data_acceptance]
 expected-statuses = ["2xx", "3xx", 401, 403, 404, 409, 412, 422, 429]
 """
-"""What depends on what is there may be refused even if it is well-formed."""
+"""A well-formed request may be refused if it depends on the stored data."""
 
 
 ALL = "examples,coverage,fuzzing,stateful"

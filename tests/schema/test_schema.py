@@ -14,7 +14,7 @@ OTHERS = "^/(?!watch)"
 
 
 class SchemaTests(ProcessTestCase):
-    """What somebody from outside would do with the document."""
+    """Requests that are generated from the OpenAPI document alone."""
 
     timeout = 3 * TEST_SECONDS  # schemathesis needs a minute of processor time for a test
 

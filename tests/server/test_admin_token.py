@@ -85,7 +85,7 @@ class FileTests(SynchronousTestCase):
 
 
 class RescueTests(SynchronousTestCase):
-    """What the node does with it."""
+    """The node's use of the token file."""
 
     def test_until_it_is_there(self) -> None:
         """It is asked for until there is an answer; the file goes only then."""

@@ -76,7 +76,7 @@ class ConfigurationTests(SynchronousTestCase):
         self.assertEqual(self.settings(f"--config={other}").node_id, 9)
 
     def test_foreign_variables(self) -> None:
-        """What the command line client or something else reads is not looked at."""
+        """Settings for the command line client or for other programs are ignored."""
         found = self.settings(URING_ENDPOINTS="a:1", URING_TIMEOUT="5", URING_SNOT="badger")
         self.assertEqual(found.endpoint, "127.0.0.1:8080")
 

@@ -97,7 +97,7 @@ libc.fflush(out)
 
 
 class ReleaseTests(SynchronousTestCase):
-    """What is given back."""
+    """The memory that is returned to the system."""
 
     def test_memory_between_what_is_used(self) -> None:
         """Freed memory with some in use above it goes back to the system."""
@@ -110,7 +110,7 @@ class ReleaseTests(SynchronousTestCase):
         self.assertLess(_resident() - before, 20 << 20)
 
     def test_one_region(self) -> None:
-        """What threads were given comes from the region that is trimmed, and goes back, too."""
+        """Memory that threads have allocated is in the same region, and is returned, too."""
         if "glibc" not in _libc():
             self.skipTest("another C library")
         done = subprocess.run(
@@ -120,7 +120,7 @@ class ReleaseTests(SynchronousTestCase):
         self.assertIn('<heap nr="0">', done.stdout)
 
     def test_cycles(self) -> None:
-        """What refers to itself is collected."""
+        """Reference cycles are collected."""
         gc.disable()
         self.addCleanup(gc.enable)
         cycle: list[Any] = []

@@ -18,7 +18,7 @@ def parse(*words: str) -> Settings:
 
 
 class DefaultTests(SynchronousTestCase):
-    """What a node is told when nothing is said."""
+    """The default settings."""
 
     def test_defaults(self) -> None:
         """Without words the node listens on 127.0.0.1:8080 as node 1."""
@@ -73,7 +73,7 @@ class AddressTests(SynchronousTestCase):
             self.assertEqual(parse("-e", address).endpoint, address)
 
     def test_refused(self) -> None:
-        """What is no address is refused with an example of one."""
+        """An invalid address is refused with an example."""
         for address in ("", "8080", "host", "host:", ":8080", "host:65536", "a b:1", "::1:8080"):
             for option in ("-e", "-p", "--http", "--etcd"):
                 error = self.assertRaises(UsageError, parse, option, address)

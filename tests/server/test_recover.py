@@ -115,7 +115,7 @@ class RecoverTests(SynchronousTestCase):
         self.assertEqual(value(StateMachine().query(directory.state, get("b"))), "2")
 
     def test_long_log_is_written_piece_by_piece(self) -> None:
-        """What a log of any length leaves in memory is bounded as it is in a node that runs."""
+        """The memory for a log of any length is bounded, as in a running node."""
         directory = open_directory(self.path, 1, journal_bytes=JOURNAL_BYTES)
         self.addCleanup(directory.close)
         directory.state.gather_bytes = 1
@@ -164,7 +164,7 @@ class RecoverTests(SynchronousTestCase):
 
 
 class NewClusterTests(SynchronousTestCase):
-    """What is left of the old cluster, on a simulated disk."""
+    """The remains of the old cluster, on a simulated disk."""
 
     def setUp(self) -> None:
         simulated = simulated_files(Random(1))

@@ -1,4 +1,4 @@
-"""What a node refuses to start with, unless it is told to."""
+"""Insecure settings, with which a node starts only if it is told to."""
 
 from __future__ import annotations
 
@@ -50,16 +50,16 @@ class SecurityTestCase(SynchronousTestCase):
 
 
 class ExposureTests(SecurityTestCase):
-    """Who could listen, and who could pass for a node."""
+    """Addresses at which others could listen in, or pose as a node."""
 
     def test_loopback_needs_nothing(self) -> None:
-        """What only this machine can reach is taken as it is."""
+        """An address that only this machine can reach needs no protection."""
         for endpoint in ("127.0.0.1:1", "[::1]:1", "unix:/run/uring"):
             security = self.secure("-e", endpoint)
             self.assertEqual((security.peer_tls, security.secret, security.https), (None, None, {}))
 
     def test_exposed(self) -> None:
-        """What others can reach needs TLS for clients, and proof of who a node is."""
+        """Any other address needs TLS for clients, and authentication of nodes."""
         secret = ("--peer-secret-file", str(self.secret))
         problem = self.refused("-e", "10.0.0.7:1")
         self.assertIn("ssl:PORT", problem)
@@ -97,13 +97,13 @@ class ExposureTests(SecurityTestCase):
             self.assertTrue(all("10.0.0.7:2" in each for each in said))
 
     def test_insecure(self) -> None:
-        """Who says so may do without."""
+        """An explicit option allows a start without them."""
         security = self.secure("-e", "0.0.0.0:1", "--http", "10.0.0.7:2", "--insecure")
         self.assertFalse(security.has_files)
 
 
 class FileTests(SecurityTestCase):
-    """What is read at the start, and again."""
+    """The files that are read at the start, and at a reload."""
 
     def test_secrets(self) -> None:
         """A secret comes from a file or from the environment, and is long enough."""
@@ -158,7 +158,7 @@ class FileTests(SecurityTestCase):
         )
 
     def test_reload(self) -> None:
-        """What can be read again is; what cannot leaves the old one in use, and is logged."""
+        """Valid files are reloaded; an invalid one is logged, and the old one stays in use."""
         security = self.secure("-e", self.ssl("127.0.0.1"), *self.peer_tls)
         assert security.peer_tls is not None
         before = security.peer_tls._context

@@ -1,4 +1,4 @@
-"""What a node says of how it was started."""
+"""The command that a node reports for starting it again."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class StartCommandTests(SynchronousTestCase):
         )
 
     def test_unit(self) -> None:
-        """What a service manager has started is started by it again."""
+        """A node that a service manager has started is restarted through that manager."""
         self.patch(os, "environ", {**os.environ, "SYSTEMD_EXEC_PID": str(os.getpid())})
         for path, expected in {
             "0::/system.slice/uring.service\n": "systemctl start uring.service",

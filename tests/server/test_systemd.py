@@ -1,4 +1,4 @@
-"""What the service manager is told, and the files that are for it and for who watches."""
+"""Notifications for the service manager, and the files for it and for monitoring."""
 
 from __future__ import annotations
 

@@ -89,7 +89,7 @@ class UnhandledTests(TestCase):
         self.assertIn("dial: ZeroDivisionError: b:1", reason)
 
     async def test_caught(self) -> None:
-        """What was caught and logged by the node itself has been taken care of."""
+        """An error that the node has caught and logged counts as handled."""
         Logger(namespace="uring.watch").failure("dropped", Failure(StoreFailed("one file")))
         self.assertEqual((await self.settle(), self.reasons), (1, []))
 

@@ -9,7 +9,7 @@ from uring.server.watchdog import BEAT_SECONDS, Watchdog
 
 
 class WatchdogTests(SynchronousTestCase):
-    """What it counts.  The tests make the checks of the thread."""
+    """The time that the watchdog counts.  The tests make the checks of the thread."""
 
     def setUp(self) -> None:
         self.clock, self.hangs = Clock(), list[str]()

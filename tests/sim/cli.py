@@ -21,7 +21,7 @@ from tests.sim.scripts import SCRIPTS
 from tests.sim.world import Options, Outcome, simulate
 
 KINDS = (*SCRIPTS, *RATES, MIGRATION)
-"""What can be switched off."""
+"""The kinds of faults that can be switched off."""
 
 
 def parser() -> argparse.ArgumentParser:
@@ -140,7 +140,7 @@ def _show_progress(done: int, total: int, seconds: float, failed: int) -> None:
 
 @define
 class Totals:
-    """What was done in many runs, and what went wrong on purpose."""
+    """The operations and the injected faults of many runs."""
 
     seeds: int = 0
     steps: int = 0

@@ -130,10 +130,10 @@ class Client:
     """Nodes through which it has still to write, and then to read."""
     _has_written: bool = field(default=False, init=False)
     _unanswered: Asked | None = field(default=None, init=False)
-    """What is asked again, as soon as there is a node to ask."""
+    """The request that is repeated as soon as there is a node to ask."""
     _session: tuple[Life, JsonSession] | None = field(default=None, init=False)
     _known: dict[str, Any] = field(factory=dict, init=False)
-    """What it believes that a key holds."""
+    """The values that this client believes the keys to have."""
 
     def __attrs_post_init__(self) -> None:
         self.random = self.world.random(f"client {self.id}")

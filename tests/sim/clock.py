@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from tests.sim.process import Life
 
 TIMER = "timer"
-"""What an event is called that was due by the node's own clock."""
+"""The name of an event that was due by the node's own clock."""
 TURN_SECONDS = 0.001
 """How long a reactor's iteration may gather what arrives, at most."""
 
@@ -36,7 +36,7 @@ class Call:
 
 @define(eq=False)
 class SimClock:
-    """What a node uses of ``IReactorTime``."""
+    """The part of ``IReactorTime`` that a node uses."""
 
     life: Life
     random: Random

@@ -1,4 +1,4 @@
-"""What goes wrong, and when: each kind of fault has its own source of chance.
+"""The faults and their times.  Each kind has its own random number generator.
 
 So a kind can be switched off, or come less often, while the others stay as they are; that is how a
 failing seed is made smaller.

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 PATIENCE = 2.5
 ONE_STEP = 2 * TICK
-"""What a leader may count at the most of a time during which it stood still."""
+"""The most that a leader may count of a time during which it was suspended."""
 
 
 class Deadlines:

@@ -15,7 +15,7 @@ FOREVER = 1 << 62
 """When an operation returned that never did."""
 
 UNTOLD = object()
-"""What a put answers whose door does not tell the old value."""
+"""The result of a put whose API does not return the old value."""
 
 Kind = Literal["get", "put", "delete", "cas"]
 

@@ -76,7 +76,7 @@ class SimMesh:
 
 @define(eq=False)
 class Weather:
-    """What the network does at the moment; everything is 0 when it is fine."""
+    """The present faults of the network; everything is 0 when it is fine."""
 
     loss: float = 0.0
     delay: float = 0.0
@@ -93,7 +93,7 @@ class Network:
         self.blocked: set[tuple[int, int]] = set()
         """Pairs (from, to) between which nothing gets through."""
         self.loses: Callable[[Life, Life, Any], bool] = lambda sender, receiver, message: False
-        """What a script has decided about a message, beside the weather."""
+        """The decision of a script about a message, beside the random faults."""
         self._busy_until: dict[tuple[int, int], float] = {}
 
     def begin(self) -> None:

@@ -1,4 +1,4 @@
-"""What must hold after every step, whatever the seed (Raft paper, figure 3)."""
+"""The properties that must hold after every step of any seed (Raft paper, figure 3)."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Violation(BaseException):
 
 @define(eq=False)
 class Seen:
-    """What was seen of one process at its last step."""
+    """The state of one process at its last step."""
 
     terms: dict[int, int] = field(factory=dict)
     """The log as it was checked: index -> term."""
@@ -303,7 +303,7 @@ class Properties:
         return member is None or member.instance == self.world.hosts[voter].instance
 
     def _look_at_commit(self, life: Life, seen: Seen, commit: int) -> None:
-        """What is committed stays, and is on the disks of a quorum when it becomes so."""
+        """Committed entries stay, and are on the disks of a quorum when they are committed."""
         log = life.node.raft._state.log
         for index in range(max(seen.commit, log.first_index - 1) + 1, commit + 1):
             term = log.term(index)
@@ -319,7 +319,7 @@ class Properties:
             self.highest = commit
 
     def _check_quorum(self, life: Life, before: ConfState, index: int, term: int) -> None:
-        """What has just been committed is durable on a majority, joint ones on both (4.3)."""
+        """A newly committed entry is durable on a majority, or on both joint ones (4.3)."""
         confs = (before, life.node.raft.conf_state)
         lacking = [self._lacking(life, conf, index, term) for conf in confs]
         if all(lacking):

@@ -1,4 +1,4 @@
-"""What replicas apply: the same everywhere, each batch once, and equal states at an equal index."""
+"""Replicas apply the same entries, each batch once, and have equal states at equal indexes."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ class WatchedStateMachine(StateMachine):
 
 
 class Replicas:
-    """What has been applied in one world, by anybody."""
+    """The entries that any node of one world has applied."""
 
     def __init__(self, world: World) -> None:
         self.world = world

@@ -30,7 +30,7 @@ def figure_8(stage: Stage, random: Random) -> Script:
     index = raft.last_index + 1
     b = random.choice([voter for voter in raft.conf_state.voters if voter != a.id])
     only: int = 0
-    """Who may campaign."""
+    """The nodes that may campaign."""
     cut: set[int] = set()
 
     def lost(sender: Life, receiver: Life, message: Any) -> bool:
@@ -85,7 +85,7 @@ def two_removals(stage: Stage, random: Random, *, by_two: bool = False) -> Scrip
         yield lambda: False, 0.0  # too few of them
     apart: set[int] = set()
     only, first = 0, 0
-    """Who may campaign, and where the first removal stands."""
+    """The nodes that may campaign, and the place of the first removal."""
 
     def lost(sender: Life, receiver: Life, message: Any) -> bool:
         nonlocal first

@@ -32,7 +32,7 @@ FIRST = (0.8, 2.0)
 
 
 class Stage:
-    """What scripts work with, and the one that is played."""
+    """The tools of scripts, and the script that is being played."""
 
     def __init__(self, world: World, scripts: Mapping[str, Play]) -> None:
         self.world = world

@@ -119,7 +119,7 @@ class Files:
 
 
 class _Name(str):
-    """What ``str`` returns of a :class:`Place`."""
+    """The text that ``str`` returns for a :class:`Place`."""
 
     place: Place
 

@@ -101,7 +101,7 @@ class CommandTests(SynchronousTestCase):
         )
 
     def test_shrink(self) -> None:
-        """What is left of a failing seed still fails, with fewer kinds of faults."""
+        """A shrunk seed still fails, with fewer kinds of faults."""
         name = "acknowledged before the sync"
         found = find(name, Options(), range(60))
         assert found is not None

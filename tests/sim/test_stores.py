@@ -46,7 +46,7 @@ BUGS = (
 
 
 class PowerMachine(RuleBasedStateMachine):
-    """What was synced is there again; of the rest, a beginning, and all that belongs together.
+    """Synced data survives; of the rest, a prefix of whole transactions does.
 
     The journal is synced, so that the log loses nothing but the record that was being written when
     the process ended.  The state may fall back, but not past what was synced, and it is then as it

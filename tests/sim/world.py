@@ -55,7 +55,7 @@ Event = tuple[float, int, Life | None, str, Callable[[], None]]
 
 @frozen(kw_only=True)
 class Options:
-    """What a run is made of, beside its seed."""
+    """The options of a run, beside its seed."""
 
     nodes: int = 0
     """Voters at the start; 0 lets the seed choose 3 or 5."""

@@ -1,4 +1,4 @@
-"""What every implementation of the core's Storage answers, over memory and over LevelDB."""
+"""The contract of the core's Storage, tested over memory and over LevelDB."""
 
 from __future__ import annotations
 

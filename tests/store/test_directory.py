@@ -162,7 +162,7 @@ class RefusalTests(DirectoryTestCase):
         self.assertIn("is not writable", self.refused(self.path))
 
     def test_read_only_file_system(self) -> None:
-        """What is mounted read-only is refused as such, whether the directory is there or not."""
+        """A read-only mount is refused with this reason, whether the directory exists or not."""
 
         def refusing(path: object, *rest: object, **more: object) -> None:
             raise OSError(errno.EROFS, "Read-only file system")

@@ -104,7 +104,7 @@ class RestartTests(DirectoryTestCase):
         self.assertEqual(log.entries(1, 11, BIG), run(1, 10))
 
     def test_commit_follows_applied(self) -> None:
-        """What was applied is committed, even if the hard state of it was not written yet."""
+        """Applied entries count as committed, even if that hard state was not written yet."""
         directory = self.open()
         write(directory.log, run(1, 4), HardState(1, 1, 1))
         commit(directory.state, 3)

@@ -29,7 +29,7 @@ class PendingTests(DirectoryTestCase):
         write(self.directory.log, run(1, 20))
 
     def test_seen_at_once(self) -> None:
-        """What was committed is read before LevelDB has it, also while a thread is to write it."""
+        """Committed changes are read before LevelDB has them, also while a job is under way."""
         gather(self.state, 1, {b"a": b"1", b"b": b"1", b"c": b"1"})
         job = self.state.write()
         gather(self.state, 2, {b"a": b"2", b"b": None})
@@ -111,7 +111,7 @@ class PendingTests(DirectoryTestCase):
         self.assertEqual(self.open(self.crash()).state.applied_index, 7)
 
     def test_sync_covers_what_gathered(self) -> None:
-        """What a sync covers is written before it, whether a thread was at it or not."""
+        """A sync first writes the changes that it covers, whether or not a job has begun."""
         gather(self.state, 1, {b"a": b"1"})
         self.state.write()
         gather(self.state, 2, {b"b": b"2"})

@@ -1,4 +1,4 @@
-"""What a power cut leaves of a real LevelDB: a directory opens again, and lacks nothing synced."""
+"""Power cuts with a real LevelDB: a directory opens again, and has all synced data."""
 
 from __future__ import annotations
 

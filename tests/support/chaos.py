@@ -21,7 +21,7 @@ from uring.raft.types import (
 
 
 class Watch:
-    """What must hold over all hosts and all time (paper, figure 3)."""
+    """The properties that must hold over all hosts and all time (paper, figure 3)."""
 
     def __init__(self) -> None:
         self.leaders: dict[int, int] = {}

@@ -35,7 +35,7 @@ def at_once(job: Callable[[], Any], done: Callable[[Any], None]) -> None:
 
 
 class View(MemoryState):
-    """What a state was when it was copied."""
+    """A copy of a state."""
 
     def close(self) -> None:
         """Nothing to let go of."""

@@ -69,7 +69,7 @@ class MemoryState:
 
 @define
 class MemoryTransaction:
-    """What was written since :meth:`MemoryState.begin`, over the state as it is."""
+    """The writes since :meth:`MemoryState.begin`, over the present state."""
 
     _state: MemoryState
     _written: dict[bytes, bytes | None] = field(factory=dict, init=False)

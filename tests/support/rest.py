@@ -12,7 +12,7 @@ from twisted.web.http_headers import Headers
 
 
 class Response:
-    """What treq would return."""
+    """A response as treq would return it."""
 
     def __init__(self, code: int, body: bytes) -> None:
         self.code = code

@@ -1,4 +1,4 @@
-"""What the participants have noted, and what is wrong with it."""
+"""The notes of the participants, and the checks of them."""
 
 from __future__ import annotations
 

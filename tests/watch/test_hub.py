@@ -1,4 +1,4 @@
-"""Who is told what, and when: live, behind, with a snapshot, or not any more."""
+"""The messages of subscriptions: live, behind, with a snapshot, and ended."""
 
 from __future__ import annotations
 
@@ -122,7 +122,7 @@ class LiveTests(HubTestCase):
         self.assertEqual(self.replica.hub.count(CLIENT), 1)
 
     def test_one_ends_another(self) -> None:
-        """Who is ended by another one during a turn is not told any more."""
+        """A subscription that another one ends during a turn gets no more events."""
         first, second = Recorder(), Recorder()
         self.replica.subscribe(first)
         ended = self.replica.subscribe(second)
@@ -144,7 +144,7 @@ class LiveTests(HubTestCase):
         self.assertEqual(self.replica.hub.count(CLIENT), 1)
 
     def test_subscribed_meanwhile(self) -> None:
-        """Who subscribes while others are told hears from the next change on."""
+        """A subscription that begins while events are sent gets the next change first."""
         first = Recorder()
         self.replica.subscribe(first)
         first.after_each = lambda: None if self.sink.begun >= 0 else self.again()
@@ -203,14 +203,14 @@ class BehindTests(HubTestCase):
                 self.assertEqual(sink.revisions, [*range(start, 102)])
 
     def test_refusals_are_not_repeated(self) -> None:
-        """What changed nothing is told to those who are up to date, and not kept."""
+        """A failed transaction is sent to live subscriptions, and is not kept."""
         self.replica.do(put("a", "1"), cas("a", "x", "y"), put("a", "2"))
         self.replica.subscribe(self.sink, start=1)
         self.replica.settle()
         self.assertEqual((self.sink.revisions, self.sink.refused), ([2, 3], []))
 
     def test_slow(self) -> None:
-        """Who does not read is told nothing until it does, and then misses nothing."""
+        """A client that does not read gets nothing until it does, and then misses nothing."""
         subscription = self.replica.subscribe(self.sink)
         self.puts(2, 2)
         self.sink.full = True
@@ -242,7 +242,7 @@ class BehindTests(HubTestCase):
         self.assertEqual(self.sink.revisions, [*range(2, 42)])
 
     def test_too_slow(self) -> None:
-        """Who falls behind what is kept is ended, and told where to resume."""
+        """A subscription that falls behind the history ends with the revision to resume at."""
         subscription = self.replica.subscribe(self.sink)
         self.puts(2, 5)
         self.sink.full = True
@@ -255,7 +255,7 @@ class BehindTests(HubTestCase):
         self.assertEqual((self.sink.resume, self.sink.revisions), (6, [2, 3, 4, 5]))
 
     def test_stalled(self) -> None:
-        """Who reads nothing for a minute is ended, also when nothing happens any more."""
+        """A subscription that reads nothing for a minute ends, also without further changes."""
         self.replica.subscribe(self.sink)
         self.sink.full = True
         self.puts(2, 2)
@@ -356,7 +356,7 @@ class WaitingTests(HubTestCase):
         self.assertEqual(self.sink.revisions, [6, 7, 8, 9])
 
     def test_not_for_ever(self) -> None:
-        """Who waits for too long is told where this node stands, and can go elsewhere."""
+        """A subscription that waits too long ends with this node's revision."""
         self.puts(2, 3)
         self.replica.subscribe(self.sink, start=6)
         self.replica.settle()
@@ -495,7 +495,7 @@ class SnapshotTests(HubTestCase):
 
 class MarkTests(HubTestCase):
     def test_when_idle(self) -> None:
-        """Who hears nothing is told how far things are, as often as it wants."""
+        """A subscription without events gets the revision at the interval that it has chosen."""
         self.replica.subscribe(self.sink, prefix=CLIENT + b"a", progress=5.0)
         quiet = Recorder()
         self.replica.subscribe(quiet)

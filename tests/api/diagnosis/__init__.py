@@ -1,1 +1,1 @@
-"""What is wrong with a cluster, and what to do about it."""
+"""The problems of a cluster, and their remedies."""

@@ -1,4 +1,4 @@
-"""What etcd's clients cannot reach, and requests and responses that are very large."""
+"""Keys that etcd's clients cannot reach, and very large requests and responses."""
 
 from __future__ import annotations
 

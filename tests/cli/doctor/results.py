@@ -113,7 +113,7 @@ def problem(code: str, node_id: int, by: str = "here", where: str = "") -> dict[
 
 
 TWO_LEFT = (line(1, age=0.0), line(2), gone(3))
-"""What node 1 tells when node 3 has gone."""
+"""The report of node 1 when node 3 has gone."""
 
 
 def findings(
