@@ -11,7 +11,7 @@ from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from http.client import HTTPConnection
-from urllib.request import urlopen
+from urllib.request import Request, urlopen
 
 from attrs import define
 
@@ -148,6 +148,23 @@ def many_keys(node):
     yield "revoke 10,000 keys", lambda: node.etcd("lease/revoke", {"ID": lease})
 
 
+def watches(node):
+    start = {"create_request": prefix("watched/", prev_kv=True)}
+    requests = {
+        "events": Request(f"http://{node.server.address}/watch?channel=kv&prefix=watched/"),
+        "etcd's JSON": Request(f"{node.server.url}/v3/watch", json.dumps(start).encode()),
+    }
+
+    def delete(stream):
+        node.etcd("kv/deleterange", prefix("watched/"))
+        assert len(stream.read(30_000_000)) == 30_000_000
+
+    for name, request in requests.items():
+        node.fill("watched/", DELETED_KEYS_MAX, 3000)
+        with urlopen(request, timeout=PATIENCE_SECONDS) as stream:
+            yield f"watch 30 MB as {name}", partial(delete, stream)
+
+
 def services(node):
     yield "a backup", lambda: node.get("/backup")
     size = 20 * node.count("key/")  # less than the snapshot, after which the watch would wait
@@ -222,7 +239,7 @@ def full_leases(node):
 
 SCENARIOS = {
     each.__name__.replace("_", "-"): each
-    for each in (reads, many_keys, services, large_values, many_leases, full_leases)
+    for each in (reads, many_keys, watches, services, large_values, many_leases, full_leases)
 }
 KILLING = (many_leases, full_leases)
 """A follower is killed during these, and must serve again soon."""

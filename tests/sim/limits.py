@@ -20,7 +20,7 @@ from uring.node.upkeep import lease_expiry
 from uring.node.upkeep import log_compaction as compaction
 from uring.ring import handoffs
 from uring.store import database, state, value_log
-from uring.watch import history, hub
+from uring.watch import history, hub, parts
 
 SHARE = 0.3
 """The share of clusters in which one limit is small."""
@@ -75,4 +75,7 @@ def small_limits(random: Random) -> Iterator[None]:
         if random.random() < 2 * SHARE:  # leases end in parts only if both are small
             sizes = {"DELETED_BYTES_MAX": 1000, "LEASE_PART_BYTES": random.choice((1, 1500))}
             stack.enter_context(patch.multiple(state_machine, **sizes))
+        if random.random() < SHARE:
+            sizes = {"LARGE_BYTES": 0, "PART_BYTES": random.choice((1, 4000))}
+            stack.enter_context(patch.multiple(parts, **sizes))
         yield

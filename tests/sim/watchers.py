@@ -41,13 +41,17 @@ class Connection:
     subscription: Subscription | None = None
     is_open: bool = True
     items: list[Any] = field(factory=list)
+    incomplete: list[Notification] = field(factory=list)
+    """The first parts of a revision."""
 
     def subscribed(self, revision: int) -> None:
         """Nothing to check: it may be anything."""
 
     def on_events(self, batch: Sequence[Notification]) -> None:
-        if self.is_open:
-            self.watcher.told(batch)
+        self.incomplete += batch
+        if self.is_open and not batch[-1].has_more:
+            whole, self.incomplete = self.incomplete, []
+            self.watcher.told(whole)
 
     def compacted(self, revision: int, oldest: int) -> None:
         if self.is_open:
@@ -176,6 +180,7 @@ class Watcher:
             start=None if position is None else position + 1,
             begins_with_snapshot=position is None,
             progress=PROGRESS,
+            accepts_parts=True,
         )
         self.counts["connected"] += 1
         try:

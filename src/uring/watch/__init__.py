@@ -2,7 +2,8 @@
 
 Start with ``hub.py``.  A watch that is up to date gets a change when it is applied.  One that is
 behind reads the history, one piece at a time and as fast as its client reads.  Therefore, a slow
-client needs no queue.  Such watches share the pieces (``pieces.py``).
+client needs no queue.  Such watches share the pieces (``pieces.py``).  A very large revision is
+sent in several turns (``parts.py``).
 """
 
 from uring.watch.hub import Hub

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
 from typing import Any
 
@@ -12,13 +12,22 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from uring.errors import Overloaded, Unavailable, UringError
-from uring.keyspace.changes import Change
+from uring.keyspace.changes import Change, Event
 from uring.keyspace.history import read
 from uring.keyspace.state_machine import Applied
+from uring.watch import parts
 from uring.watch.history import PIECE_BYTES, History, notifications
 from uring.watch.pieces import Piece, PieceCache
 from uring.watch.prefix_index import PrefixIndex
-from uring.watch.subscription import Mode, Notification, Sink, Snapshot, Subscription, Watch
+from uring.watch.subscription import (
+    Backlog,
+    Mode,
+    Notification,
+    Sink,
+    Snapshot,
+    Subscription,
+    Watch,
+)
 
 SWEEP_SECONDS = 0.5
 WAIT_SECONDS = 10.0
@@ -118,10 +127,7 @@ class Hub:
             return
         now = self.clock.seconds()
         if watched:
-            sent = 0
-            for subscription, batch in self._live.match(notifications(watched)):
-                self._send_live(subscription, batch, now, is_late=sent >= LIVE_EVENTS)
-                sent += len(batch)
+            self._publish(watched, now)
         for subscription in list(self._waiting):
             if subscription.next <= self.history.next:
                 del self._waiting[subscription]
@@ -205,14 +211,27 @@ class Hub:
         else:
             self._local[subscription] = None
 
+    def _publish(self, events: Sequence[Event], now: float) -> None:
+        sent, is_large = 0, parts.size_of(events) > parts.LARGE_BYTES
+        divided: dict[bytes, list[parts.Part]] = {}
+        for subscription, batch in self._live.match(notifications(events)):
+            prefix = subscription.watch.prefix
+            if is_large and subscription.watch.accepts_parts and subscription.mode is Mode.LIVE:
+                if prefix not in divided:
+                    divided[prefix] = list(parts.divide(batch))
+                if len(divided[prefix]) > 1:
+                    self._begin_parts(subscription, divided[prefix], self.history.next)
+                    continue
+            self._send_live(subscription, batch, now, is_late=sent >= LIVE_EVENTS)
+            sent += len(batch)
+
     def _send_live(
         self, subscription: Subscription, batch: list[Notification], now: float, is_late: bool
     ) -> None:
         if subscription.mode is not Mode.LIVE:
             return  # the sink of another subscription has closed it
         if subscription.sink.full or (is_late and len(batch) > SMALL_BATCH):
-            # The revision of a failed transaction is that of the change before it.
-            self._fall_behind(subscription, batch[0].revision + (not batch[0].is_kept))
+            self._fall_behind(subscription, batch[0].resume_point)
             if not subscription.sink.full:
                 self._enqueue(subscription)
         else:
@@ -279,6 +298,10 @@ class Hub:
 
     def _advance(self, subscription: Subscription) -> None:
         if subscription.mode in (Mode.ENDED, Mode.LIVE) or subscription.is_reading:
+            return
+        if subscription.backlog is not None:
+            if not subscription.sink.full:
+                self._send_part(subscription, subscription.backlog)
             return
         if subscription.mode is Mode.SNAPSHOT:
             if not subscription.sink.full:
@@ -360,8 +383,33 @@ class Hub:
         batch = piece.select(subscription.watch.prefix, subscription.next)
         self._work_done += piece.size * len(batch) / len(piece.changes)
         subscription.next = max(subscription.next, piece.last + 1)
-        if batch:
+        is_large = (
+            piece.size + piece.names_size + len(batch) * parts.EVENT_BYTES > parts.LARGE_BYTES
+        )
+        if batch and is_large and subscription.watch.accepts_parts:
+            self._begin_parts(subscription, parts.divide(batch), subscription.next)
+        elif batch:
             self._send(subscription, batch, self.clock.seconds())
+
+    # -- large batches -----------------------------------------------------------------------------
+
+    def _begin_parts(
+        self, subscription: Subscription, divided: Iterable[parts.Part], following: int
+    ) -> None:
+        """Send the parts of a batch in later turns, and then continue with ``following``."""
+        subscription.backlog = backlog = Backlog(deque(divided), following)
+        self._fall_behind(subscription, backlog.parts[0][0].resume_point)
+        self._enqueue(subscription)
+
+    def _send_part(self, subscription: Subscription, backlog: Backlog) -> None:
+        part = backlog.parts.popleft()
+        if backlog.parts:
+            subscription.next = backlog.parts[0][0].resume_point
+        else:
+            subscription.next, subscription.backlog = backlog.following, None
+        self._work_done += parts.PART_BYTES
+        self._send(subscription, part, self.clock.seconds())
+        self._enqueue(subscription)
 
     # -- snapshots ---------------------------------------------------------------------------------
 
@@ -457,7 +505,7 @@ class Hub:
     def _drop(self, subscription: Subscription) -> None:
         if subscription.mode is Mode.LIVE and subscription.watch.prefix:
             self._live.remove(subscription)
-        subscription.mode = Mode.ENDED
+        subscription.mode, subscription.backlog = Mode.ENDED, None
         for group in (self._all, self._waiting, self._local, self._snapshots_wanted):
             group.pop(subscription, None)
         snapshot, subscription.snapshot = subscription.snapshot, None

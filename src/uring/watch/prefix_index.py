@@ -73,7 +73,8 @@ class PrefixIndex:
     ) -> Iterator[tuple[Subscription, list[Notification]]]:
         found: dict[bytes, list[Notification]] = {}
         for notification in notifications:
-            for name in dict.fromkeys(event.name for event in notification.events):
+            for event in notification.events:
+                name = event.name
                 for length in self._lengths:
                     if length > len(name):
                         break

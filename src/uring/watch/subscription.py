@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from enum import Enum
 from typing import Any, Protocol, TypeAlias
 
 from attrs import define, field, frozen
+from msgspec import Struct
 
 from uring.errors import UringError
 
@@ -14,8 +16,7 @@ Pieces: TypeAlias = Iterator[tuple[Sequence[Any], bool]]
 """Items of a snapshot, and whether they are the last ones."""
 
 
-@define(eq=False)
-class Notification:
+class Notification(Struct, eq=False):
     """Events that a watch gets together: one, or all changes of the system's keys in a revision."""
 
     revision: int
@@ -25,9 +26,18 @@ class Notification:
     """Whether the history has the events, so that a client can resume after them."""
     texts: Sequence[bytes] = ()
     """The events as JSON: the API encodes them once for all clients."""
-    encoded: dict[object, Any] = field(factory=dict)
+    encoded: dict[object, Any] = {}
     """The messages that APIs have made of batches that begin with this notification.  All
     subscriptions with the same prefix get the same objects."""
+    has_more: bool = False
+    """Whether this ends a batch, and the next batch has more events of the same revision.  Each of
+    these batches then has only this revision."""
+
+    @property
+    def resume_point(self) -> int:
+        """The revision from which a client must continue that has not got this notification."""
+        # The revision of a failed transaction is that of the change before it.
+        return self.revision + (not self.is_kept)
 
 
 @frozen(kw_only=True)
@@ -42,6 +52,8 @@ class Watch:
     begins_with_snapshot: bool = False
     progress: float = 0.0
     """Seconds without events after which the client gets the present revision; 0 for never."""
+    accepts_parts: bool = False
+    """Whether the sink can take a revision in several batches; see ``Notification.has_more``."""
 
 
 class Sink(Protocol):
@@ -89,6 +101,15 @@ class Snapshot:
 
 
 @define(eq=False)
+class Backlog:
+    """The parts of a large batch that a subscription has not got yet."""
+
+    parts: deque[Sequence[Notification]]
+    following: int
+    """The revision after the batch."""
+
+
+@define(eq=False)
 class Subscription:
     """A watch and its progress.  Only the hub changes it."""
 
@@ -106,6 +127,7 @@ class Subscription:
     """Whether a thread reads for this subscription."""
     is_queued: bool = False
     snapshot: Snapshot | None = None
+    backlog: Backlog | None = None
     on_resume: Callable[[Subscription], None] = field(default=lambda subscription: None)
     on_close: Callable[[Subscription], None] = field(default=lambda subscription: None)
 

@@ -11,7 +11,7 @@ from twisted.internet import reactor
 
 from tests.api.etcd.base import EtcdTestCase, GrpcClient, b64
 from uring.api.client_limits import Limits
-from uring.api.etcd import grpc
+from uring.api.etcd import grpc, http2
 from uring.api.etcd.calls import ELECTION_SECONDS
 from uring.api.etcd.http2 import PONG_SECONDS
 from uring.api.websocket.protocol import SessionFactory
@@ -227,6 +227,21 @@ class FlowTests(EtcdTestCase):
         await client.ended(stream)
         (found,) = client.messages(stream, m.RangeResponse)
         self.assertEqual(found.kvs[0].value, value)
+
+    async def test_turns(self) -> None:
+        """A large response goes to the socket in several turns, however large the windows are."""
+        self.patch(http2, "TURN_BYTES", 50_000)
+        client, value, sizes = await self.grpc(), b"x" * (1 << 20), []
+        await client.call("KV/Put", m.PutRequest(b"a", value), m.PutResponse)
+        write = http2.write_now
+        self.patch(http2, "write_now", lambda to, data: (sizes.append(len(data)), write(to, data)))
+        client.write(frame(Kind.SETTINGS, 0, 0, SETTING.pack(INITIAL_WINDOW, 2 << 20)))
+        client.write(frame(Kind.WINDOW_UPDATE, 0, 0, NUMBER.pack(2 << 20)))
+        stream = client.open("KV/Range")
+        client.send(stream, m.RangeRequest(b"a"), END_STREAM)
+        await client.ended(stream)
+        self.assertEqual(client.messages(stream, m.RangeResponse)[0].kvs[0].value, value)
+        self.assertLess(max(sizes), 100_000)
 
     async def test_settings(self) -> None:
         """A smaller window of the client applies also to calls that have begun."""

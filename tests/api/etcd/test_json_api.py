@@ -16,6 +16,7 @@ from uring.auth.tokens import Token
 from uring.engine.requests import update
 from uring.errors import NoLeader, OutcomeUnknown
 from uring.keyspace import keys
+from uring.keyspace.commands import Txn
 
 
 class KeyTests(EtcdTestCase):
@@ -273,6 +274,18 @@ class WatchTests(EtcdTestCase):
         await self.ask("kv/deleterange", {"key": b64("a")})
         (event,) = (await self.responses(client, 3))[2]["result"]["events"]
         self.assertEqual(event, {"type": "DELETE", "kv": {"key": b64("a"), "mod_revision": "3"}})
+
+    async def test_large_revision(self) -> None:
+        """A response that is sent in pieces is complete before the next one begins."""
+        client, value = await self.watch(key=b64("a"), range_end=b64("z")), "x" * (1 << 20)
+        await self.responses(client, 1)
+        self.engine.submit([Txn((), tuple(put(key, value) for key in "abcdef"))], list)
+        self.engine.submit([put("y", "last")], list)
+        received = await client.until(lambda data: b64("last").encode() in data[-200:])
+        body = b"".join(received.partition(b"\r\n\r\n")[2].split(b"\r\n")[1::2])
+        _, large, last = (json.loads(line)["result"] for line in body.splitlines())
+        self.assertEqual([each["kv"]["value"] for each in large["events"]], [b64(value)] * 6)
+        self.assertEqual(len(last["events"]), 1)
 
     async def test_idle(self) -> None:
         """A watch without events stays open."""

@@ -47,6 +47,9 @@ class FakeStream:
     def send_encoded(self, response: bytes) -> None:
         self.sent.append(decode(WatchResponse, response))
 
+    def send_pieces(self, pieces: list[bytes]) -> None:
+        self.send_encoded(b"".join(pieces))
+
     def end(self, error: EtcdError | None = None) -> None:
         self.error = error
 

@@ -336,6 +336,12 @@ class GrpcCall(Stream):
         else:
             self.write_data(len(response).to_bytes(PREFIX_BYTES) + response)
 
+    def send_pieces(self, pieces: Sequence[bytes]) -> None:
+        headers, self._headers = self._headers, b""
+        self.write(headers, sum(map(len, pieces)).to_bytes(PREFIX_BYTES))
+        for piece in pieces:
+            self.write(b"", piece)
+
     def _write(self, message: bytes, trailers: bytes) -> None:
         headers, self._headers = self._headers, b""
         self.write(headers, len(message).to_bytes(PREFIX_BYTES) + message, trailers)

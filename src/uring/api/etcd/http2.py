@@ -50,6 +50,8 @@ Headers: TypeAlias = dict[bytes, bytes]
 
 KNOWN_MAX, KNOWN_BYTES_MAX = 64, 512
 """The most header blocks that a connection keeps decoded, and the encoded size of each."""
+TURN_BYTES = 4 << 20
+"""The data of large responses that is passed to the socket at once, which copies it twice."""
 EMPTY_FRAMES_MAX = 8
 """Empty frames in one block of headers."""
 HEADER_TABLE_SIZE = 1
@@ -76,6 +78,7 @@ class Http2Protocol(Protocol):
         self.limits: Limits = site.limits
         self.is_paused = False
         self.window = self.initial_window = 65_535
+        self.allowance = TURN_BYTES
         self.unsent = self.incomplete = self.running = 0
         self.table_update = b""
         self._make_stream = make_stream
@@ -160,6 +163,13 @@ class Http2Protocol(Protocol):
         out, self._out = self._out, []
         if self.connected and out:
             write_now(self.transport, b"".join(out))
+            self._renew_allowance()
+
+    def _renew_allowance(self) -> None:
+        if not (self.is_paused or self._is_closing):
+            was_used_up, self.allowance = self.allowance <= 0, TURN_BYTES
+            if was_used_up:
+                self._send_more(list(self._streams.values()))
 
     def pauseProducing(self) -> None:
         """Stop reading requests, because the client does not read its responses."""
@@ -169,6 +179,7 @@ class Http2Protocol(Protocol):
     def resumeProducing(self) -> None:
         self.is_paused = False
         self._regulate()
+        self._renew_allowance()
         for stream in list(self._streams.values()):
             if not stream.full:
                 stream.resumed()

@@ -27,6 +27,8 @@ class Connection(Protocol):
     window: int
     initial_window: int
     """The bytes that the client accepts now on this connection, and first on each new stream."""
+    allowance: int
+    """The bytes that may still be sent in this turn, however large the windows are."""
     unsent: int
     """The bytes of responses that wait until the client accepts them."""
     incomplete: int
@@ -143,7 +145,7 @@ class Stream:
         while unsent:
             data = unsent[0]
             size = min(len(data), self.window, connection.window, FRAME_BYTES)
-            if size <= 0:
+            if size <= 0 or connection.allowance <= 0:
                 return
             if size == len(data):
                 unsent.popleft()
@@ -152,6 +154,7 @@ class Stream:
                 data, unsent[0] = rest[:size], rest[size:]
             self.window -= size
             connection.window -= size
+            connection.allowance -= size
             connection.unsent -= size
             connection.write(frame(Kind.DATA, 0, self.number, data))
         if self._trailers:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Coroutine
+from collections import deque
+from collections.abc import Coroutine, Sequence
 from typing import Any, TypeVar
 from urllib.parse import parse_qs
 
@@ -158,7 +159,9 @@ class JsonStream:
     progress_seconds: float
     needs_leader: bool
     is_json: bool = True
-    full: bool = False
+    _is_paused: bool = field(default=False, init=False)
+    _unsent: deque[bytes] = field(factory=deque, init=False)
+    """The rest of a large response, and later ones.  Twisted would copy all of it at once."""
     _receiver: Receiver | None = field(default=None, init=False)
 
     def start(self, receiver: Receiver) -> None:
@@ -175,14 +178,30 @@ class JsonStream:
     def send(self, response: Message) -> None:
         self.send_encoded(to_json(response))
 
+    @property
+    def full(self) -> bool:
+        return self._is_paused or bool(self._unsent)
+
     def send_encoded(self, response: bytes) -> None:
         if self._receiver is not None:
-            self.request.write(b'{"result":%b}\n' % response)
+            write = self._unsent.append if self._unsent else self.request.write
+            write(b'{"result":%b}\n' % response)
+
+    def send_pieces(self, pieces: Sequence[bytes]) -> None:
+        if self._receiver is not None:
+            self._unsent += (b'{"result":', *pieces, b"}\n")
+            self._send_more()
+
+    def _send_more(self) -> None:
+        while self._unsent and not self._is_paused:
+            self.request.write(self._unsent.popleft())
 
     def end(self, error: EtcdError | None = None) -> None:
         if self._receiver is None:
             return
         self._receiver = None
+        while self._unsent:
+            self.request.write(self._unsent.popleft())
         if error is not None:
             status, text = HTTP_STATUS[error.code], str(error)
             about = {"grpc_code": error.code, "http_code": status, "message": text}
@@ -194,15 +213,17 @@ class JsonStream:
     # -- the transport ----------------------------------------------------------------------------
 
     def pauseProducing(self) -> None:
-        self.full = True
+        self._is_paused = True
 
     def resumeProducing(self) -> None:
-        self.full = False
-        if self._receiver is not None:
+        self._is_paused = False
+        self._send_more()
+        if self._receiver is not None and not self.full:
             self._receiver.resumed()
 
     def stopProducing(self) -> None:
         """Close the call, because the client has disconnected."""
         receiver, self._receiver = self._receiver, None
+        self._unsent.clear()
         if receiver is not None:
             receiver.closed()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any, Protocol
 
 from uring.api.etcd.errors import EtcdError
@@ -27,6 +28,9 @@ class Stream(Protocol):
     def send(self, response: Message) -> None: ...
 
     def send_encoded(self, response: bytes) -> None: ...
+
+    def send_pieces(self, pieces: Sequence[bytes]) -> None:
+        """Send one large response, without joining its pieces."""
 
     def end(self, error: EtcdError | None = None) -> None:
         """End the call.  Nothing is sent after this."""

@@ -12,7 +12,14 @@ from uring.api.etcd.errors import EtcdError, translate
 from uring.api.etcd.headers import header
 from uring.api.etcd.kv import bounds
 from uring.api.etcd.streams import Stream
-from uring.api.etcd.watch_events import Responses, Selection, encode_id, encode_responses
+from uring.api.etcd.watch_events import (
+    Responses,
+    Selection,
+    encode_id,
+    encode_part,
+    encode_responses,
+    large_responses,
+)
 from uring.engine.interface import Engine
 from uring.errors import Forbidden, Unavailable, UringError
 from uring.etcd_protocol.codes import Code
@@ -123,6 +130,8 @@ class Watcher:
     _is_created: bool = field(default=False, init=False)
     """Whether the client knows that the watch exists."""
     _encoded_id: bytes = field(init=False)
+    _parts: list[bytes] | None = field(default=None, init=False)
+    """The encoded events of a large revision so far; None between two revisions."""
 
     def __attrs_post_init__(self) -> None:
         self.next = self.request.start_revision
@@ -137,6 +146,7 @@ class Watcher:
             # A client may wait for a revision in the future, which the hub does not support.
             start=self.next if 0 < self.next <= engine.position().revision else None,
             progress=self.owner.stream.progress_seconds if self.request.progress_notify else 0.0,
+            accepts_parts=True,
         )
         try:
             self.subscription = engine.watch(watch, self)
@@ -190,6 +200,8 @@ class Watcher:
             batch = [each for each in batch if each.revision >= self.next]
             if not batch:
                 return False
+        if batch[-1].has_more or self._parts is not None:
+            return self._on_part(batch)
         key, encoded = (self.selection, len(batch)), batch[0].encoded
         responses: Responses | None = encoded.get(key)
         if responses is None:
@@ -197,6 +209,19 @@ class Watcher:
         for before, rest in responses:
             self.owner.stream.send_encoded(before + self._encoded_id + rest)
         return bool(responses)
+
+    def _on_part(self, batch: Sequence[Notification]) -> bool:
+        """Encode a part of a large revision.  etcd sends all its events together."""
+        key, encoded = ("part", self.selection, len(batch)), batch[0].encoded
+        if key not in encoded:
+            encoded[key] = encode_part(self.selection, batch)
+        parts = [*(self._parts or ()), *encoded[key]]
+        self._parts = parts if batch[-1].has_more else None
+        if self._parts is None:
+            about = self.owner.engine, self.selection, batch[0].revision, self._encoded_id
+            for pieces in large_responses(*about, parts):
+                self.owner.stream.send_pieces(pieces)
+        return bool(parts)
 
     def compacted(self, revision: int, oldest: int) -> None:
         """See Sink.  Called only for watches that can begin with a snapshot."""
@@ -214,7 +239,7 @@ class Watcher:
         Clients then resume all watches of the stream, at another node if necessary.  If only the
         next changes of this watch were compacted, only this watch ends.
         """
-        oldest = self.owner.engine.position().oldest_revision
+        oldest, self._parts = self.owner.engine.position().oldest_revision, None
         if resume is not None and resume < oldest:
             self.owner.watchers.pop(self.id, None)
             self._send(0, canceled=True, compact_revision=oldest)

@@ -49,25 +49,56 @@ def encode_id(watch_id: int, is_json: bool) -> bytes:
 def encode_responses(
     engine: Engine, selection: Selection, batch: Sequence[Notification]
 ) -> Responses:
-    changes = [
+    parts, responses = list(_parts(_selected(selection, batch), selection.may_split)), []
+    for part in parts:
+        is_last = part is parts[-1]
+        revision = (batch if is_last or selection.may_split else part)[-1].revision
+        is_fragment = selection.may_split and not is_last
+        before, opening, closing = _envelope(engine, selection, revision, is_fragment)
+        responses.append((before, b"".join((opening, _encode_events(selection, part), closing))))
+    return responses
+
+
+def encode_part(selection: Selection, batch: Sequence[Notification]) -> list[bytes]:
+    """Return the events of a part of a large revision, for :func:`large_responses`."""
+    return [_encode_events(selection, each) for each in _parts(_selected(selection, batch), True)]
+
+
+def large_responses(
+    engine: Engine, selection: Selection, revision: int, watch_id: bytes, parts: Sequence[bytes]
+) -> Iterator[list[bytes]]:
+    """Yield the responses with all ``parts`` of a revision, each as pieces that are not joined."""
+    groups = [[each] for each in parts] if selection.may_split or not parts else [list(parts)]
+    for group in groups:
+        before, opening, closing = _envelope(engine, selection, revision, group is not groups[-1])
+        separator = b"," if selection.is_json else b""
+        rest = [piece for each in group[1:] for piece in (separator, each)]
+        yield list(filter(None, (before + watch_id + opening, group[0], *rest, closing)))
+
+
+def _selected(selection: Selection, batch: Sequence[Notification]) -> list[Change]:
+    return [
         event
         for notification in batch
         for event in notification.events
         if type(event) is Change and selection.includes(event)
     ]
-    parts, responses = list(_parts(changes, selection.may_split)), []
-    for part in parts:
-        is_last = part is parts[-1]
-        revision = (batch if is_last or selection.may_split else part)[-1].revision
-        head, is_fragment = Response(header(engine, revision)), selection.may_split and not is_last
-        if selection.is_json:
-            events = tuple(_event(change, selection.with_previous) for change in part)
-            rest = to_json(WatchResponse(fragment=is_fragment, events=events))
-            responses.append((to_json(head)[:-1], b"," + rest[1:]))
-        else:
-            encoded = [_encode_event(change, selection.with_previous) for change in part]
-            responses.append((encode(head), b"".join([b"\x38\x01" * is_fragment, *encoded])))
-    return responses
+
+
+def _envelope(
+    engine: Engine, selection: Selection, revision: int, is_fragment: bool
+) -> tuple[bytes, bytes, bytes]:
+    """Return the data of a response before the ID, before the events, and after them."""
+    head = Response(header(engine, revision))
+    if selection.is_json:
+        return to_json(head)[:-1], b',"fragment":true' * is_fragment + b',"events":[', b"]}"
+    return encode(head), b"\x38\x01" * is_fragment, b""
+
+
+def _encode_events(selection: Selection, changes: Sequence[Change]) -> bytes:
+    if selection.is_json:
+        return b",".join([to_json(_event(each, selection.with_previous)) for each in changes])
+    return b"".join([_encode_event(each, selection.with_previous) for each in changes])
 
 
 def _event(change: Change, with_previous: bool) -> Event:

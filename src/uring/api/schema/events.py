@@ -47,6 +47,8 @@ def last_of_revisions(batch: Sequence[Notification]) -> dict[int, Notification]:
 
     A client that resumes after a revision must have all of its events.
     """
+    if batch[-1].has_more:
+        return {}
     return {each.revision: each for each in batch if each.is_kept}
 
 
@@ -60,7 +62,7 @@ def message_tails(
         tails, last = [], last_of_revisions(batch)
         for notification in batch:
             texts = event_texts(channel, notification)
-            is_last = not notification.is_kept or last[notification.revision] is notification
+            is_last = not notification.is_kept or last.get(notification.revision) is notification
             tails += [
                 b'%b,"more":true}}' % text[1:-1] for text in (texts[:-1] if is_last else texts)
             ]

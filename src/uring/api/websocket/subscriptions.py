@@ -40,6 +40,7 @@ def make_watch(arguments: WatchArguments) -> Watch:
         read_snapshot=partial(read_keys if channel == "kv" else read_ring, prefix + keys),
         begins_with_snapshot=arguments.snapshot,
         progress=seconds,
+        accepts_parts=True,
     )
 
 
