@@ -56,6 +56,16 @@ class LiveTests(HubTestCase):
         for sink in sinks:
             self.assertEqual(sink.changes, [(2, "a"), (2, "b"), (2, "c"), (3, "d")])
 
+    def test_large_value(self) -> None:
+        """Many subscribers get a large value in turns, too."""
+        sinks = [Recorder() for _ in range(100)]
+        for sink in sinks:
+            self.replica.subscribe(sink)
+        self.replica.do(put("a", "x" * (1 << 20)))
+        self.assertLess(sum(len(sink.changes) for sink in sinks), 10)
+        self.replica.settle()
+        self.assertEqual([sink.changes for sink in sinks], [[(2, "a")]] * 100)
+
     def test_key_spaces(self) -> None:
         """Each key space has its own events, and so has this node."""
         system, local = Recorder(), Recorder()

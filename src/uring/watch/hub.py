@@ -42,6 +42,8 @@ LIVE_EVENTS = 10_000
 """Events that are sent at once, to all subscriptions together."""
 SMALL_BATCH = 100
 """Further subscriptions get a larger batch from the history, one after the other."""
+BYTES_PER_EVENT = 512
+"""For these two limits, values of this size count as one more event."""
 TURN_BYTES = 512 << 10
 """The work for subscriptions that are behind after which the reactor handles other events.  It is
 measured as the size of the pieces that they get, and takes some milliseconds."""
@@ -49,6 +51,12 @@ VISIT_BYTES, SEARCH_BYTES = 1000, 100
 """The same measure for the turn of a subscription, and for a piece that is searched."""
 CACHE_SECONDS = 10.0
 """The time for which pieces of the history are kept after the last use."""
+
+
+def _weight_of(batch: Sequence[Notification]) -> int:
+    """Return the number of events that ``batch`` counts as."""
+    changes = [event for each in batch for event in each.events if type(event) is Change]
+    return len(batch) + sum([len(each.new) + len(each.old) for each in changes]) // BYTES_PER_EVENT
 
 
 @define(eq=False)
@@ -212,25 +220,32 @@ class Hub:
             self._local[subscription] = None
 
     def _publish(self, events: Sequence[Event], now: float) -> None:
-        sent, is_large = 0, parts.size_of(events) > parts.LARGE_BYTES
+        size, sent = parts.size_of(events), 0
+        has_large_values = size > (parts.EVENT_BYTES + BYTES_PER_EVENT) * len(events)
         divided: dict[bytes, list[parts.Part]] = {}
+        weights: dict[bytes, int] = {}
         for subscription, batch in self._live.match(notifications(events)):
-            prefix = subscription.watch.prefix
-            if is_large and subscription.watch.accepts_parts and subscription.mode is Mode.LIVE:
-                if prefix not in divided:
-                    divided[prefix] = list(parts.divide(batch))
-                if len(divided[prefix]) > 1:
-                    self._begin_parts(subscription, divided[prefix], self.history.next)
+            watch, weight = subscription.watch, len(batch)
+            if size > parts.LARGE_BYTES and watch.accepts_parts and subscription.mode is Mode.LIVE:
+                if watch.prefix not in divided:
+                    divided[watch.prefix] = list(parts.divide(batch))
+                if len(divided[watch.prefix]) > 1:
+                    self._begin_parts(subscription, divided[watch.prefix], self.history.next)
                     continue
-            self._send_live(subscription, batch, now, is_late=sent >= LIVE_EVENTS)
-            sent += len(batch)
+            if has_large_values:
+                if watch.prefix not in weights:
+                    weights[watch.prefix] = _weight_of(batch)
+                weight = weights[watch.prefix]
+            is_late = sent >= LIVE_EVENTS and weight > SMALL_BATCH
+            self._send_live(subscription, batch, now, is_late)
+            sent += weight
 
     def _send_live(
         self, subscription: Subscription, batch: list[Notification], now: float, is_late: bool
     ) -> None:
         if subscription.mode is not Mode.LIVE:
             return  # the sink of another subscription has closed it
-        if subscription.sink.full or (is_late and len(batch) > SMALL_BATCH):
+        if subscription.sink.full or is_late:
             self._fall_behind(subscription, batch[0].resume_point)
             if not subscription.sink.full:
                 self._enqueue(subscription)
