@@ -66,6 +66,11 @@ def figure_8(stage: Stage, random: Random) -> Script:
     yield lambda: stage.leads(b, first_term + 2), 6.0
 
 
+def can_shrink(stage: Stage) -> bool:
+    """Tell whether members can be removed by force: those that stay must have their disks."""
+    return stage.settled() is not None and not stage.world.operators.lost
+
+
 def two_removals(stage: Stage, random: Random, *, by_two: bool = False) -> Script:
     """Two members are removed at once, and a third does not hear that it is committed.
 
@@ -75,7 +80,7 @@ def two_removals(stage: Stage, random: Random, *, by_two: bool = False) -> Scrip
     With ``by_two`` the second one is asked of a new leader, which has the first in its log and does
     not know of its commit: what was wrong with single-server changes until 2015.
     """
-    yield lambda: stage.settled() is not None, 3.0
+    yield lambda: can_shrink(stage), 3.0
     a = stage.settled()
     assert a is not None
     term, voters = a.node.raft.term, [i for i in a.node.raft.conf_state.voters if i != a.id]
@@ -124,7 +129,7 @@ def last_removal(stage: Stage, random: Random) -> Script:
 
     That a member was removed must survive the restart, or its vote is waited for that cannot come.
     """
-    yield lambda: stage.settled() is not None, 3.0
+    yield lambda: can_shrink(stage), 3.0
     a = stage.settled()
     assert a is not None
     others = [voter for voter in a.node.raft.conf_state.voters if voter != a.id]
