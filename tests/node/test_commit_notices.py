@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from uring.node.outbox import BATCH_SECONDS, NOTICE_SECONDS, OVERTAKING_BYTES, Outbox
 from uring.raft.messages import Append, Heartbeat, Message
-from uring.raft.types import Entry
+from uring.raft.types import Entry, EntryKind
 
 
 def append(commit: int, *entries: Entry, to: int = 2) -> Append:
@@ -158,6 +158,13 @@ class SteadyLoadTests(SynchronousTestCase):
         self.assertEqual(self.commits(), [0, 0, 0, 4, 0, 0])
         self.clock.advance(BATCH_SECONDS)
         self.assertEqual(self.sent[6:], [append(6)])
+
+    def test_change_of_the_members(self) -> None:
+        """A follower that gets such a change must know that the one before it is committed."""
+        self.outbox.send([append(1)])
+        change = Entry(term=1, index=10, kind=EntryKind.CONF_CHANGE_V2, data=b"c")
+        self.outbox.send([append(1, change)])
+        self.assertEqual(self.sent, [append(1, change)])
 
     def test_clients(self) -> None:
         self.outbox.reported(2, has_watches=True)

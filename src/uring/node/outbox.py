@@ -9,8 +9,11 @@
   one Append, and need only one sync for them.  If a fast follower slows down, another one overtakes
   it, and its Appends are no longer delayed.
 
-This only delays and joins messages, and withholds commit indexes, which does not affect the safety
-of Raft.
+This only delays and joins messages, and withholds commit indexes.  The safety of Raft depends on
+the commit index in one case.  A change of the members takes effect when it is applied, so a
+follower that has the next change must know that the first one is committed.  Otherwise it could be
+elected by a majority that does not overlap with the present one.  So such an entry never overtakes
+a notice.
 """
 
 from __future__ import annotations
@@ -24,6 +27,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from uring.raft.messages import Append, Message
 from uring.raft.storage import data_size
+from uring.raft.types import EntryKind
 
 NOTICE_SECONDS = 0.005
 """The delay of a notice, if the latest entries came within this time after the previous Append."""
@@ -165,6 +169,7 @@ class Outbox:
             and append.to not in self._unneeded
             and (append.term, append.commit) == (notice.append.term, notice.append.commit)
             and 0 < data_size(append.entries) < OVERTAKING_BYTES
+            and all(entry.kind is EntryKind.NORMAL for entry in append.entries)
             # A notice that is nearly due leaves with these entries, which saves a message.
             and notice.due - self._append_at > NOTICE_SECONDS
         )
