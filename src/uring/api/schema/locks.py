@@ -42,7 +42,6 @@ class Unlock(_LockKey, Task, frozen=True):
         key = self.key()
         # With a write, the comparison has its place in the log, just before the end of the lease.
         check = Txn((Compare(key, "create", "=", self.token),), (), (DeleteRange(key),))
-        if engine.access.required:
-            engine.require(needed(check))
+        engine.require(needed(check))
         checked, _ = await write(engine, check, Revoke(self.lease))
         return 200, {"held": checked.succeeded}, None

@@ -146,9 +146,8 @@ class Contender:
         # In the log of the nodes, all of them would read the queue.  On etcd, this saves a request.
         reads = (self._page(self._folder, FIRST_PAGE_KEYS),) if self._engine.is_remote else ()
         txn = Txn((Compare(key, "create", "=", 0),), (put, *reads), (Range(key),))
-        if self._engine.access.required:
-            # Without these permissions, the lease or the key would be left behind.
-            self._engine.require(needed(Txn((), (put, self._page(self._folder, 1)))))
+        # Without these permissions, the lease or the key would be left behind.
+        self._engine.require(needed(Txn((), (put, self._page(self._folder, 1)))))
         commands: list[Command] = [txn]
         if given.ttl is not None:
             commands.insert(0, Grant(round(given.ttl * 1000), given.lease))
