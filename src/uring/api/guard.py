@@ -130,7 +130,8 @@ class Guard:
         check: Check | None = None,
         client: object = None,
     ) -> None:
-        if self._unrestricted_revision != self.access.revision:
+        is_restricted = self._unrestricted_revision != self.access.revision
+        if is_restricted and not (len(commands) > 1 and self._allows_as_they_are(commands)):
             if len(commands) > 1:
                 submit = partial(self.submit, client=client or done)
                 one_by_one(submit, commands, done)
@@ -144,6 +145,13 @@ class Guard:
                 self._revoke(command, self.token, done, client)
                 return
         self.engine.submit(commands, done, self.check_again, client)
+
+    def _allows_as_they_are(self, commands: Sequence[Command]) -> bool:
+        """Tell whether ``commands`` can stay together.  Otherwise, etcd may reorder them."""
+        has_prefixes = self.token is not None and bool(self.token.prefixes)
+        if has_prefixes and Revoke in map(type, commands):
+            return False
+        return not any(self.check_again(commands))
 
     def query(
         self, queries: Sequence[Query], done: Done, stale: bool = False, check: Check | None = None

@@ -1,0 +1,37 @@
+"""How the guard passes several commands on."""
+
+from unittest.mock import Mock
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.support.commands import put
+from tests.support.fake_engine import FakeEngine
+from uring.api.guard import Guard
+from uring.auth import tokens
+from uring.auth.tokens import Token
+from uring.errors import Forbidden
+from uring.keyspace.commands import Grant
+
+WRITER = Token("b" * 16, bytes(32), "write", prefixes=("jobs/",))
+ADMIN = Token("a" * 16, bytes(32), "admin")
+
+
+class SeveralCommandsTests(SynchronousTestCase):
+    def setUp(self):
+        engine = FakeEngine()
+        for token in (ADMIN, WRITER):
+            found = []
+            engine.query([tokens.QUERY], found.extend)
+            engine.submit([tokens.add(found[0], token)], list)
+        self.engine = Mock(wraps=engine, access=engine.access)
+        self.guard, self.results = Guard(self.engine, engine.access._tokens[WRITER.id]), []
+
+    def test_together(self):
+        """On etcd, the key of a lock could otherwise overtake its lease."""
+        commands = [Grant(5000, 7), put("jobs/a", "1")]
+        self.guard.submit(commands, self.results.extend)
+        self.assertEqual([each.args[0] for each in self.engine.submit.call_args_list], [commands])
+
+    def test_one_forbidden(self):
+        self.guard.submit([put("other", "1"), put("jobs/a", "1")], self.results.extend)
+        self.assertEqual([isinstance(each, Forbidden) for each in self.results], [True, False])
