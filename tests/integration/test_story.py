@@ -26,8 +26,8 @@ class StoryTests(ProcessTestCase):
             written[key] = str(round_)
             await servers[leader].die()
             others = [node_id for node_id in clients if node_id != leader]
-            await self.other_leader(clients[others[0]], leader)
             for node_id in others:
+                await self.other_leader(clients[node_id], leader)
                 for each, value in written.items():
                     self.assertEqual(await clients[node_id].get(each), value)
             await self.put(clients[others[1]], f"without-{round_}", "x")
