@@ -318,7 +318,8 @@ def old_difference(uring: Uring, etcd: Etcd, random: random.Random) -> str:
     """Read an old revision in both, sometimes after a compaction; see :func:`difference`."""
     newest = uring.machine.revision(uring.state)
     if random.random() < 0.02:
-        compact = Compact(newest - random.randrange(-2, 300))
+        # Revision 0 does not reach the state machine: the API answers it.
+        compact = Compact(newest - random.randrange(-2, 300) or -1)
         ours = uring.apply(compact)
         answer = etcd.ask("kv/compaction", {"revision": compact.revision})
         if _refusal(answer) != getattr(ours, "code", ""):

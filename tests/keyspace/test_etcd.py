@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import random
 import shutil
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
@@ -12,7 +11,7 @@ from tests.keyspace.etcd import compare
 
 class EtcdTests(SynchronousTestCase):
     def test_random_transactions(self) -> None:
-        """Random transactions have the same results."""
+        """The seed is fixed, so that a failure repeats.  tests.keyspace.etcd tries other ones."""
         if shutil.which("etcd") is None:
             raise SkipTest("etcd is not installed (Debian: apt install etcd-server)")
-        self.assertEqual(compare(1500, random.randrange(1 << 30)), "")
+        self.assertEqual(compare(1500, 849505280), "")

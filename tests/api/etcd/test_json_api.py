@@ -89,6 +89,7 @@ class KeyTests(EtcdTestCase):
         self.assertEqual(found["responses"][0]["response_range"]["kvs"][0]["value"], b64("1"))
         mixed = {"success": [{"request_range": old}, {"request_put": {"key": b64("b")}}]}
         self.assertEqual((await self.ask("kv/txn", mixed))["code"], 12)
+        self.assertNotIn("error", await self.ask("kv/compaction", {"revision": 0}))
         await self.ask("kv/compaction", {"revision": 3})
         for call, request, error in (
             ("kv/range", old, "mvcc: required revision has been compacted"),

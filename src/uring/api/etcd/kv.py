@@ -135,7 +135,11 @@ def _has_system_keys(op: Op) -> bool:
 
 
 async def compact(engine: Engine, request: CompactionRequest) -> Response:
-    await write(engine, commands.Compact(request.revision))
+    # Revision 0 removes nothing.  etcd accepts it as the first compaction; our log never does.
+    if request.revision:
+        await write(engine, commands.Compact(request.revision))
+    else:
+        engine.require(ADMIN)
     return Response(header(engine))
 
 
