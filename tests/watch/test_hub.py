@@ -66,6 +66,16 @@ class LiveTests(HubTestCase):
         self.replica.settle()
         self.assertEqual([sink.changes for sink in sinks], [[(2, "a")]] * 100)
 
+    def test_large_value_among_small_ones(self):
+        sinks = [Recorder() for _ in range(100)]
+        for sink in sinks:
+            self.replica.subscribe(sink, b"ka")
+        self.replica.subscribe(self.sink, b"kb")
+        self.replica.do(put("a", "x" * (1 << 19)), *[put(f"b{n}", "") for n in range(1500)])
+        self.assertLess(sum(len(sink.changes) for sink in sinks), 20)
+        self.replica.settle()
+        self.assertEqual([sink.changes for sink in sinks], [[(2, "a")]] * 100)
+
     def test_key_spaces(self) -> None:
         """Each key space has its own events, and so has this node."""
         system, local = Recorder(), Recorder()

@@ -61,6 +61,20 @@ class HubTests(HubTestCase):
         self.replica.do(ALL)
         self.assertEqual(self.shapes(), [(5, False)])
 
+    def test_prefixes(self):
+        """Each subscription gets its own events of a large batch, and few events at once."""
+        sinks = {prefix: Recorder() for prefix in (b"k", b"ka", b"kab", b"kb", b"kx")}
+        twin = Recorder()
+        for prefix, sink in (*sinks.items(), (b"ka", twin)):
+            self.replica.subscribe(sink, prefix, accepts_parts=True)
+        names = ["a", "ab", "b", "abc", "ac", "ad"]
+        self.replica.do(Txn((), tuple(put(name, "1") for name in names)))
+        self.assertEqual((sinks[b"kb"].changes, twin.changes), ([(2, "b")], []))
+        self.replica.settle()
+        for prefix, sink in (*sinks.items(), (b"ka", twin)):
+            wanted = [(2, name) for name in names if f"k{name}".encode().startswith(prefix)]
+            self.assertEqual(sink.changes, wanted)
+
     def test_slow_client(self):
         """A client that stops reading gets no further part, and resumes with the revision."""
         self.sink.after_each = lambda: setattr(self.sink, "full", True)

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
-from itertools import islice
+from collections.abc import Callable, Iterator, Sequence
+from itertools import islice, repeat, tee
 from typing import Any
 
 from attrs import define, field
@@ -27,6 +27,7 @@ from uring.watch.subscription import (
     Snapshot,
     Subscription,
     Watch,
+    resume_point,
 )
 
 SWEEP_SECONDS = 0.5
@@ -130,8 +131,7 @@ class Hub:
         watched = events and self._live.candidates(events)
         if not (watched or (events and self._waiting)):
             return
-        # The revision of a failed transaction is that of the change before it.
-        if not self._may_send(events[0].revision + (type(events[0]) is not Change)):
+        if not self._may_send(resume_point(events[0])):
             return
         now = self.clock.seconds()
         if watched:
@@ -220,22 +220,14 @@ class Hub:
             self._local[subscription] = None
 
     def _publish(self, events: Sequence[Event], now: float) -> None:
-        size, sent = parts.size_of(events), 0
-        has_large_values = size > (parts.EVENT_BYTES + BYTES_PER_EVENT) * len(events)
-        divided: dict[bytes, list[parts.Part]] = {}
-        weights: dict[bytes, int] = {}
-        for subscription, batch in self._live.match(notifications(events)):
-            watch, weight = subscription.watch, len(batch)
-            if size > parts.LARGE_BYTES and watch.accepts_parts and subscription.mode is Mode.LIVE:
-                if watch.prefix not in divided:
-                    divided[watch.prefix] = list(parts.divide(batch))
-                if len(divided[watch.prefix]) > 1:
-                    self._begin_parts(subscription, divided[watch.prefix], self.history.next)
-                    continue
-            if has_large_values:
-                if watch.prefix not in weights:
-                    weights[watch.prefix] = _weight_of(batch)
-                weight = weights[watch.prefix]
+        if parts.size_of(events) > parts.LARGE_BYTES:
+            matches = self._match_large(events)
+        else:
+            matches = self._live.match(notifications(events))
+        sent, weight, weighed = 0, 0, None
+        for subscription, batch in matches:
+            if batch is not weighed:  # the subscriptions to a prefix follow each other
+                weight, weighed = _weight_of(batch), batch
             is_late = sent >= LIVE_EVENTS and weight > SMALL_BATCH
             self._send_live(subscription, batch, now, is_late)
             sent += weight
@@ -402,28 +394,41 @@ class Hub:
             piece.size + piece.names_size + len(batch) * parts.EVENT_BYTES > parts.LARGE_BYTES
         )
         if batch and is_large and subscription.watch.accepts_parts:
-            self._begin_parts(subscription, parts.divide(batch), subscription.next)
+            backlog = Backlog(parts.divide(batch), subscription.next)
+            self._begin_parts(subscription, backlog, batch[0].resume_point)
         elif batch:
             self._send(subscription, batch, self.clock.seconds())
 
     # -- large batches -----------------------------------------------------------------------------
 
-    def _begin_parts(
-        self, subscription: Subscription, divided: Iterable[parts.Part], following: int
-    ) -> None:
-        """Send the parts of a batch in later turns, and then continue with ``following``."""
-        subscription.backlog = backlog = Backlog(deque(divided), following)
-        self._fall_behind(subscription, backlog.parts[0][0].resume_point)
+    def _match_large(
+        self, events: Sequence[Event]
+    ) -> Iterator[tuple[Subscription, list[Notification]]]:
+        """Begin to send ``events`` in parts, and yield the subscriptions that get them at once."""
+        for subscriptions, matching in self._live.select(events):
+            if parts.size_of(matching) > parts.PART_BYTES:
+                accepting = [each for each in subscriptions if each.watch.accepts_parts]
+                copies = tee(parts.divide(notifications(matching)), len(accepting))
+                for subscription, divided in zip(accepting, copies, strict=True):
+                    backlog = Backlog(divided, self.history.next)
+                    self._begin_parts(subscription, backlog, resume_point(matching[0]))
+            if others := [each for each in subscriptions if each.mode is Mode.LIVE]:
+                yield from zip(others, repeat(list(notifications(matching))))
+
+    def _begin_parts(self, subscription: Subscription, backlog: Backlog, first: int) -> None:
+        """Send the parts of a batch, which begins with revision ``first``, in later turns."""
+        subscription.backlog = backlog
+        self._fall_behind(subscription, first)
         self._enqueue(subscription)
 
     def _send_part(self, subscription: Subscription, backlog: Backlog) -> None:
-        part = backlog.parts.popleft()
-        if backlog.parts:
-            subscription.next = backlog.parts[0][0].resume_point
-        else:
+        part = next(backlog.parts, None)
+        if part is None:
             subscription.next, subscription.backlog = backlog.following, None
-        self._work_done += parts.PART_BYTES
-        self._send(subscription, part, self.clock.seconds())
+        else:
+            subscription.next = part[-1].revision + (not part[-1].has_more)
+            self._work_done += parts.PART_BYTES
+            self._send(subscription, part, self.clock.seconds())
         self._enqueue(subscription)
 
     # -- snapshots ---------------------------------------------------------------------------------

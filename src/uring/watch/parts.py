@@ -34,30 +34,33 @@ def size_of(events: Iterable[Event]) -> int:
     return size
 
 
-def divide(batch: Sequence[Notification]) -> Iterator[Part]:
-    """Yield parts with whole revisions, or with a part of a single large revision."""
+def divide(notifications: Iterable[Notification]) -> Iterator[Part]:
+    """Yield parts with whole revisions, or with a part of a single large revision.
+
+    ``notifications`` is read only as far as the next part needs it.
+    """
     part, size = list[Notification](), 0
-    for _, group in groupby(batch, attrgetter("revision", "is_kept")):
-        revision = list(group)
-        added = size_of([event for each in revision for event in each.events])
-        if part and size + added > PART_BYTES:
-            yield part
-            part, size = [], 0
-        if added > PART_BYTES:
-            yield from _divide_revision(revision)
-        else:
-            part += revision
-            size += added
+    for _, group in groupby(notifications, attrgetter("revision", "is_kept")):
+        for piece, added, is_whole in _divide_revision(group):
+            if part and (not is_whole or size + added > PART_BYTES):
+                yield part
+                part, size = [], 0
+            if is_whole:
+                part += piece
+                size += added
+            else:
+                yield piece
     if part:
         yield part
 
 
-def _divide_revision(notifications: Sequence[Notification]) -> Iterator[Part]:
-    part, size = list[Notification](), 0
+def _divide_revision(notifications: Iterable[Notification]) -> Iterator[tuple[Part, int, bool]]:
+    """Yield the parts of a revision with their sizes, and whether that is the whole revision."""
+    part, size, is_whole = list[Notification](), 0, True
     for notification in notifications:
         if size >= PART_BYTES:
-            yield [*part[:-1], replace(part[-1], has_more=True, encoded={})]
-            part, size = [], 0
+            yield [*part[:-1], replace(part[-1], has_more=True, encoded={})], size, False
+            part, size, is_whole = [], 0, False
         part.append(notification)
         size += size_of(notification.events)
-    yield part
+    yield part, size, is_whole

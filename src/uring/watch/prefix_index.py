@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import groupby
 from typing import TypeVar
 
 from attrs import define, field
@@ -67,6 +68,20 @@ class PrefixIndex:
             return []
         length, heads = self._head_length, self._heads
         return [event for event in events if event.name[:length] in heads]
+
+    def select(self, events: Sequence[Event]) -> Iterator[tuple[list[Subscription], list[Event]]]:
+        """Yield the subscriptions to each prefix with its events.
+
+        This is several times faster than :meth:`match`, but prefixes share no notifications.
+        """
+        found: dict[bytes, list[Event]] = {}
+        for length in self._lengths:
+            heads = [event.name[:length] for event in events]
+            for prefix, places in groupby(range(len(events)), heads.__getitem__):
+                if len(prefix) == length and prefix in self._groups:
+                    found.setdefault(prefix, []).extend(map(events.__getitem__, places))
+        for prefix, matching in found.items():
+            yield list(self._groups.get(prefix, ())), matching
 
     def match(
         self, notifications: Iterable[Notification]

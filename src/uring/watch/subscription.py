@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from enum import Enum
 from typing import Any, Protocol, TypeAlias
@@ -11,6 +10,7 @@ from attrs import define, field, frozen
 from msgspec import Struct
 
 from uring.errors import UringError
+from uring.keyspace.changes import Change, Event
 
 Pieces: TypeAlias = Iterator[tuple[Sequence[Any], bool]]
 """Items of a snapshot, and whether they are the last ones."""
@@ -36,8 +36,13 @@ class Notification(Struct, eq=False):
     @property
     def resume_point(self) -> int:
         """The revision from which a client must continue that has not got this notification."""
-        # The revision of a failed transaction is that of the change before it.
-        return self.revision + (not self.is_kept)
+        return resume_point(self.events[0])
+
+
+def resume_point(event: Event) -> int:
+    """Return the revision from which a client must continue that has not got ``event``."""
+    # The revision of a failed transaction is that of the change before it.
+    return event.revision + (type(event) is not Change)
 
 
 @frozen(kw_only=True)
@@ -104,7 +109,8 @@ class Snapshot:
 class Backlog:
     """The parts of a large batch that a subscription has not got yet."""
 
-    parts: deque[Sequence[Notification]]
+    parts: Iterator[Sequence[Notification]]
+    """Each part is made when the first subscription needs it."""
     following: int
     """The revision after the batch."""
 
