@@ -220,7 +220,7 @@ class Hub:
             self._local[subscription] = None
 
     def _publish(self, events: Sequence[Event], now: float) -> None:
-        if parts.size_of(events) > parts.LARGE_BYTES:
+        if parts.is_larger(events, parts.LARGE_BYTES):
             matches = self._match_large(events)
         else:
             matches = self._live.match(notifications(events))
@@ -406,7 +406,7 @@ class Hub:
     ) -> Iterator[tuple[Subscription, list[Notification]]]:
         """Begin to send ``events`` in parts, and yield the subscriptions that get them at once."""
         for subscriptions, matching in self._live.select(events):
-            if parts.size_of(matching) > parts.PART_BYTES:
+            if parts.is_larger(matching, parts.PART_BYTES):
                 accepting = [each for each in subscriptions if each.watch.accepts_parts]
                 copies = tee(parts.divide(notifications(matching)), len(accepting))
                 for subscription, divided in zip(accepting, copies, strict=True):

@@ -29,9 +29,15 @@ def size_of(events: Iterable[Event]) -> int:
     """Return a measure of the work for encoding ``events``."""
     size = 0
     for each in events:
+        size += EVENT_BYTES
         if type(each) is Change:
-            size += len(each.name) + len(each.new) + len(each.old) + EVENT_BYTES
+            size += len(each.name) + len(each.new) + len(each.old)
     return size
+
+
+def is_larger(events: Sequence[Event], size: int) -> bool:
+    """Tell whether :func:`size_of` exceeds ``size``, without looking at all of many events."""
+    return size_of(events[: size // EVENT_BYTES + 1]) > size
 
 
 def divide(notifications: Iterable[Notification]) -> Iterator[Part]:
