@@ -39,12 +39,15 @@ def _outcomes(state: Readable, txn: Txn) -> Iterator[bool]:
 def _holds(state: Readable, compare: Compare) -> bool:
     is_missing = True
     for item in keys.iterate(state, compare.key, compare.end):
-        if not _compare(KeyValue(*item), compare):
+        if not holds_for(KeyValue(*item), compare):
             return False  # without reading the rest, which may be large
         is_missing = False
-    return not is_missing or (compare.target != "value" and _compare(MISSING, compare))
+    return not is_missing or holds_for(None, compare)
 
 
-def _compare(kv: KeyValue, compare: Compare) -> bool:
-    value = getattr(kv, _FIELDS.get(compare.target, compare.target))
+def holds_for(kv: KeyValue | None, compare: Compare) -> bool:
+    """Tell whether ``compare`` holds for one key; None stands for a missing one."""
+    if kv is None and compare.target == "value":
+        return False
+    value = getattr(kv or MISSING, _FIELDS.get(compare.target, compare.target))
     return OPERATORS[compare.operator](value, compare.operand)

@@ -77,10 +77,11 @@ class Batch(Struct):
 
 def problem(name: bytes, end: bytes = b"") -> str:
     """Return why this cannot be a key or a range, or nothing."""
-    if name[:1] not in (KEY_SPACES[:1], KEY_SPACES[1:]):
+    if not name or name[0] not in KEY_SPACES:
         return "a key must begin with its key space"
-    if not end and not 1 < len(name) <= KEY_BYTES_MAX + 1:
-        return f"a key must have 1 to {KEY_BYTES_MAX} bytes"
+    if not end:
+        is_valid = 1 < len(name) <= KEY_BYTES_MAX + 1
+        return "" if is_valid else f"a key must have 1 to {KEY_BYTES_MAX} bytes"
     if max(len(name), len(end)) > KEY_BYTES_MAX + 2:
         return f"the ends of a range must have at most {KEY_BYTES_MAX} bytes"
     return ""

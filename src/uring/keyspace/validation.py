@@ -21,10 +21,12 @@ TOO_MANY_PARTS = (
 def count_parts(txn: Txn) -> int:
     """Return the number of comparisons and operations in ``txn``, at all levels."""
     count, waiting = 0, [txn]
-    while waiting:
-        each = waiting.pop()
-        count += len(each.compares) + len(each.then) + len(each.otherwise)
-        waiting += [op for op in (*each.then, *each.otherwise) if type(op) is Txn]
+    for each in waiting:  # which grows meanwhile
+        count += len(each.compares)
+        for op in (*each.then, *each.otherwise):
+            count += 1
+            if type(op) is Txn:
+                waiting.append(op)
     return count
 
 
