@@ -6,7 +6,6 @@ than the rest of a call.
 
 from __future__ import annotations
 
-import hashlib
 import os
 import re
 import struct
@@ -19,6 +18,11 @@ from uring.client.network import Network, Stream
 from uring.client.runtime.base import Cancellable, Condition, Runtime
 from uring.client.transport import CONNECT_SECONDS, Answer
 from uring.errors import Unavailable, UringError
+
+try:  # hashlib would load OpenSSL's digests, which adds a tenth to the import of the client
+    from _sha1 import sha1  # type: ignore[import-not-found]
+except ImportError:
+    from hashlib import sha1
 
 MESSAGE_BYTES_MAX = 64 * 2**20
 HEAD_BYTES_MAX = 1 << 16
@@ -155,7 +159,7 @@ class WebSocket:
 
     def _accept(self, key: bytes, network: Network, endpoint: str) -> None:
         status, headers, rest = self._response()
-        proof = b64encode(hashlib.sha1(key + _GUID, usedforsecurity=False).digest()).decode()
+        proof = b64encode(sha1(key + _GUID, usedforsecurity=False).digest()).decode()
         if status == 101 and headers.get("sec-websocket-accept") == proof and self.is_connected:
             self.subprotocol = headers.get("sec-websocket-protocol", "")
             self.is_open, self._in_handshake, self._buffer = True, False, bytearray(rest)

@@ -24,7 +24,8 @@ _BYTES = _table(
     *((1024**power, f"{each} {each}i {each}ib") for power, each in enumerate("kmgt", 1)),
     *((1000**power, f"{each}b") for power, each in enumerate("kmgt", 1)),
 )
-_TERM = re.compile(r"([0-9][0-9_]*(?:\.[0-9]*)?|\.[0-9]+)\s*([A-Za-z]+)\s*")
+_TERM = r"([0-9][0-9_]*(?:\.[0-9]*)?|\.[0-9]+)\s*([A-Za-z]+)\s*"
+"""Compiled at its first use, because most programs that import the client parse no units."""
 _CHARACTERS_MAX = 64
 
 
@@ -81,8 +82,8 @@ def _amount(given: object, unit: str, units: Mapping[str, int], terms_max: int) 
         return None
     except ValueError:
         text = str(given).strip()
-        terms = _TERM.findall(text) if len(text) <= _CHARACTERS_MAX else []
-        if not 1 <= len(terms) <= terms_max or _TERM.sub("", text):
+        terms = re.findall(_TERM, text) if len(text) <= _CHARACTERS_MAX else []
+        if not 1 <= len(terms) <= terms_max or re.sub(_TERM, "", text):
             return None
         try:
             total = sum(float(number) * units[name.lower()] for number, name in terms)
