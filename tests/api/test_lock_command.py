@@ -1,10 +1,10 @@
 """The command Lock of the WebSocket."""
 
 from tests.api.test_multiplexing import Peer, PeerTestCase
-from uring.api.websocket import locks
+from uring.api.websocket import followed_queue
 from uring.errors import NoLeader
 from uring.keyspace import leases
-from uring.keyspace.commands import DeleteRange, Grant, Put
+from uring.keyspace.commands import DeleteRange, Grant, Put, Revoke
 
 
 class LockTests(PeerTestCase):
@@ -13,11 +13,16 @@ class LockTests(PeerTestCase):
         peer = Peer(self.engine)
         code, data = peer.ask("Lock", name="jobs", lease=lease, **(fields or {"ttl": 5}))
         self.assertEqual(code, 200)
+        self.engine.clock.advance(0)  # the watch of the queue begins
         return peer, data
 
     def news(self, peer):
         self.engine.clock.advance(0)
         return [name for message in peer.take() for name in message]
+
+    def pass_seconds(self, seconds):
+        self.engine.clock.advance(seconds)
+        self.engine.hub.sweep()
 
     def test_free_lock(self):
         peer, data = self.lock(2**52, ttl=5, value="me")
@@ -26,7 +31,55 @@ class LockTests(PeerTestCase):
         self.assertEqual((item["value"], item["lease"], item["created"]), ("me", 2**52, 2))
         self.assertEqual(self.ask("Revoke", lease=2**52)[1]["ttl"], 5)
         self.assertEqual(self.news(peer), ["Lost"])
+        self.pass_seconds(followed_queue.UNUSED_SECONDS)
         self.assertEqual((self.engine.hub.count(b"k"), peer.session.in_flight), (0, 0))
+        self.assertEqual(self.engine.followed_queues, {})
+
+    def test_clients_share_the_queue(self):
+        """Later clients need no read, also after a pause in which the lock was held or free."""
+        self.lock(1)
+        self.patch(type(self.engine), "query", lambda *arguments: self.fail("the queue was read"))
+        self.pass_seconds(2)
+        self.assertEqual(self.lock(2)[1]["ahead"], 1)
+        self.engine.submit([Revoke(1), Revoke(2)], list)
+        self.pass_seconds(0.5)
+        self.assertEqual((self.lock(3)[1]["ahead"], self.engine.hub.count(b"k")), (0, 1))
+
+    def test_other_keys_do_not_keep_the_queue(self):
+        self.lock(1)
+        self.ask("Revoke", lease=1)
+        for _ in range(2):
+            self.ask("Put", key="jobs/data", store="")
+            self.pass_seconds(0.5)
+        self.assertEqual(self.engine.hub.count(b"k"), 0)
+
+    def test_failure_ends_the_shared_queue(self):
+        """A queue whose watch was dropped would keep all later clients waiting."""
+        holder, _ = self.lock(1)
+        broken = self.patch(followed_queue.FollowedQueue, "_front", lambda queue: 1 / 0)
+        self.ask("Put", key="jobs/data", store="")
+        broken.restore()
+        self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
+        self.assertEqual(self.news(holder), ["Ended"])
+        self.assertEqual(self.lock(2)[1]["ahead"], 1)
+
+    def test_changes_between_the_pages(self):
+        """Keys that leave and join while a long queue is read are counted once."""
+        self.patch(followed_queue, "FIRST_PAGE_KEYS", 2)
+        self.engine.submit([Put(b"kjobs/%016x" % number, b"") for number in range(1, 5)], list)
+        query = type(self.engine).query
+
+        def changing(engine, queries, *arguments):
+            if queries[0].limit == followed_queue.PAGE_KEYS:
+                gone = [DeleteRange(b"kjobs/%016x" % number) for number in (1, 3, 4)]
+                engine.submit([*gone, Put(b"kjobs/%016x" % 4, b"")], list)
+            query(engine, queries, *arguments)
+
+        self.patch(type(self.engine), "query", changing)
+        waiter, _ = self.lock(9)
+        self.assertEqual((self.news(waiter), self.lock(10)[1]["ahead"]), ([], 3))
+        self.ask("Delete", key=f"jobs/{2:016x}")
+        self.assertEqual(self.news(waiter), ["Acquired"])
 
     def test_order_of_arrival(self):
         peers = [self.lock(lease)[0] for lease in (9, 3, 7, 5)]
@@ -77,9 +130,8 @@ class LockTests(PeerTestCase):
         self.assertEqual(self.lock(2)[1]["ahead"], 2)
 
     def test_long_queue(self):
-        self.patch(locks, "REMEMBERED_KEYS", 2)
-        self.patch(locks, "FIRST_PAGE_KEYS", 2)
-        self.patch(locks, "PAGE_KEYS", 2)
+        self.patch(followed_queue, "FIRST_PAGE_KEYS", 2)
+        self.patch(followed_queue, "PAGE_KEYS", 2)
         for lease in range(1, 7):
             self.lock(lease)
         last, data = self.lock(7)
@@ -97,6 +149,7 @@ class LockTests(PeerTestCase):
         self.engine.holding = False
         self.engine.release()
         self.assertEqual((self.news(self.peer), self.engine.hub.count(b"k")), ([], 0))
+        self.assertEqual(self.peer.session.in_flight, 0)
         self.assertEqual(self.lock(2)[1]["ahead"], 1)
 
     def test_node_that_cannot_serve(self):

@@ -77,6 +77,7 @@ class Guard:
     access: Access = field(init=False)
     measures: Measures = field(init=False)
     locks: dict[str, DeferredLock] = field(init=False)
+    followed_queues: dict[bytes, Any] = field(factory=dict, init=False)
     _unrestricted_revision: int = field(default=_NEVER, init=False)
     """The revision of the tokens with which this guard allows everything."""
     _watching: WeakSet[Subscription] = field(factory=WeakSet, init=False)

@@ -59,6 +59,9 @@ class Engine(Protocol):
     locks: dict[str, DeferredLock]
     """Locks of this process, by name.  Requests that would only conflict take one of them first."""
 
+    followed_queues: dict[bytes, Any]
+    """The queues of clients' locks that are watched with this engine's permissions, by folder."""
+
     @property
     def is_remote(self) -> bool:
         """Whether the state is in other processes, so that even a stale read takes a request."""

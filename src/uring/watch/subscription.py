@@ -62,7 +62,10 @@ class Watch:
 
 
 class Sink(Protocol):
-    """The connection of a client.  The methods must not raise."""
+    """The connection of a client.  The methods must not raise.
+
+    A subclass needs only ``full``, ``on_events`` and ``ended``.
+    """
 
     @property
     def full(self) -> bool:
@@ -70,18 +73,22 @@ class Sink(Protocol):
 
     def subscribed(self, revision: int) -> None:
         """The watch begins, and the state is at ``revision``."""
+        return
 
     def on_events(self, batch: Sequence[Notification]) -> bool | None:
         """These events happened, in this order.  Return False if none was sent to the client."""
 
     def compacted(self, revision: int, oldest: int) -> None:
         """The first revision is no longer kept: a snapshot at ``revision`` follows."""
+        return
 
     def snapshot(self, revision: int, items: Sequence[Any], last: bool) -> None:
         """A piece of the state at ``revision``."""
+        return
 
     def progress(self, revision: int) -> None:
         """The client has all events up to ``revision``."""
+        return
 
     def ended(self, error: UringError, resume: int | None) -> None:
         """The watch has ended.  The client misses nothing if it continues from ``resume``."""

@@ -38,15 +38,15 @@ from uring.etcd_protocol.messages import (
 from uring.keyspace.commands import Compare, DeleteRange, Grant, Range, Txn
 from uring.keyspace.keys import after
 from uring.keyspace.records import KeyValue
-from uring.watch import Notification, Subscription, Watch
+from uring.watch import Notification, Sink, Subscription, Watch
 
 TTL_MS = 60_000
 """The time to live of the lease for clients that have none.  Nobody renews it."""
 
 
 @define(eq=False)
-class NextChange:
-    """Waits for the next change of keys with a prefix.  Implements :class:`uring.watch.Sink`."""
+class NextChange(Sink):
+    """Waits for the next change of keys with a prefix."""
 
     full: bool = field(default=False, init=False)
     happened: Deferred[None] = field(factory=Deferred, init=False)
@@ -68,18 +68,6 @@ class NextChange:
     def ended(self, error: UringError, resume: int | None) -> None:
         if not self.happened.called:
             self.happened.errback(error)
-
-    def subscribed(self, revision: int) -> None:
-        """See Sink."""
-
-    def compacted(self, revision: int, oldest: int) -> None:
-        """See Sink."""
-
-    def snapshot(self, revision: int, items: Sequence[KeyValue], last: bool) -> None:
-        """See Sink."""
-
-    def progress(self, revision: int) -> None:
-        """See Sink."""
 
 
 async def _acquire(engine: Engine, name: bytes, lease: int, value: bytes) -> LeaderKey:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from uring.api.schema.arguments import Arguments, Id, Key, Outcome, Task, Ttl, Value
 from uring.api.schema.kv import Base64
 from uring.api.schema.values import key_name
-from uring.auth.permissions import needed
+from uring.auth.permissions import Permission
 from uring.engine.interface import Engine
 from uring.engine.requests import write
 from uring.errors import BadRequest
@@ -42,6 +42,6 @@ class Unlock(_LockKey, Task, frozen=True):
         key = self.key()
         # With a write, the comparison has its place in the log, just before the end of the lease.
         check = Txn((Compare(key, "create", "=", self.token),), (), (DeleteRange(key),))
-        engine.require(needed(check))
+        engine.require(Permission("write", ((key, b""),)))
         checked, _ = await write(engine, check, Revoke(self.lease))
         return 200, {"held": checked.succeeded}, None

@@ -197,12 +197,13 @@ class Session:
             self,
             arguments,
             self.send,
-            lambda message: send_now((message,)) if self.in_flight <= 1 else self.send(message),
+            lambda message: self.send(message) if self.in_flight > 1 else send_now((message,)),
+            partial(self._finished, 1),
             partial(self.subscriptions.cancel, rid),
         )
         self.subscriptions.add(rid, contender)
         self._started(1)
-        contender.start().addBoth(lambda result: self._finished(1))
+        contender.start()
 
     def _run_task(self, task: Any, reply: Send) -> None:
         def done(result: Any) -> None:
