@@ -105,7 +105,7 @@ class RaftLoop:
 
     def _has_work(self) -> bool:
         node = self.node
-        if self._appends or node.proposals.waiting or node.reads.waiting:
+        if self._appends or node.proposals.has_queued or node.reads.waiting:
             return True
         return self.context.raft.has_ready() or not self._is_only_commit(self._unwritten_commit)
 

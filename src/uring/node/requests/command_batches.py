@@ -111,6 +111,11 @@ class Proposals:
     waiting: int = field(default=0, init=False)
     waiting_bytes: int = field(default=0, init=False)
 
+    @property
+    def has_queued(self) -> bool:
+        """Whether some of the waiting commands are in no batch yet."""
+        return bool(self._queue)
+
     def add(
         self,
         commands: Sequence[Command],
