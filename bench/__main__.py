@@ -16,7 +16,7 @@ import platform
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -111,16 +111,16 @@ def in_rounds(
     rounds: int,
     workloads: Sequence[str],
     subjects: Sequence[Any],
-    measure: Callable[[str, Any, int], Figures],
+    measure: Callable[[str, Sequence[Any], int], Iterable[Figures]],
     results: Results,
 ) -> None:
     """Measure each workload with each cluster or client, and add the figures to ``results``."""
     results.update({subject.name: {} for subject in subjects})
     for seed in range(rounds):
         first = seed % len(subjects)  # each is the first one in some rounds
+        ordered = (*subjects[first:], *subjects[:first])
         for workload in workloads:
-            for subject in (*subjects[first:], *subjects[:first]):
-                figures = measure(workload, subject, seed)
+            for subject, figures in zip(ordered, measure(workload, ordered, seed), strict=True):
                 results[subject.name].setdefault(workload, []).append(figures)
                 shown = ", ".join(f"{name} {number(value)}" for name, value in figures.items())
                 note(f"round {seed + 1}, {workload}, {subject.name}: {shown}")
@@ -134,9 +134,9 @@ def measure_nodes(systems: list[System], options: argparse.Namespace, results: R
             fill(cluster, number_of_keys(options.keys, LARGE), LARGE)
         note(f"{cluster.name} {cluster.version()} has {options.keys:,} keys")
 
-    def measure(workload: str, cluster: System, seed: int) -> Figures:
+    def measure(workload: str, ordered: Sequence[System], seed: int) -> Iterable[Figures]:
         settings = Settings(options.keys, options.seconds, options.state_mb, seed)
-        return NODE_WORKLOADS[workload](cluster, settings)
+        return (NODE_WORKLOADS[workload](cluster, settings) for cluster in ordered)
 
     in_rounds(options.rounds, options.of_nodes, systems, measure, results)
 
@@ -151,8 +151,8 @@ def measure_clients(systems: list[System], options: argparse.Namespace, results:
     for client in clients:
         warm_up(client, options.seconds)
 
-    def measure(workload: str, client: Client, seed: int) -> Figures:
-        return CLIENT_WORKLOADS[workload](client, options.seconds)
+    def measure(workload: str, ordered: Sequence[Client], seed: int) -> Iterable[Figures]:
+        return CLIENT_WORKLOADS[workload](ordered, options.seconds)
 
     in_rounds(options.rounds, options.of_clients, clients, measure, results)
 

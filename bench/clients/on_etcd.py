@@ -25,9 +25,10 @@ def measure(etcd: Etcd, workload: str, libraries: list[str], rounds: int, second
     clients = [Client(each, etcd, scheme="etcd://") for each in libraries]
     clients.append(Client("aetcd", etcd))
     rates: dict[str, list[float]] = {each.library: [] for each in clients}
-    for number in range(rounds):
-        for client in clients[:: -1 if number % 2 else 1]:
-            rates[client.library].append(CLIENT_WORKLOADS[workload](client, seconds)["rate"])
+    for _ in range(rounds):
+        found = CLIENT_WORKLOADS[workload](clients, seconds)
+        for client, figures in zip(clients, found, strict=True):
+            rates[client.library].append(figures["rate"])
     print(f"{workload}: aetcd {median(rates['aetcd']):.0f}/s", end="")
     for library in libraries:
         ratios = [own / other for own, other in zip(rates[library], rates["aetcd"], strict=True)]

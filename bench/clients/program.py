@@ -1,23 +1,25 @@
 """A program that repeats one call of one client library, and prints what that has cost.
 
-    python -m bench.clients.program asyncio 127.0.0.1:8081 put 64 4
+    echo 4 | python -m bench.clients.program asyncio 127.0.0.1:8081 put 64
 
-The arguments are the client, the node, the call (put, get, lock), the number of tasks, and the
-seconds.  The program prints "ready", and begins when it reads a line or the end of its input.  It
-imports little, because its start and its memory are measured.
+The arguments are the client, the node, the call (put, get, lock), and the number of tasks; with 0
+tasks, the program only starts.  It prints the processor time until the end of its first put.  For
+each line of its input, it then repeats the call for so many seconds, and prints the number of
+calls, the time, the processor time and the memory.  It imports little, because its start and its
+memory are measured.
 """
 
 from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from importlib import import_module
 from typing import Protocol
 
 from bench.clients.base import Work
 
-KEYS = 100
+KEYS = [f"bench-{number}" for number in range(100)]
 WARM_CALLS = 5
 
 
@@ -46,33 +48,38 @@ class Driver(Protocol):
     async def close(self) -> None: ...
 
 
-async def measure(driver: Driver, address: str, name: str, tasks: int, seconds: float) -> None:
+async def measure(driver: Driver, address: str, name: str, tasks: int) -> None:
     await driver.connect(address)
-    keys = [f"bench-{number}" for number in range(KEYS)]
-    await driver.create(keys[0])
+    await driver.create(KEYS[0])
     started = time.process_time()
     call = getattr(driver, name)
-    if seconds and name != "lock":
-        for key in keys:
+    if tasks and name != "lock":
+        for key in KEYS:
             await driver.create(key)
-    for key in keys[: WARM_CALLS if seconds else 0]:
+    for key in KEYS[: WARM_CALLS if tasks else 0]:
         await call(key)
-    print("ready", flush=True)
-    sys.stdin.readline()
+    print(started, peak_megabytes(), flush=True)
+    for line in sys.stdin:
+        print(*await take_turn(driver, call, tasks, float(line)), peak_megabytes(), flush=True)
+    await driver.close()
+
+
+async def take_turn(
+    driver: Driver, call: Callable[[str], Work], tasks: int, seconds: float
+) -> tuple[int, float, float]:
+    """Repeat ``call``, and return the number of calls, the time and the processor time."""
     counts = []
     began, used = time.monotonic(), time.process_time()
 
     async def repeat(first: int) -> None:
         count = 0
         while time.monotonic() < began + seconds:
-            await call(keys[(first + count) % KEYS])
+            await call(KEYS[(first + count) % len(KEYS)])
             count += 1
         counts.append(count)
 
     await (repeat(0) if tasks == 1 else driver.together([repeat(n) for n in range(tasks)]))
-    elapsed, used = time.monotonic() - began, time.process_time() - used
-    print(sum(counts), elapsed, used, started, peak_megabytes(), flush=True)
-    await driver.close()
+    return sum(counts), time.monotonic() - began, time.process_time() - used
 
 
 def peak_megabytes() -> float:
@@ -81,9 +88,9 @@ def peak_megabytes() -> float:
         return int(status.read().partition("VmHWM:")[2].split()[0]) / 1024
 
 
-def main(client: str, address: str, name: str, tasks: str, seconds: str) -> None:
+def main(client: str, address: str, name: str, tasks: str) -> None:
     driver: Driver = import_module(f"bench.clients.with_{client}").Driver()
-    driver.run(measure(driver, address, name, int(tasks), float(seconds)))
+    driver.run(measure(driver, address, name, int(tasks)))
 
 
 if __name__ == "__main__":
