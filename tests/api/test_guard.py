@@ -10,7 +10,7 @@ from uring.api.guard import Guard
 from uring.auth import tokens
 from uring.auth.tokens import Token
 from uring.errors import Forbidden
-from uring.keyspace.commands import Grant
+from uring.keyspace.commands import Grant, Revoke
 
 WRITER = Token("b" * 16, bytes(32), "write", prefixes=("jobs/",))
 ADMIN = Token("a" * 16, bytes(32), "admin")
@@ -31,6 +31,16 @@ class SeveralCommandsTests(SynchronousTestCase):
         commands = [Grant(5000, 7), put("jobs/a", "1")]
         self.guard.submit(commands, self.results.extend)
         self.assertEqual([each.args[0] for each in self.engine.submit.call_args_list], [commands])
+
+    def test_revocation_waits(self):
+        """On etcd, Unlock could otherwise end the lease first, and report the lock as lost."""
+        self.guard.submit([Grant(5000, 7)], list)
+        self.engine.submit = Mock()
+        self.guard.submit([put("jobs/a", "1"), Revoke(7)], self.results.extend)
+        (first,) = self.engine.submit.call_args_list
+        first.args[1](["stored"])
+        self.engine.submit.call_args.args[1](["revoked"])
+        self.assertEqual(self.results, ["stored", "revoked"])
 
     def test_one_forbidden(self):
         self.guard.submit([put("other", "1"), put("jobs/a", "1")], self.results.extend)

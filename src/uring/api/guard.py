@@ -131,28 +131,34 @@ class Guard:
         check: Check | None = None,
         client: object = None,
     ) -> None:
-        is_restricted = self._unrestricted_revision != self.access.revision
-        if is_restricted and not (len(commands) > 1 and self._allows_as_they_are(commands)):
-            if len(commands) > 1:
-                submit = partial(self.submit, client=client or done)
-                one_by_one(submit, commands, done)
-                return
-            (command,) = commands
-            why = self._objection(needed(command))
-            if why is not None:
-                done([why])
-                return
-            if type(command) is Revoke and self.token is not None and self.token.prefixes:
-                self._revoke(command, self.token, done, client)
-                return
-        self.engine.submit(commands, done, self.check_again, client)
+        token = self.token
+        if self._unrestricted_revision == self.access.revision:
+            self.engine.submit(commands, done, self.check_again, client)
+            return
+        problems = self.check_again(commands)
+        is_revoking = token is not None and bool(token.prefixes) and Revoke in map(type, commands)
+        if not (is_revoking or any(problems)):
+            # They stay together, because etcd may reorder separate commands.
+            self.engine.submit(commands, done, self.check_again, client)
+        elif len(commands) > 1:
+            self._submit_apart(commands, done, client or done)
+        elif problems[0] is not None:
+            done(problems)
+        else:
+            assert token is not None and type(commands[0]) is Revoke
+            self._revoke(commands[0], token, done, client)
 
-    def _allows_as_they_are(self, commands: Sequence[Command]) -> bool:
-        """Tell whether ``commands`` can stay together.  Otherwise, etcd may reorder them."""
-        has_prefixes = self.token is not None and bool(self.token.prefixes)
-        if has_prefixes and Revoke in map(type, commands):
-            return False
-        return not any(self.check_again(commands))
+    def _submit_apart(self, commands: Sequence[Command], done: Done, client: object) -> None:
+        submit = partial(self.submit, client=client)
+        *others, last = commands
+        if type(last) is not Revoke or Revoke in map(type, others):
+            one_by_one(submit, commands, done)
+            return
+
+        def revoke(results: Sequence[Any]) -> None:
+            submit([last], single(lambda result: done([*results, result])))
+
+        submit(others, revoke)  # Unlock compares the key before the lease ends
 
     def query(
         self, queries: Sequence[Query], done: Done, stale: bool = False, check: Check | None = None
