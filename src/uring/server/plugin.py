@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import io
 import os
 import sys
@@ -63,6 +64,11 @@ class Options(of_a_node.Options):
 
 def makeService(options: Options) -> IService:
     """Return the node as a Twisted service.  Called by ``twist`` and ``twistd``."""
-    from uring.server import process
-
+    # Modules are never garbage.  Searching them for it would take a tenth of the time of the start.
+    gc.disable()
+    try:
+        from uring.server import process
+    finally:
+        gc.freeze()
+        gc.enable()
     return process.makeService(options)
