@@ -191,15 +191,17 @@ class Outbox:
             if held.due - now > _EARLY_SECONDS:
                 self._wake_at(held.due)
             else:
-                follower.held = None
-                self._send(to, [held.append])
+                self._send_held(to, follower)
 
     def flush(self) -> None:
         """Send all that is held."""
         for to, follower in self._followers.items():
-            held, follower.held = follower.held, None
-            if held is not None:
-                self._send(to, [held.append])
+            self._send_held(to, follower)
+
+    def _send_held(self, to: int, follower: _Follower) -> None:
+        held, follower.held = follower.held, None
+        if held is not None:
+            self._send(to, [held.append])
 
     def stop(self) -> None:
         self._followers.clear()
