@@ -1,4 +1,4 @@
-"""How the guard passes several commands on."""
+"""Requests with several commands, and a token that has prefixes."""
 
 from unittest.mock import Mock
 

@@ -1,4 +1,4 @@
-"""How a worker measures the loads of its partitions, and what it does when work exits."""
+"""The loads that a worker measures, and work that exits."""
 
 from decimal import Decimal
 from random import Random

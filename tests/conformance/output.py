@@ -1,4 +1,4 @@
-"""Where a script's output gathers: silence, indentation."""
+"""The output of a script, which can be silenced and indented."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How each example is started, and how it is asked for a deposit."""
+"""The start command of each example, and its request for a deposit."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Where the nodes listen: each in a network namespace on a bridge, or all on loopback."""
+"""The addresses of the nodes: each in a network namespace on a bridge, or all on loopback."""
 
 from __future__ import annotations
 
