@@ -63,9 +63,12 @@ class _Programs:
         """Return the numbers in the next line of each process."""
         lines = [program.stdout.readline() for program in self.running]
         if not all(lines):
-            self.errors.seek(0)
-            raise ClusterFailed(f"{self.client.name}: {self.errors.read().strip()[-1000:]}")
+            raise self.failure()
         return [[*map(float, line.split())] for line in lines]
+
+    def failure(self) -> ClusterFailed:
+        self.errors.seek(0)
+        return ClusterFailed(f"{self.client.name}: {self.errors.read().strip()[-1000:]}")
 
     def take_turn(self, seconds: float) -> None:
         cluster = self.client.cluster
@@ -107,6 +110,8 @@ def _running(client: Client, processes: int, call: str, tasks: int) -> Iterator[
         yield programs
         for program in programs.running:
             program.communicate()  # it closes its connection, which ends a session of ZooKeeper
+            if program.returncode:
+                raise programs.failure()
 
 
 def repeat(
