@@ -1,7 +1,7 @@
 """Transactions that compare one key and then store it, or do nothing.
 
 Locks, compare-and-swaps and Kubernetes send these.  They cannot exceed a budget or change a key
-twice, so they need a third of the work of :mod:`uring.keyspace.txn`, with the same outcome.
+twice, so they need less work than in :mod:`uring.keyspace.txn`, with the same outcome.
 """
 
 from __future__ import annotations
