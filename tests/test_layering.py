@@ -33,7 +33,7 @@ PACKAGES: dict[str, str] = {
     "recipes": "keyspace",
     "partitions": "engine errors keyspace placement watch",
     "ring": "auth engine errors keyspace placement watch",
-    "node": "auth engine errors keyspace peers raft store watch",
+    "node": "auth engine errors keyspace peers raft recipes store watch",
     "format1": "auth keyspace node.backup node.members.member placement raft ring store",
     "api": """auth diagnosis engine errors etcd_protocol keyspace net partitions placement recipes
         ring watch""",

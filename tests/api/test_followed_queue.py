@@ -37,7 +37,7 @@ class Run:
             lambda: self.join(lease, token=self.tokens().get(key_of(lease), 1)): 2,
             lambda: engine.submit([Revoke(lease)], list): 3,
             lambda: engine.submit([DeleteRange(key_of(lease))], list): 1,
-            lambda: engine.submit([Put(key_of(lease), b"by hand")], list): 1,
+            lambda: engine.submit([Put(key_of(lease), b"by hand", lease)], list): 1,
             lambda: engine.submit([Put(b"kjobs/data", b"")], list): 1,
             lambda: engine.held and engine.held.pop(0)(): 25,
             lambda: engine.clock.advance(0): 3,

@@ -66,13 +66,14 @@ class LockTests(PeerTestCase):
     def test_changes_between_the_pages(self):
         """Keys that leave and join while a long queue is read are counted once."""
         self.patch(followed_queue, "FIRST_PAGE_KEYS", 2)
-        self.engine.submit([Put(b"kjobs/%016x" % number, b"") for number in range(1, 5)], list)
+        for lease in range(1, 5):
+            self.engine.submit([Grant(5000, lease), Put(b"kjobs/%016x" % lease, b"", lease)], list)
         query = type(self.engine).query
 
         def changing(engine, queries, *arguments):
             if queries[0].limit == followed_queue.PAGE_KEYS:
                 gone = [DeleteRange(b"kjobs/%016x" % number) for number in (1, 3, 4)]
-                engine.submit([*gone, Put(b"kjobs/%016x" % 4, b"")], list)
+                engine.submit([*gone, Put(b"kjobs/%016x" % 4, b"", 4)], list)
             query(engine, queries, *arguments)
 
         self.patch(type(self.engine), "query", changing)
@@ -123,11 +124,14 @@ class LockTests(PeerTestCase):
         self.assertEqual(self.lock(1, value="v")[1]["ahead"], 0)
 
     def test_keys_that_count(self):
-        """Those of locks by hand and of etcd's clients do; data and nested locks do not."""
-        self.engine.submit([Grant(5000, 0xAB), Put(b"kjobs/ab", b"", 0xAB)], list)
+        """Those of locks by hand, of etcd's clients and of a restore do; other keys do not."""
+        turns = {b"ab": 0xAB, b"-ab": 2**64 - 0xAB, b"0000000000000007": 7, b"0" * 15 + b"8": 9}
+        for digits, lease in turns.items():
+            self.engine.submit([Grant(5000, lease), Put(b"kjobs/" + digits, b"", lease)], list)
         for key in ("jobs/1", "jobs/a/0000000000000001", "jobs/0000000000000001"):
             self.ask("Put", key=key, store="")
-        self.assertEqual(self.lock(2)[1]["ahead"], 2)
+        self.ask("Put", key="jobs/12", store="", lease=7)
+        self.assertEqual(self.lock(2)[1]["ahead"], len(turns))
 
     def test_long_queue(self):
         self.patch(followed_queue, "FIRST_PAGE_KEYS", 2)

@@ -94,12 +94,11 @@ class QueueContract:
         self.assertEqual(alive, [False, False, True, False])
 
     async def test_key_without_its_lease(self):
-        """Such a key blocks a lock, too.  Breaking it leaves the lease of others alone."""
+        """A restored key blocks a lock, and breaking it leaves its lease alone.  Data does not."""
         lease, _ = await self.join(b"jobs", b"waiter")
         await write(self.engine, Put(b"kstuck/%016x" % 7777, b"restored", lease))
-        await write(self.engine, Put(b"kstuck/%016x" % 8888, b"by hand"))
-        for value in (b"restored", b"by hand"):
-            self.assertEqual((await break_lock(self.engine, b"stuck")).holders[0].value, value)
+        await write(self.engine, Put(b"kstuck/%016x" % 8888, b"data"))
+        self.assertEqual((await break_lock(self.engine, b"stuck")).holders[0].value, b"restored")
         self.assertEqual(await read_queues(self.engine, [b"stuck"]), [])
         self.assertTrue(await self.is_alive(lease))
 

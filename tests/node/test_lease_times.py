@@ -7,9 +7,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.node import Bench, make_bench
 from uring.keyspace.changes import Change
 from uring.keyspace.commands import Grant, Lease, Put, Revoke
-from uring.keyspace.leases import lock_suffix
 from uring.keyspace.records import CLIENT
 from uring.node.upkeep.lease_times import LOCKS_MAX, RELEASES_MAX, LeaseTimes, Since
+from uring.recipes.locks import lock_key
 
 
 class LeaseTimesTests(SynchronousTestCase):
@@ -21,7 +21,7 @@ class LeaseTimesTests(SynchronousTestCase):
         self.times.applied(now, self.is_current, [Lease(each, 5000, True) for each in leases], [])
 
     def end(self, now: float, lease: int, lock: bytes = b"jobs") -> None:
-        deleted = Change(2, CLIENT + lock + lock_suffix(lease), b"", b"old")
+        deleted = Change(2, CLIENT + lock_key(lock, lease), b"", b"old")
         self.times.applied(now, self.is_current, [Lease(lease, 5000, False)], [deleted])
 
     def test_granted(self) -> None:
@@ -98,7 +98,7 @@ class NodeTests(SynchronousTestCase):
         def lock(lease: int) -> None:
             bench.submit(Grant(60_000))
             bench.settle()
-            bench.submit(Put(CLIENT + b"jobs" + lock_suffix(lease), b"me", lease))
+            bench.submit(Put(CLIENT + lock_key(b"jobs", lease), b"me", lease))
             bench.settle()
 
         def held(lease: int, name: bytes | None) -> tuple[int, bool]:

@@ -1,14 +1,11 @@
 """The queues of locks, semaphores and elections, as an operator sees them and breaks them.
 
-Clients create the keys (:mod:`uring.client.lock_queue`), and decide by the same rules who holds a
-lock (:mod:`uring.client.shared_locks`).  Locks have no common prefix, so they are found through
+:mod:`uring.recipes.locks` has their rules.  Locks have no common prefix, so they are found through
 their leases.  Names are given as clients see them, without their key space.
 """
 
 from __future__ import annotations
 
-import math
-import re
 from collections.abc import Iterable, Sequence
 from functools import partial
 
@@ -31,7 +28,8 @@ from uring.keyspace.commands import (
 )
 from uring.keyspace.limits import LEASES_SHOWN
 from uring.keyspace.records import CLIENT, KeyValue
-from uring.recipes.running_keys import is_in_queue, is_lock_key, purpose_of
+from uring.recipes.locks import count_holders, is_in_queue, is_lock_key, key_range, split_limit
+from uring.recipes.running_keys import is_worker_key, purpose_of
 
 SEARCH_QUERIES = 16
 """The number of lists of leases in one search.  Those of etcd are short."""
@@ -40,8 +38,6 @@ QUEUES_PER_READ = 100
 PAGE_KEYS, PAGE_BYTES = 1000, 256 << 10
 FEW_TURNS = 500
 """More keys are sorted, or turned into JSON, in a thread."""
-
-_MARK = re.compile(rb"uring:(?:shared|limit=([1-9][0-9]{0,18})) ")
 
 
 @frozen
@@ -56,10 +52,7 @@ class Turn:
 
     @classmethod
     def of(cls, item: KeyValue) -> Turn:
-        mark = _MARK.match(item.value)
-        if mark is None:
-            return cls(item, 1, item.value)
-        return cls(item, int(mark[1]) if mark[1] else math.inf, item.value[mark.end() :])
+        return cls(item, *split_limit(item.value))
 
     @property
     def token(self) -> int:
@@ -77,15 +70,15 @@ class Queue:
     @classmethod
     def of(cls, name: bytes, items: Iterable[KeyValue]) -> Queue:
         """Return the queue in ``items``, which may include other keys."""
-        own = (Turn.of(item) for item in items if is_in_queue(name, item.key, item.lease))
+        own = (Turn.of(item) for item in items if _is_turn(name, item))
         turns = sorted(own, key=lambda turn: turn.token)
-        held, limit = 0, math.inf
-        for turn in turns:
-            limit = min(limit, turn.limit)
-            if held >= limit:
-                break
-            held += 1
+        held = count_holders(turn.limit for turn in turns)
         return cls(name, turns[:held], turns[held:])
+
+
+def _is_turn(name: bytes, item: KeyValue) -> bool:
+    """The key of a worker ends with its lease, too, but breaking a lock must not end a worker."""
+    return is_in_queue(name, item.key, item.lease) and not is_worker_key(item.key)
 
 
 async def find_names(engine: Engine, after: int, stale: bool) -> tuple[set[bytes], int]:
@@ -136,13 +129,13 @@ async def _read_rest(engine: Engine, name: bytes, page: RangeResult, stale: bool
     items = list(page.items)
     while page.more:
         (page,) = await read(engine, _page(name, page.items[-1].name + b"\0"), stale=stale)
-        items += [item for item in page.items if is_in_queue(name, item.key, item.lease)]
+        items += [item for item in page.items if _is_turn(name, item)]
     return items
 
 
 def _page(name: bytes, start: bytes = b"") -> Range:
-    folder = CLIENT + name + b"/"
-    return Range(max(start, folder + b"0"), folder + b"g", PAGE_KEYS, PAGE_BYTES)
+    first, end = key_range(CLIENT + name)
+    return Range(max(start, first), end, PAGE_KEYS, PAGE_BYTES)
 
 
 async def break_lock(engine: Engine, name: bytes, token: int = 0) -> Queue:
@@ -167,7 +160,7 @@ async def break_lock(engine: Engine, name: bytes, token: int = 0) -> Queue:
     for item in items:
         if item.lease in leases:
             await write(engine, Revoke(item.lease))
-        else:  # it was stored by hand, or restored from a backup
+        else:  # it was restored from a backup, or imported
             is_same = Compare(item.name, "create", "=", item.create_revision)
             await write(engine, Txn((is_same,), (DeleteRange(item.name),)))
     return Queue(name, holders, waiters)

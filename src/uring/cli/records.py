@@ -16,7 +16,7 @@ from uring.inputs.files import InputError
 from uring.inputs.names import quoted, suggestion
 from uring.inputs.units import format_duration, format_size, parse_duration
 from uring.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
-from uring.recipes import running_keys
+from uring.recipes import locks, running_keys
 
 FIELDS = frozenset({"key", "value", "ttl", "running"})
 _WARNINGS_MAX = 10
@@ -38,7 +38,7 @@ class Record:
         key = key_bytes(self.key)
         if self.running is not None:
             return self.running
-        is_lock = self.ttl is not None and running_keys.resembles_lock_key(key, bool(self.value))
+        is_lock = self.ttl is not None and locks.resembles_lock_key(key, bool(self.value))
         return is_lock or running_keys.is_running(key, 0)
 
     def json(self) -> dict[str, Any]:

@@ -85,14 +85,6 @@ def count_keys(state: Readable, lease: int) -> int:
     return count
 
 
-def lock_suffix(lease: int) -> bytes:
-    """Return the end of the key by which the holder of ``lease`` has a lock or waits for one.
-
-    It follows the name of the lock, or of the election.
-    """
-    return b"/%016x" % lease
-
-
 def list_all(state: Readable, after: int, count: int) -> list[Lease]:
     """Return up to ``count`` leases with IDs greater than ``after``, in ascending order."""
     records = islice(state.iterate(b"l", _record(after) + b"\0"), count)

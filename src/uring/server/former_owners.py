@@ -23,7 +23,8 @@ from uring.keyspace.records import CLIENT, KeyValue
 from uring.keyspace.state import Readable, Transaction
 from uring.keyspace.state_machine import RULES
 from uring.partitions.model import PREFIX, Ownership, Partitions, Stopped, load, name_of
-from uring.recipes.running_keys import is_lock_key, is_running, is_worker_key
+from uring.recipes.locks import is_in_queue, is_lock_key, lock_key
+from uring.recipes.running_keys import is_running, is_worker_key
 
 
 def replace_owners(state: Readable, transaction: Transaction, revision: int) -> int:
@@ -78,10 +79,10 @@ class _Replacement:
         if is_worker_key(item.key):
             return
         self._put(item.name, item.value, lease)
-        is_ours = item.key.endswith(leases.lock_suffix(item.lease))
-        if is_lock_key(item.key, item.lease) and not is_ours:
+        name = item.key.rpartition(b"/")[0]
+        if is_lock_key(item.key, item.lease) and not is_in_queue(name, item.key, lease):
             # uring's clients heed a key of etcd's clients only if it has the lease in its name.
-            self._put(item.name.rpartition(b"/")[0] + leases.lock_suffix(lease), item.value, lease)
+            self._put(CLIENT + lock_key(name, lease), item.value, lease)
 
     def reserve_partitions(self, found: Partitions) -> None:
         """Let the partitions of each worker wait, as they do for a worker that was stopped.

@@ -38,6 +38,7 @@ from uring.etcd_protocol.messages import (
 from uring.keyspace.commands import Compare, DeleteRange, Grant, Range, Txn
 from uring.keyspace.keys import after
 from uring.keyspace.records import KeyValue
+from uring.recipes.locks import etcd_lock_key
 from uring.watch import Notification, Sink, Subscription, Watch
 
 TTL_MS = 60_000
@@ -80,7 +81,7 @@ async def _acquire(engine: Engine, name: bytes, lease: int, value: bytes) -> Lea
         (granted,) = await until_served(engine, partial(write, engine, Grant(TTL_MS)))
         lease = granted.id
     folder, _ = bounds(name + b"/", b"")
-    key = b"%b%x" % (folder, lease)
+    key = etcd_lock_key(folder[:-1], lease)
     put = to_put(PutRequest(key[1:], value, lease))
     is_latest: tuple[Compare, ...] = ()
     try:

@@ -24,7 +24,8 @@ from uring.engine.requests import write
 from uring.errors import BadRequest
 from uring.keyspace.commands import GetLeases, LeaseHolder
 from uring.keyspace.records import CLIENT
-from uring.recipes.running_keys import is_lock_key, purpose_of
+from uring.recipes.locks import is_lock_key
+from uring.recipes.running_keys import purpose_of
 from uring.ring.model import worker_name
 
 _COMMANDS = {shape.__name__: shape for shape in kv.COMMANDS}

@@ -10,7 +10,7 @@ from uring.engine.interface import Engine
 from uring.engine.requests import write
 from uring.errors import BadRequest
 from uring.keyspace.commands import Compare, DeleteRange, Revoke, Txn
-from uring.keyspace.leases import lock_suffix
+from uring.recipes.locks import NAME_RULE, is_valid_name, lock_key
 
 
 class _LockKey(Arguments, frozen=True):
@@ -20,9 +20,9 @@ class _LockKey(Arguments, frozen=True):
 
     def key(self) -> bytes:
         """Return the name of the client's key in the queue.  Raises BadRequest."""
-        if self.name.endswith("/") or not self.name.isprintable():
-            raise BadRequest("the name of a lock has printable characters, and does not end with /")
-        return key_name(self.name + lock_suffix(self.lease).decode())
+        if not is_valid_name(self.name):
+            raise BadRequest(f"the name of the lock is not valid: {NAME_RULE}")
+        return key_name(lock_key(self.name, self.lease))
 
 
 class Lock(_LockKey, frozen=True):

@@ -6,12 +6,12 @@ queue needs no read, and a release wakes only the next client.
 
 from __future__ import annotations
 
-import re
 from bisect import bisect_left, insort
 from collections.abc import Iterable, Sequence
 from typing import Protocol
 
 from attrs import define, field
+from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
@@ -22,6 +22,7 @@ from uring.errors import UringError
 from uring.keyspace.changes import Change
 from uring.keyspace.commands import Range, RangeResult
 from uring.keyspace.records import KeyValue
+from uring.recipes.locks import is_in_queue, key_range
 from uring.watch import Notification, Sink, Subscription, Watch
 
 FIRST_PAGE_KEYS = 100
@@ -30,7 +31,6 @@ PAGE_KEYS = 1000
 UNUSED_SECONDS = 1.0
 """The time for which a copy is kept after its last client has left."""
 
-_SUFFIX = re.compile(rb"[0-9a-f]{16}")
 _log = Logger(namespace="uring.websocket")
 
 
@@ -44,9 +44,10 @@ class Listener(Protocol):
         """The queue cannot be followed any longer."""
 
 
-def first_page(folder: bytes) -> Range:
+def first_page(engine: Engine, folder: bytes) -> Range:
     """Return the query for the first keys in ``folder`` that can belong to the queue."""
-    return Range(folder + b"0", folder + b"g", FIRST_PAGE_KEYS, keys_only=True)
+    # The leases are needed, and etcd 3.7 leaves them out together with the values.
+    return Range(*key_range(folder[:-1]), FIRST_PAGE_KEYS, keys_only=not engine.is_remote)
 
 
 def follow(
@@ -127,24 +128,22 @@ class FollowedQueue(Sink):
 
     async def _read(self) -> None:
         """Read any state of the queue.  Its clients wait until the copy has their keys."""
-        page, self._page = self._page, None
+        page, self._page, query = self._page, None, first_page(self._engine, self._folder)
         if page is None:
-            (page,) = await read(self._engine, first_page(self._folder), stale=True)
+            (page,) = await read(self._engine, query, stale=True)
         revision = page.revision
         while True:
             for item in page.items:
                 self._put(item)
             if not page.more:
                 break
-            start = page.items[-1].name + b"\0"
-            query = Range(start, self._folder + b"g", PAGE_KEYS, keys_only=True)
+            query = replace(query, key=page.items[-1].name + b"\0", limit=PAGE_KEYS)
             (page,) = await read(self._engine, query)
         self.revision = revision
 
     def _put(self, item: KeyValue) -> None:
-        """Add a key if it belongs to the lock.  etcd's clients omit leading zeros."""
-        suffix = item.name[len(self._folder) :]
-        if _SUFFIX.fullmatch(suffix) or (item.lease > 0 and suffix == b"%x" % item.lease):
+        """Add a key if it belongs to the lock."""
+        if is_in_queue(self._folder[:-1], item.name, item.lease):
             self.tokens[item.name] = token = item.create_revision
             insort(self._order, (token, item.name))
 

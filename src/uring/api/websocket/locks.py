@@ -115,7 +115,7 @@ class Contender:
         Return the token, which is 0 if the lease has ended, and the first page of the queue if it
         was read, too.
         """
-        given, key, page = self._arguments, self._key, first_page(self._folder)
+        given, key, page = self._arguments, self._key, first_page(self._engine, self._folder)
         # Without this permission, the lease or the key would be left behind.
         self._engine.require(Permission("write", ((page.key, page.end),)))
         put = Put(key, value_bytes(given.value), given.lease)

@@ -13,9 +13,9 @@ from msgspec import Struct
 
 from uring.keyspace.changes import Change, Event
 from uring.keyspace.commands import Lease
-from uring.keyspace.leases import GRANTS, lock_suffix
+from uring.keyspace.leases import GRANTS
+from uring.recipes.locks import split_key
 
-SUFFIX_BYTES = len(lock_suffix(0))
 LOCKS_MAX = 10_000
 """The number of locks with known releases.  The oldest release is dropped first."""
 RELEASES_MAX = 8
@@ -59,21 +59,21 @@ class LeaseTimes:
     ) -> None:
         """Record the leases of one entry, which may be old unless ``is_current``."""
         since = Since(now, is_current)
-        ended: dict[bytes, Rank] = {}
+        ended: dict[int, Rank] = {}
         for lease in leases:
             if not lease.alive:
                 self._granted.pop(lease.id, None)
                 self._renewed.pop(lease.id, None)
-                ended[lock_suffix(lease.id)] = self._numbers.pop(lease.id, 0), lease.id
+                ended[lease.id] = self._numbers.pop(lease.id, 0), lease.id
             elif lease.renewals % GRANTS == 0:
                 self._granted[lease.id] = since
                 self._numbers[lease.id] = next(self._counter)
             else:
                 self._renewed[lease.id] = now
         for event in events if ended else ():
-            suffix = event.name[-SUFFIX_BYTES:]
-            if suffix in ended and isinstance(event, Change) and not event.new:
-                self._release(event.name[1:-SUFFIX_BYTES], ended[suffix], since)
+            found = isinstance(event, Change) and not event.new and split_key(event.name[1:])
+            if found and found[1] in ended:
+                self._release(found[0], ended[found[1]], since)
 
     def _release(self, lock: bytes, rank: Rank, since: Since) -> None:
         # A lease that waits for a later one waits for this one, too.
