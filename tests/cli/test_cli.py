@@ -197,7 +197,8 @@ class OptionTests(SynchronousTestCase):
 
     def test_no_cluster(self) -> None:
         """Where there is no cluster, the answer comes at once and says what to do."""
-        self.patch(discovery, "find", tuple)
+        self.patch(discovery, "clusters", list)
+        self.patch(discovery, "default_node", tuple)
         for words in (("get", "k"), ("status",), ("members",)):
             result = CliRunner().invoke(main, words, env={"URING_ENDPOINTS": ""})
             self.assertEqual(result.exit_code, exit_codes.UNAVAILABLE)

@@ -3,6 +3,7 @@
 import io
 import os
 import re
+import shutil
 import sys
 from pathlib import Path
 
@@ -11,13 +12,16 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import uring
 from tests.inputs.forms import saved_forms
-from uring.cli import run
+from uring.cli import exit_codes, run
+from uring.cli.init.certificates import new_authority
 from uring.cli.main import main
 from uring.cli.progress import progress_bar
 from uring.cli.settings import OPTIONS, Settings
+from uring.client import discovery
 from uring.client.configuration import configure
 from uring.client.keyspace import Item
 from uring.client.rest import RestClient
+from uring.errors import Unauthorized
 from uring.inputs.names import VARIABLES, unknown_variables
 from uring.keyspace.limits import VALUE_BYTES_MAX
 from uring.server.config_file import variables
@@ -39,7 +43,7 @@ class CommandTestCase(SynchronousTestCase):
         connect = Settings.blocking_client
 
         def blocking_client(settings):
-            self.settings = settings
+            self.settings, self.token = settings, settings.token_for(settings.nodes)
             return connect(settings)
 
         async def look(client, key, **options):
@@ -62,7 +66,7 @@ class SettingsFileTests(CommandTestCase):
             self.file.write_bytes(data)
             (self.home / "token").write_bytes(tokens[name])
             self.uring("get", "k")
-            self.assertEqual((self.settings.timeout, self.settings.token), (120, TOKEN), name)
+            self.assertEqual((self.settings.timeout, self.token), (120, TOKEN), name)
 
     def test_named_file(self):
         """URING_SETTINGS names another file, whose paths can begin with its folder."""
@@ -71,7 +75,7 @@ class SettingsFileTests(CommandTestCase):
         other.write_text('token-file = "${config_dir}/token"')
         (self.home / "token").write_text(TOKEN)
         self.uring("get", "k", URING_SETTINGS="~/admin.toml")
-        self.assertEqual(self.settings.token, TOKEN)
+        self.assertEqual(self.token, TOKEN)
 
     def test_python_client(self):
         """The Python clients read their variables in the same way."""
@@ -102,6 +106,87 @@ class SettingsFileTests(CommandTestCase):
         """The help works even if the file is wrong."""
         self.file.write_text("wrong")
         self.assertIn("Usage", self.uring("--help"))
+
+
+class TokenTests(CommandTestCase):
+    def setUp(self):
+        super().setUp()
+        del os.environ["URING_ENDPOINTS"]
+        for name in ("stored", "variable", "option"):
+            (self.home / name).write_text(name)
+        for name in ("ca", "other"):
+            (self.home / f"{name}.pem").write_bytes(new_authority(name).certificate_pem)
+        shutil.copy(self.home / "ca.pem", self.home / "copy.pem")
+        self.configure('endpoints = ["https://a:1", "b:1"]', 'ca = "~/ca.pem"')
+
+    def configure(self, *lines):
+        self.file.write_text("\n".join(['token-file = "~/stored"', *lines]))
+
+    def sent(self, *words, **variables):
+        self.uring("get", "k", *words, **variables)
+        return self.token
+
+    def test_precedence(self):
+        self.assertEqual(self.sent(), "stored")
+        for variable in (
+            {"URING_TOKEN": "variable"},
+            {"URING_TOKEN_FILE": "~/variable"},
+            {"URING_GET_TOKEN_FILE": "~/variable"},
+        ):
+            self.assertEqual(self.sent(**variable), "variable")
+            self.assertEqual(self.sent("-e", "other:1", **variable), "variable")
+            self.assertEqual(self.sent("--token-file=~/option", **variable), "option")
+            self.uring("--token-file=~/option", "get", "k", **variable)
+            self.assertEqual(self.token, "option")
+
+    def test_option_with_the_default_value(self):
+        self.uring("--timeout=10s", "get", "k", URING_GET_TIMEOUT="3s")
+        self.assertEqual(self.settings.timeout, 10)
+
+    def test_nodes_of_the_file(self):
+        for words in (
+            ["-e", "http://B:1"],
+            ["-e", "https://a:1", "--ca=~/other.pem"],
+            ["-e", "https://c:1"],
+            ["-e", "https://c:1", "--ca=~/copy.pem"],
+        ):
+            self.assertEqual(self.sent(*words), "stored", words)
+
+    def test_other_nodes(self):
+        for endpoints in ("a:1", "b:2", "c:1", "b:1,c:1"):
+            self.assertIsNone(self.sent("-e", endpoints), endpoints)
+            self.assertIsNone(self.sent(URING_ENDPOINTS=endpoints), endpoints)
+        self.assertIsNone(self.sent("-e", "https://c:1", "--ca=~/other.pem"))
+        self.configure('endpoints = "https://a:1"')
+        self.assertIsNone(self.sent("-e", "https://c:1"))
+        self.assertIsNone(self.sent("-e", "https://c:1", URING_CA="~/ca.pem"))
+
+    def test_file_without_endpoints(self):
+        self.configure()
+        self.assertEqual(self.sent("-e", "c:1"), "stored")
+
+    def test_refusal_is_explained(self):
+        async def look(client, key, **options):
+            raise Unauthorized("a token is required")
+
+        self.patch(RestClient, "look", look)
+        code = exit_codes.code_of(Unauthorized(""))
+        self.assertIn("only for its endpoints", self.uring("get", "k", "-e", "c:1", code=code))
+        self.assertNotIn("only for its endpoints", self.uring("get", "k", code=code))
+
+    def test_clusters_of_uring_up(self):
+        """One of several is named, and its token is only for its nodes."""
+        self.file.unlink()
+        files = str(self.home / "ca.pem"), str(self.home / "stored")
+        running = [discovery.LocalCluster(("https://new:1",), "/new/data", *files)]
+        self.patch(discovery, "clusters", lambda: running)
+        self.assertNotIn("uring up", self.uring("get", "k"))
+        running.append(discovery.LocalCluster(("old:1",), "/old/data"))
+        result = CliRunner().invoke(main, ["get", "k"])
+        self.assertEqual(result.stderr.count("https://new:1 (/new/data)"), 1)
+        self.assertNotIn("new:1", result.stdout)
+        self.assertEqual(self.token, "stored")
+        self.assertIsNone(self.settings.token_for(["old:1"]))
 
 
 class VariableTests(CommandTestCase):

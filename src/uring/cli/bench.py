@@ -106,8 +106,8 @@ def _requests(prefix: str, keys: int, value: str, reads: float) -> Iterator[Requ
 
 
 def _client(runtime: Runtime, settings: Settings, nodes: Sequence[str]) -> Connect:
-    network = runtime.network(settings.ca, settings.certificate)
-    headers = authorization(settings.token)
+    network = runtime.network(settings.authority, settings.certificate)
+    headers = authorization(settings.token_for(nodes))
     endpoints = cycle(nodes)
 
     async def connect(timeout: float) -> Connection:

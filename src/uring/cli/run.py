@@ -20,7 +20,7 @@ from uring.cli.settings import Settings as Settings
 from uring.cli.settings import Stop as Stop
 from uring.cli.settings import short_errors
 from uring.client import blocking
-from uring.errors import UringError
+from uring.errors import Unauthorized, UringError
 from uring.inputs import escaping
 
 _NUMBER = re.compile(r"-?[0-9]*")  # or an empty cell
@@ -33,7 +33,7 @@ def errors_as_exits() -> Iterator[None]:
         with short_errors():
             yield
     except UringError as error:
-        raise Stop(exit_codes.code_of(error), str(error)) from error
+        raise Stop(exit_codes.code_of(error), _explained(error)) from error
     except UnicodeEncodeError as error:
         raise Stop(exit_codes.BAD_USE, f"{error.object!r} is not UTF-8") from None
     except BrokenPipeError:
@@ -43,6 +43,22 @@ def errors_as_exits() -> Iterator[None]:
         raise Stop(exit_codes.FAILED, f"{place}{error.strerror or error}") from None
     except KeyboardInterrupt:
         raise Stop(exit_codes.INTERRUPTED) from None
+
+
+def _explained(error: UringError) -> str:
+    """Return the text of an error, and why no token was sent if that is its cause."""
+    context = click.get_current_context(silent=True)
+    settings = context.find_object(Settings) if context else None
+    if (
+        isinstance(error, Unauthorized)
+        and settings
+        and settings.withholds_token(settings.endpoints)
+    ):
+        return (
+            f"{error}.  The token of the settings file is only for its endpoints, and for nodes "
+            "that its ca verifies; for others, use --token-file or URING_TOKEN"
+        )
+    return str(error)
 
 
 def with_blocking_client(act: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:

@@ -8,10 +8,11 @@ from __future__ import annotations
 import copy
 import sys
 import warnings
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 from click.core import ParameterSource
@@ -19,6 +20,7 @@ from click.core import ParameterSource
 from uring.cli import exit_codes
 from uring.cli.parameters import Duration
 from uring.cli.settings_file import Default
+from uring.cli.token_scope import TokenScope
 from uring.client.endpoints import endpoint
 from uring.inputs.addresses import split_list
 from uring.inputs.escaping import printable
@@ -26,12 +28,19 @@ from uring.inputs.files import InputError, read_secret
 
 if TYPE_CHECKING:
     from uring.client import Client
+    from uring.client.discovery import LocalCluster
     from uring.client.rest import RestClient
 
 NO_CLUSTER = """\
 no cluster was found on this machine.
 To start one, run "uring up".  To use another one, name a node of it: --endpoint HOST:PORT, or set
 the variable URING_ENDPOINTS."""
+_PRECEDENCE = (
+    ParameterSource.DEFAULT_MAP,
+    ParameterSource.ENVIRONMENT,
+    ParameterSource.COMMANDLINE,
+)
+"""The settings file, a variable, and an option.  Each overrides those before it."""
 
 
 class Stop(click.ClickException):
@@ -77,6 +86,14 @@ class Parsed(click.ParamType):  # type: ignore[type-arg]
             self.fail(str(problem), param, context)
 
 
+class Source(NamedTuple):
+    """Where a setting comes from."""
+
+    kind: ParameterSource
+    name: str
+    """The option, the variable or the line of the file, for messages."""
+
+
 @dataclass  # attrs would take longer to import
 class Settings:
     """The values of these options, from the command line, the environment or a file."""
@@ -93,8 +110,8 @@ class Settings:
     token_file: str | None = None
     defaults: Mapping[str, Default] = field(default_factory=dict, compare=False)
     """The content of the settings file."""
-    sources: dict[str, str] = field(default_factory=dict, compare=False)
-    """The option, the variable or the line of the file that has set each field, for messages."""
+    sources: dict[str, Source] = field(default_factory=dict, compare=False)
+    """The source of each field that has been set."""
 
     @property
     def nodes(self) -> tuple[str, ...]:
@@ -104,42 +121,83 @@ class Settings:
         """
         from uring.client import discovery
 
-        found = self.endpoints or discovery.find()
+        if self._local is not None:
+            return self._local.endpoints
+        found = self.endpoints or discovery.default_node()
         if not found:
             raise Stop(exit_codes.UNAVAILABLE, NO_CLUSTER)
         return found
 
-    @property
-    def _access(self) -> tuple[str | None, str | None]:
-        """The authority and the token file of ``uring up --secure``, if that cluster is used."""
+    @cached_property
+    def _local(self) -> LocalCluster | None:
+        """The cluster of ``uring up``, unless the user has named endpoints."""
         if self.endpoints:
-            return None, None
+            return None
         from uring.client import discovery
 
-        return discovery.access_to(discovery.running())
+        found = discovery.clusters()
+        if len(found) > 1:
+            text = (
+                f'uring: {len(found)} clusters of "uring up" are running; using the one at '
+                f"{found[0].endpoints[0]} ({found[0].data}).  To choose another, use --endpoint."
+            )
+            click.echo(printable(text), err=True)
+        return found[0] if found else None
+
+    @property
+    def authority(self) -> str | None:
+        """The file with the authorities to trust; None for those of the system."""
+        return self.ca or (self._local.ca if self._local else None)
 
     @property
     def json(self) -> bool:
         """Whether to print JSON instead of text."""
         return self.output == "json" if self.output else not sys.stdout.isatty()
 
-    @property
-    def token(self) -> str | None:
-        """The token from the file or from URING_TOKEN.  Raises click.BadParameter.
+    def _token_origin(self) -> tuple[str | None, str, TokenScope | None]:
+        """Return the file of the token, its name for messages, and the nodes that may get it.
+
+        Without a file, the token is URING_TOKEN.  Without a scope, every node may get it.
+        """
+        from uring.client.configuration import token_in_environment
+
+        source = self.sources.get("token_file", Source(ParameterSource.COMMANDLINE, "--token-file"))
+        if self.token_file is not None and source.kind is not ParameterSource.DEFAULT_MAP:
+            return self.token_file, source.name, None
+        if token_in_environment() is None:
+            if self.token_file is not None:
+                return self.token_file, source.name, self._scope_of_settings_file()
+            if (local := self._local) and local.token_file:
+                return local.token_file, local.token_file, TokenScope(local.endpoints, local.ca)
+        return None, "URING_TOKEN", None
+
+    def _scope_of_settings_file(self) -> TokenScope | None:
+        listed, ca = self.defaults.get("endpoints"), self.defaults.get("ca")
+        if listed is None:
+            return None
+        try:
+            return TokenScope(_endpoints(listed.value), ca.value if ca else None)
+        except ValueError as problem:
+            raise Stop(exit_codes.BAD_USE, f"{listed.source}: {problem}") from None
+
+    def withholds_token(self, nodes: Sequence[str]) -> bool:
+        """Tell whether there is a token, but one of these nodes must not get it."""
+        _, _, scope = self._token_origin()
+        return scope is not None and not all(scope.includes(each, self.authority) for each in nodes)
+
+    def token_for(self, nodes: Sequence[str]) -> str | None:
+        """Return the token for a client of these nodes.  Raises click.BadParameter.
 
         The message does not contain the value, which may be the token itself.
         """
         from uring.client.configuration import token_in_environment
         from uring.client.transport import authorization
 
-        token, source = token_in_environment(), "URING_TOKEN"
+        if self.withholds_token(nodes):
+            return None
+        file, source, _ = self._token_origin()
         try:
-            if self.token_file is not None:
-                source = self.sources.get("token_file", "--token-file")
-                token = read_secret(self.token_file, source).strip()
-            elif token is None and (file := self._access[1]):
-                source = file
-                token = read_secret(file, source)
+            token = token_in_environment() if file is None else read_secret(file, source).strip()
             authorization(token)
         except InputError as problem:
             raise click.BadParameter(problem.cause, param_hint=source) from None
@@ -163,25 +221,26 @@ class Settings:
         """Return a client for Twisted, for all nodes or for these, with at most this timeout."""
         from uring.client import Client
 
+        nodes = nodes or self.nodes
         files: dict[str, Any] = dict(zip(("cert", "key"), self.certificate or (), strict=False))
         if self.patience is not None and retry and timeout == float("inf"):
             with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
                 return Client(
-                    *(nodes or self.nodes),
+                    *nodes,
                     timeout=self.timeout,
                     patience=self.patience,
                     repeat=True,
-                    ca=self.ca or self._access[0],
-                    token=self.token,
+                    ca=self.authority,
+                    token=self.token_for(nodes),
                     **files,
                 )
         return Client(
-            *(nodes or self.nodes),
+            *nodes,
             timeout=min(self.timeout, timeout),
             retry=retry,
             wait_for_ready=False,
-            ca=self.ca or self._access[0],
-            token=self.token,
+            ca=self.authority,
+            token=self.token_for(nodes),
             **files,
         )
 
@@ -196,8 +255,8 @@ class Settings:
         limits = Limits(self.timeout, None, retry, wait_for_ready=False)
         if self.patience is not None and retry:
             limits = patient_limits(self.timeout, self.patience, True, len(nodes))
-        ca = self.ca or self._access[0]
-        transport = BlockingTransport(nodes, limits, ca, self.token, self.certificate)
+        token = self.token_for(nodes)
+        transport = BlockingTransport(nodes, limits, self.authority, token, self.certificate)
         if sys.stderr.isatty():
             transport.on_wait = lambda: click.echo(
                 f"No node can answer.  Trying again for {self.patience or self.timeout:g} s ...",
@@ -246,14 +305,14 @@ def _keep(context: click.Context, option: Any, value: Any) -> None:
     """Set the field of Settings that is named after an option."""
     assert option.name is not None
     source = context.get_parameter_source(option.name)
-    if source in (None, ParameterSource.DEFAULT):
+    if source not in _PRECEDENCE:
         return
     if option.name == "output" and value == "table":  # the name in the first release
         value = "text"
-    is_unset = getattr(context.obj, option.name) == getattr(Settings(), option.name)
-    if source is ParameterSource.COMMANDLINE or is_unset:
+    earlier = context.obj.sources.get(option.name)  # from before the name of the command
+    if earlier is None or _PRECEDENCE.index(source) >= _PRECEDENCE.index(earlier.kind):
         setattr(context.obj, option.name, value)
-        context.obj.sources[option.name] = option.source(context)
+        context.obj.sources[option.name] = Source(source, option.source(context))
 
 
 def _option(*names: str, **more: Any) -> click.Option:

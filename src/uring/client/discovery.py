@@ -1,7 +1,7 @@
 """Finds the cluster that ``uring up`` runs on this machine.
 
 ``uring up`` holds a lock on a small file while its cluster runs.  The file is in a directory of the
-user below /tmp, which does not depend on the environment: all shells of the user find it.
+user below /tmp, so that all shells of the user find it.  URING_UP_DIR names another directory.
 """
 
 from __future__ import annotations
@@ -18,12 +18,21 @@ from typing import Any, NamedTuple
 from uring.client.endpoints import DEFAULT_ENDPOINT
 from uring.client.json_text import decode, encode
 
-DIRECTORY = Path(f"/tmp/uring-{os.getuid()}")
+DIRECTORY = Path(os.environ.get("URING_UP_DIR") or f"/tmp/uring-{os.getuid()}")
 
 
 class Access(NamedTuple):
     """The files that clients of a cluster need; None if it has no TLS or no tokens."""
 
+    ca: str | None = None
+    token_file: str | None = None
+
+
+class LocalCluster(NamedTuple):
+    """A cluster that ``uring up`` runs."""
+
+    endpoints: tuple[str, ...]
+    data: str
     ca: str | None = None
     token_file: str | None = None
 
@@ -68,26 +77,29 @@ def announced(endpoints: Sequence[str], data: Path, access: Access | None = None
             path.unlink(missing_ok=True)
 
 
-def running(data: Path | None = None) -> tuple[str, ...]:
-    """Return the endpoints of a running cluster, none if there is none.
-
-    Of several clusters, the one that was started in this folder is preferred, then the newest one.
-    With ``data``, only a cluster with this data directory counts.
-    """
-    found = [
-        (os.path.dirname(cluster["data"]) == os.getcwd(), started, tuple(cluster["endpoints"]))
-        for started, cluster in _announcements()
-        if data is None or str(data) == cluster["data"]
+def clusters() -> list[LocalCluster]:
+    """Return the running clusters: first those that were started in this folder, newest first."""
+    found = sorted(
+        _announcements(),
+        key=lambda each: (os.path.dirname(each[1]["data"]) == os.getcwd(), each[0]),
+        reverse=True,
+    )
+    return [
+        LocalCluster(tuple(each["endpoints"]), each["data"], *each.get("access", ()))
+        for _, each in found
     ]
-    return max(found)[2] if found else ()
+
+
+def running(data: Path | None = None) -> tuple[str, ...]:
+    """Return the endpoints of the first cluster, or of that with this data directory, or none."""
+    found = (each.endpoints for each in clusters() if data is None or str(data) == each.data)
+    return next(found, ())
 
 
 def access_to(endpoints: Sequence[str]) -> Access:
     """Return the files for these endpoints, if they belong to ``uring up --secure``."""
-    for _, cluster in _announcements():
-        if list(endpoints) == cluster["endpoints"]:
-            return Access(*cluster.get("access", ()))
-    return Access()
+    found = (each for each in clusters() if tuple(endpoints) == each.endpoints)
+    return next((Access(each.ca, each.token_file) for each in found), Access())
 
 
 def _announcements() -> Iterator[tuple[float, dict[str, Any]]]:
@@ -107,10 +119,8 @@ def _announcements() -> Iterator[tuple[float, dict[str, Any]]]:
             continue  # the file has just been removed
 
 
-def find() -> tuple[str, ...]:
-    """Return the endpoints of a cluster on this machine, none if there is none."""
-    if found := running():
-        return found
+def default_node() -> tuple[str, ...]:
+    """Return the default endpoint if something listens there, otherwise none."""
     host, _, port = DEFAULT_ENDPOINT.rpartition(":")
     try:
         socket.create_connection((host, int(port)), timeout=1.0).close()

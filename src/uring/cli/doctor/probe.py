@@ -51,6 +51,9 @@ async def probe_all(
         addresses = _unknown_addresses(results)
     unique: dict[object, ProbeResult] = {}
     for each in results:
+        is_closed = each.outcome == Outcome.UNAUTHORIZED and not each.named
+        if is_closed and settings.withholds_token([each.address]):
+            continue  # nothing is wrong with it, and the other members report its state
         node = each.cluster, each.id, each.status.get("instance")
         unique.setdefault(node if each.answered else plain(each.address), each)
     return list(unique.values())
