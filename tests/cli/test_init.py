@@ -57,6 +57,23 @@ class InitTests(SynchronousTestCase):
         pem = (self.folder / f"node-{node_id}" / "node.pem").read_bytes()
         return x509.load_pem_x509_certificate(pem)
 
+    def test_git_ignores_the_secrets(self):
+        """Also in the settings, and in the folder of an earlier release once it is used again."""
+
+        def visible():
+            words = ["git", "-C", self.home, "ls-files", "--others", "--exclude-standard"]
+            found = subprocess.run(words, capture_output=True, text=True, check=True).stdout
+            return [each for each in found.split() if each.endswith((".key", "/token"))]
+
+        self.init("a", "b", "c")
+        subprocess.run(["git", "init", "--quiet", self.home], check=True)
+        self.assertEqual(visible(), [])
+        for words in (["--add", "d"], ["--renew"]):
+            (self.folder / ".gitignore").unlink()
+            self.assertIn("cluster/admin/token", visible())
+            self.init(*words)
+            self.assertEqual(visible(), [])
+
     def test_nodes_accept_their_files(self):
         self.init("db1.example", "10.0.0.2:9000", "2001:db8::3")
         self.init("--add", "db4")

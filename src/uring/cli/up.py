@@ -20,7 +20,7 @@ from twisted.internet.task import deferLater
 from uring.cli import exit_codes
 from uring.cli.init.addresses import Address
 from uring.cli.init.certificates import NODE_LIFETIME
-from uring.cli.init.folders import ClusterFolder
+from uring.cli.init.folders import ClusterFolder, keep_out_of_git
 from uring.cli.local.cluster import Cluster, Node, PortTaken, require_free
 from uring.cli.local.secure_cluster import SecureCluster
 from uring.cli.local.server import NodeStopped, UringServer
@@ -81,6 +81,9 @@ def up(settings: Settings, port: int | None, data_dir: Path, secure: bool) -> No
                 require_free(HOST, range(port, port + NODES))
                 if secure:
                     _create_secure(folder, port)
+                elif not data_dir.exists() or not any(data_dir.iterdir()):
+                    data_dir.mkdir(0o700, parents=True, exist_ok=True)
+                    keep_out_of_git(data_dir)
         except (PortTaken, ValueError) as error:
             raise Stop(exit_codes.FAILED, str(error)) from None
         except OSError as error:

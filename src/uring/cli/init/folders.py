@@ -5,6 +5,7 @@
     authority/   ca.pem, ca.key
     node-ID/     uring.toml, uring.service, ca.pem, node.pem, node.key
     admin/       config.toml, ca.pem, token
+    .gitignore
 
 The folders of the nodes and of the admin are copied to other machines, so they refer to nothing
 outside.  The files themselves are the only record of the cluster.
@@ -18,7 +19,7 @@ import secrets
 import shutil
 import tomllib
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import timedelta
 from pathlib import Path
 from tempfile import mkdtemp
@@ -82,6 +83,7 @@ class ClusterFolder:
         token_id, secret = new_id_and_secret()
         forming = templates.forming(members, f"{token_id}:{digest(secret).hex()}")
         with _new_folder(self.path, 0o700) as new:
+            keep_out_of_git(new)
             pair = {"ca.pem": authority.certificate_pem, "ca.key": authority.key_pem}
             _write_folder(new / "authority", 0o700, pair)
             admin = {
@@ -106,6 +108,7 @@ class ClusterFolder:
         joining = templates.joining(list(others.values()))
         files = _node_files(authority, node_id, address, names, lifetime, joining)
         with _new_folder(self.node(node_id), 0o755) as new:
+            keep_out_of_git(self.path)  # earlier releases did not
             _write_files(new, files)
         return node_id
 
@@ -124,6 +127,7 @@ class ClusterFolder:
                 raise InputError(str(file), str(problem)) from None
         if not certificates:
             raise ValueError(f"{self.path} has no folder of a node")
+        keep_out_of_git(self.path)
         for file, certificate in certificates.items():
             partial = file.with_suffix(".new")
             partial.unlink(missing_ok=True)
@@ -138,6 +142,7 @@ class ClusterFolder:
         if any(os.path.lexists(file.parent / name) for name in files):
             return False
         file.parent.mkdir(0o700, parents=True, exist_ok=True)
+        keep_out_of_git(file.parent, "/token")  # many people keep their settings in git
         _write_files(file.parent, files)
         return True
 
@@ -152,6 +157,13 @@ class ClusterFolder:
             return KeyPair.from_pem(*texts)
         except ValueError as problem:
             raise InputError(str(folder), str(problem)) from None
+
+
+def keep_out_of_git(folder: Path, pattern: str = "*") -> None:
+    """Let git ignore the files in ``folder``, unless it has rules already.  Raises OSError."""
+    with suppress(FileExistsError):
+        text = f"# These files contain secrets of a cluster of uring.\n{pattern}\n"
+        _write_files(folder, {".gitignore": text.encode()})
 
 
 def _require_distinct(addresses: Sequence[Address]) -> None:
