@@ -21,6 +21,7 @@ from uring.store.directory import open_directory
 from uring.store.failures import DirectoryError
 from uring.store.journal import PAGE
 from uring.store.leveldb import flush
+from uring.store.permissions import is_exposed
 from uring.store.records import FORMAT, encode
 
 FILES = ["LOCK", "db", "journal"]
@@ -46,6 +47,40 @@ class DocumentTests(DirectoryTestCase):
         command = [sys.executable, "-c", program]
         found = subprocess.run(command, capture_output=True, text=True, cwd=self.base, check=True)
         self.assertEqual(found.stdout, "the log ends at 14\nb'greeting' b'hello'\n")
+
+
+class PermissionTests(DirectoryTestCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.addCleanup(os.umask, os.umask(0o022))
+        self.data = self.base / "volume"
+
+    def modes(self) -> list[int]:
+        return [(self.data / name).stat().st_mode & 0o777 for name in (".", "db", "journal")]
+
+    def test_new(self) -> None:
+        self.open(self.data)
+        self.assertEqual(self.modes(), [0o700, 0o700, 0o600])
+        self.assertFalse(is_exposed(self.data))
+
+    def test_empty_volume(self) -> None:
+        (self.data / "lost+found").mkdir(parents=True)
+        self.open(self.data)
+        self.assertEqual(self.modes(), [0o700, 0o700, 0o600])
+
+    def test_shared_with_other_files(self) -> None:
+        """The directory stays open for their users, but the data is private."""
+        (self.data / "notes").mkdir(parents=True)
+        self.open(self.data)
+        self.assertEqual(self.modes(), [0o755, 0o700, 0o600])
+
+    def test_older_directory(self) -> None:
+        """Its mode is reported, and not changed: a backup program may rely on it."""
+        self.open(self.data).close()
+        for mode in (0o755, 0o750, 0o701):
+            self.data.chmod(mode)
+            self.open(self.data).close()
+            self.assertEqual((self.modes()[0], is_exposed(self.data)), (mode, True))
 
 
 class IdentityTests(DirectoryTestCase):

@@ -45,6 +45,7 @@ class Kind(StrEnum):
     MEMBER_DOWN = "member down"
     NOT_RUNNING = "not running"
     CERTIFICATE = "certificate expires"
+    EXPOSED = "data readable by others"
     CLOCK = "clock far off"
     TLS = "tls"
     UNAUTHORIZED = "no token"
@@ -96,6 +97,16 @@ def port_taken(address: str, process: Process | None, detail: str = "") -> Findi
             "if it is a proxy, look at the node behind it; otherwise start the node with another "
             "--endpoint",
         ),
+    )
+
+
+def data_exposed(subject: str, data_dir: str, host: str) -> Finding:
+    """Return the finding that other users of ``host`` can read a data directory."""
+    return Finding(
+        Kind.EXPOSED,
+        subject,
+        "other users of its machine can read its data directory, which has all keys and values",
+        next=[f"chmod 700 {shlex.quote(data_dir)}  # on {host}; the node needs no restart"],
     )
 
 

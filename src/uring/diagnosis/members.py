@@ -7,7 +7,14 @@ from collections.abc import Iterator
 from statistics import median
 
 from uring.diagnosis.cluster_view import NEVER, SECURE, Cluster, ClusterView, Member, Outcome
-from uring.diagnosis.findings import Finding, Kind, bring_back, check_connection, last_resort
+from uring.diagnosis.findings import (
+    Finding,
+    Kind,
+    bring_back,
+    check_connection,
+    data_exposed,
+    last_resort,
+)
 
 SLOW_MS = 25.0
 """A median of synced writes above this makes a whole cluster slow."""
@@ -78,6 +85,9 @@ def check_member(view: ClusterView, cluster: Cluster, member: Member) -> Iterato
     if member.is_alive:
         yield _behind(view, cluster, member) or _isolated(cluster, member)
         yield _slow_disk(cluster, member)
+        if member.latest.get("data_exposed"):
+            host, data_dir = member.location
+            yield data_exposed(member.name, data_dir, host)
     else:
         yield _down(cluster, member)
     if exceeded := [each for each in member.latest.get("faults") or () if "--quota-mb" in each]:

@@ -32,6 +32,7 @@ from uring.store.failures import StoreDamaged
 from uring.store.identity import Identity
 from uring.store.journal import create_file
 from uring.store.leveldb import open_database, sync_directory
+from uring.store.permissions import DIRECTORY_MODE
 from uring.store.records import COVERED, Checkpoint, Covered, encode
 from uring.store.snapshots import DATABASE, complete
 
@@ -53,7 +54,7 @@ def write_directory(
     Its state is the result of ``entries`` on the replicated ``records``, whose keys are ascending.
     Raises StoreDamaged, UnknownEntry, and the errors of LevelDB and of the file system.
     """
-    path.mkdir()
+    path.mkdir(DIRECTORY_MODE)
     db = open_database(path / DATABASE, create=True)
     try:
         state = State(Records(db), records)

@@ -23,6 +23,7 @@ from uring.store.identity import ID_BYTES, Identity
 from uring.store.journal import JOURNAL_BYTES, PAGE, Journal, JournalFile, create_file, title
 from uring.store.leveldb import LevelDB, open_database, sync_directory
 from uring.store.log import WINDOW_BYTES, LogStore
+from uring.store.permissions import DIRECTORY_MODE, make_private
 from uring.store.records import CHECKPOINT, FORMAT, FORMAT_VERSION, IDENTITY, Checkpoint, load
 from uring.store.snapshots import (
     DATABASE,
@@ -164,6 +165,7 @@ def _create(directory: Path, node_id: int, journal_bytes: int) -> None:
         raise StoreDamaged(f"{JOURNAL} is missing")
     if (directory / DATABASE_NEW).exists():
         shutil.rmtree(directory / DATABASE_NEW)
+    make_private(directory, LOCK, JOURNAL_NEW)
     identity = Identity(b"", node_id, os.urandom(ID_BYTES), 0)
     create_file(directory / JOURNAL_NEW, identity.instance_id, journal_bytes)
     db = open_database(directory / DATABASE_NEW, create=True)
@@ -212,7 +214,7 @@ def _check_applied(log: LogStore, state: StateStore) -> None:
 def lock_directory(directory: Path) -> BinaryIO:
     """Create the directory if necessary, and return its lock, which is held until it is closed."""
     missing = [path for path in (directory, *directory.parents) if not path.exists()]
-    directory.mkdir(parents=True, exist_ok=True)
+    directory.mkdir(DIRECTORY_MODE, parents=True, exist_ok=True)
     for path in missing:
         sync_directory(path.parent)
     if os.statvfs(directory).f_flag & os.ST_RDONLY:

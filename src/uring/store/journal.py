@@ -23,6 +23,7 @@ from zlib_ng.zlib_ng import crc32
 
 from uring.raft.types import HardState
 from uring.store.failures import StoreDamaged, StoreFailed
+from uring.store.permissions import FILE_MODE
 
 PAGE = 4096
 JOURNAL_BYTES = 64 << 20
@@ -103,7 +104,7 @@ def create_file(path: Path, instance_id: bytes, size: int) -> None:
     The file is filled with zeros.  If its pages were only allocated, the first write to each of
     them would also change metadata, which makes a sync slower.
     """
-    with path.open("wb") as file:
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, FILE_MODE), "wb") as file:
         file.write(title(instance_id, size))
         for _ in range(PAGE, size, _BLOCK):
             file.write(bytes(_BLOCK))

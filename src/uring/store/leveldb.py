@@ -10,6 +10,7 @@ from typing import Protocol
 
 from uring.store.binding import plyvel
 from uring.store.manifest import find_torn_record
+from uring.store.permissions import DIRECTORY_MODE
 
 MIB = 1 << 20
 WRITE_BUFFER = 128 * MIB
@@ -69,6 +70,8 @@ def open_database(path: Path, *, create: bool = False) -> LevelDB:
 
     Raises :exc:`plyvel.Error`, :exc:`OSError` or :exc:`uring.store.failures.StoreDamaged`.
     """
+    if create:
+        path.mkdir(DIRECTORY_MODE, exist_ok=True)  # LevelDB has no option for modes
     # Nothing in LevelDB's write-ahead log is synced.  After a power cut any part of it may be
     # missing, and LevelDB cannot always tell.  The journal has everything that was not flushed.
     for log in path.glob("*.log"):

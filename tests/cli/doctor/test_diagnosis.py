@@ -167,6 +167,11 @@ class MemberTests(SynchronousTestCase):
         self.assertFalse(is_nearly_full(-1, -1, 0))
         self.assertFalse(is_nearly_full(2 * GIB, 1000 * GIB, 0))
 
+    def test_data_readable_by_others(self) -> None:
+        (found,) = findings([answer(1, line(1, age=0.0), line(2), line(3, data_exposed=True))])
+        self.assertEqual(found.kind, Kind.EXPOSED)
+        self.assertIn("chmod 700 /srv/uring  # on machine-3", found.next[0])
+
     def test_quota(self) -> None:
         """The advice for an exceeded quota is not to add disk space."""
         full = line(3, fault_codes=["space"], faults=["the keys exceed --quota-mb (1)"])

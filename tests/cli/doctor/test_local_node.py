@@ -98,7 +98,7 @@ class SettingsTests(SynchronousTestCase):
 class LocalTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.path = Path(self.mktemp()).absolute()
-        self.path.mkdir()
+        self.path.mkdir(0o700)
         (self.path / JOURNAL).touch()
         self.patch(module, "measure", lambda place, clock: [0.001])  # this disk may be busy
         with socket.socket() as probe:
@@ -111,6 +111,12 @@ class LocalTests(SynchronousTestCase):
         )
         local = LocalNode(settings, Machine(), Clock())
         return [each.kind for each in local.examine(ClusterView(list(results)), before)]
+
+    def test_data_readable_by_others(self) -> None:
+        """It does not stand in the way of a start."""
+        self.path.chmod(0o755)
+        (self.path / JOURNAL).touch()
+        self.assertEqual(self.found(), [Kind.EXPOSED, Kind.NOT_RUNNING])
 
     def test_not_running(self) -> None:
         """A node that does not run is one finding, here or in its cluster."""

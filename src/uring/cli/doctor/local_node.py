@@ -19,7 +19,7 @@ from twisted.python.usage import UsageError
 from uring.cli.doctor.probe import is_address
 from uring.cli.local.cluster import PortTaken, require_free
 from uring.diagnosis.cluster_view import SECURE, Cluster, ClusterView, Member, Outcome, plain
-from uring.diagnosis.findings import Finding, Kind, port_taken, start_again
+from uring.diagnosis.findings import Finding, Kind, data_exposed, port_taken, start_again
 from uring.diagnosis.members import MIB, SLOW_MS, disk_full, is_nearly_full
 from uring.diagnosis.procfs import Machine, Process, is_here
 from uring.node.monitoring.disk_probe import measure
@@ -28,6 +28,7 @@ from uring.server.options import Options, Settings
 from uring.server.security import secure
 from uring.server.startup_checks import conversion_problem
 from uring.store.directory import LOCK, has_data
+from uring.store.permissions import is_exposed
 
 INODES_MIN = 100
 
@@ -107,6 +108,8 @@ class LocalNode:
         ]
         unreachable = (Kind.UNREACHABLE, self.address)
         found = own + [each for each in others if (each.kind, each.subject) != unreachable]
+        if has_data(self.path) and is_exposed(self.path):
+            found.append(data_exposed(self.name, str(self.path), "this machine"))
         # If the node runs in a container, its process may be invisible.
         there = view.at(self.address)
         runs = self.process is not None or (

@@ -67,6 +67,8 @@ class Health(Struct, frozen=True):
     """The shell command that starts the node again."""
     certificates: dict[str, float] = {}
     """When its files of certificates expire, in seconds since 1970."""
+    data_exposed: bool = False
+    """Whether other users of its machine can read its data directory."""
 
 
 _ENCODER = msgspec.msgpack.Encoder()
