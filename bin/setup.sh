@@ -32,7 +32,7 @@ set_up() { # checkout extras-or-empty
         "$python" -m venv --clear "$venv" || return 1
     fi
     if ! "$venv/bin/python" -m pip install --quiet --disable-pip-version-check --no-compile \
-        --editable "$root${extras:+[$extras]}"; then
+        --no-cache-dir --editable "$root${extras:+[$extras]}"; then
         echo "The installation failed.  If plyvel could not be compiled: use CPython 3.12 to 3.14, for" >&2
         echo "which wheels exist (set PYTHON to it), or install a C++ compiler and LevelDB's headers" >&2
         echo "(Debian: apt install g++ python3-dev libleveldb-dev)." >&2

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from random import SystemRandom
+from tempfile import gettempdir
 from typing import Any, TypeVar
 
 from contrib.clients import RaftClient
@@ -22,7 +23,7 @@ Item = TypeVar("Item")
 
 PORTS = range(10_000, 32_000)
 """These ports are below those that the kernel assigns to clients."""
-_NEXT_PORT = Path(f"/tmp/uring-next-port-{os.getuid()}")
+_NEXT_PORT = Path(gettempdir(), f"uring-next-port-{os.getuid()}")
 
 
 def free_ports(count: int) -> list[int]:

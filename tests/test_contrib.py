@@ -363,7 +363,7 @@ class ForegroundTests(TestCase):
                 [sys.executable, "-c", RUN],
                 stdout=subprocess.PIPE,
                 text=True,
-                env={**os.environ, "PYTHONPATH": str(ROOT / "src")},
+                env={**os.environ, "PYTHONPATH": str(ROOT / "src"), "URING_UP_DIR": self.mktemp()},
             )
             assert process.stdout is not None
             self.assertEqual(process.stdout.readline(), "formed\n")
@@ -395,7 +395,15 @@ class ReadmeTests(SynchronousTestCase):
         (place / "README.md").write_text(
             f"## Start\n```\nfalse\n```\n## Test\n```bash\n{command}\n```\n```\nfalse\n```\n"
         )
-        return subprocess.run([place / ".ci" / "run"], capture_output=True, text=True, check=False)
+        for proxy in ("nginx", "haproxy"):  # otherwise the script installs them
+            (place / "bin" / proxy).touch(0o755)
+        return subprocess.run(
+            [place / ".ci" / "run"],
+            env={**os.environ, "PATH": f"{place.absolute() / 'bin'}:{os.environ['PATH']}"},
+            capture_output=True,
+            text=True,
+            check=False,
+        )
 
     def test_ci_runs_the_command_of_the_readme(self) -> None:
         """The CI script runs what stands under Test, and fails as that does."""

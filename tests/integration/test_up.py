@@ -29,6 +29,9 @@ class UpTests(TestCase):
         self.environment = {
             **{name: value for name, value in os.environ.items() if not name.startswith("URING_")},
             "PYTHONPATH": str(SOURCE),
+            # Other tests, and the user, may run clusters or have settings.
+            "URING_UP_DIR": str(self.folder / "running"),
+            "XDG_CONFIG_HOME": str(self.folder / "settings"),
         }
 
     def up(self, port: int, *options: str) -> tuple[subprocess.Popen[str], str]:
@@ -94,6 +97,7 @@ class UpTests(TestCase):
         process, printed = self.up(port)
         self.assertIn(f"http://127.0.0.1:{port}/", printed)
         put, get, watch = re.findall(r"^  (\S.* (?:put|get|watch) .*)$", printed, re.MULTILINE)
+        self.assertIn("*", (self.folder / "uring-data" / ".gitignore").read_text().split())
         self.shell(put)
         self.assertIn("hello", self.shell(get, "elsewhere"))
         self.watch(watch, "hello")

@@ -175,6 +175,7 @@ class Walk:
         path = "/usr/local/bin:/usr/bin:/bin"
         self._environment = {
             "HOME": str(home),
+            "URING_UP_DIR": str(home / "running"),
             "PATH": path,
             "LANG": "C.UTF-8",
             "URING_OUTPUT": "text",  # as on a terminal
