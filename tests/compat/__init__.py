@@ -2,4 +2,5 @@
 
 ``releases/`` has one file for each release, which never changes.  Each line is one name, option,
 route, message, error code or metric.  ``surface.py`` writes such a file.
+0.3.3 is the commit e46cad5.
 """

@@ -11,7 +11,7 @@ from websockets.sync.client import connect
 
 from tests.integration.base import CommandTestCase, free_ports
 from tests.releases.contents import TIMEOUT_SECONDS, call, contents, request
-from tests.releases.fixture import FORMAT_1, FORMAT_2, files, recorded, unpack
+from tests.releases.fixture import FORMAT_1, FORMAT_2, RELEASE_0_3_3, files, recorded, unpack
 from tests.selection import slow
 from uring.cli import exit_codes
 
@@ -108,6 +108,14 @@ class DirectoryTests(DataTestCase):
         await self.check(FORMAT_2, "killed")
 
     @slow
+    async def test_0_3_3_stopped(self):
+        await self.check(RELEASE_0_3_3, "stopped")
+
+    @slow
+    async def test_0_3_3_killed(self):
+        await self.check(RELEASE_0_3_3, "killed")
+
+    @slow
     async def test_clients_continue(self):
         """A watch, a hand-off and a repeated request go on where they were with format 1."""
         self.unpack(FORMAT_1, "killed")
@@ -134,11 +142,18 @@ class DirectoryTests(DataTestCase):
 
     @slow
     async def test_format_2_cluster(self):
+        await self.check_cluster(FORMAT_2)
+
+    @slow
+    async def test_0_3_3_cluster(self):
+        await self.check_cluster(RELEASE_0_3_3)
+
+    async def check_cluster(self, commit):
         """The members have kept the addresses of make_fixtures.py, and find each other again."""
-        self.recorded, ports = recorded(FORMAT_2, "cluster"), free_ports(3)
+        self.recorded, ports = recorded(commit, "cluster"), free_ports(3)
         addresses = [f"127.0.0.1:{port}" for port in ports]
         for node_id, port in enumerate(ports, 1):
-            self.unpack(FORMAT_2, f"member-{node_id}", node_id)
+            self.unpack(commit, f"member-{node_id}", node_id)
             peers = [each for each in addresses if each != addresses[node_id - 1]]
             self.server(node_id, port, peers).start()
         for address in addresses:
@@ -182,6 +197,7 @@ class BackupTests(DataTestCase):
         backup, (port,) = unpack(commit, "backup", self.directory / "backup"), free_ports(1)
         self.assertIn("complete", await self.uring("restore", "--check", str(backup)))
         await self.restore(backup, port)
+        self.assertEqual((self.directory / "raft-leveldb-1").stat().st_mode & 0o777, 0o700)
         await self.serve(commit, port=port)
         # A restore gives the keys of locks to new leases, so that no former holder gets them back.
         found, old = self.assertWhole(apart_from=["keys", "leases"]), self.recorded["contents"]
@@ -202,6 +218,10 @@ class BackupTests(DataTestCase):
     @slow
     async def test_format_2(self):
         await self.check(FORMAT_2)
+
+    @slow
+    async def test_0_3_3(self):
+        await self.check(RELEASE_0_3_3)
 
     @slow
     async def test_damaged(self):

@@ -1,4 +1,4 @@
-"""Upgrade three nodes from the previous release while clients of both versions use them."""
+"""Upgrade three nodes from each release while clients of both versions use them."""
 
 from __future__ import annotations
 
@@ -6,12 +6,13 @@ import argparse
 import shutil
 import sys
 import tempfile
+from itertools import product
 from pathlib import Path
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import react
 
-from tests.upgrade.programs import RELEASE, install_release
+from tests.upgrade.programs import RELEASES, install_release
 from tests.upgrade.scenario import Upgrade
 
 SCENARIOS = {
@@ -26,22 +27,31 @@ def main(arguments):
     parser = argparse.ArgumentParser(prog="python -m tests.upgrade", description=__doc__)
     parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help=", ".join(SCENARIOS))
     parser.add_argument(
-        "--environment",
+        "--release", action="append", choices=RELEASES, help="can be repeated; default: all"
+    )
+    parser.add_argument(
+        "--environments",
         type=Path,
-        default=Path(sys.prefix) / f"release-{RELEASE}",
-        help="where the release is installed; default: within this environment",
+        default=Path(sys.prefix) / "releases",
+        help="the folder in which the releases are installed; default: within this environment",
     )
     asked = parser.parse_args(arguments)
     if unknown := set(asked.scenarios) - SCENARIOS.keys():
         parser.error(f"there is no scenario {', '.join(unknown)}")
-    release = install_release(asked.environment.absolute())
+    releases = {
+        commit: install_release(commit, asked.environments.absolute() / commit)
+        for commit in asked.release or RELEASES
+    }
     directory = Path(tempfile.mkdtemp(prefix="uring-upgrade-"))
     print(f"logs: {directory}", flush=True)
 
     async def run(reactor):
         found = []
-        for name in asked.scenarios or SCENARIOS:
-            upgrade = Upgrade(reactor, directory / name, release, SCENARIOS[name])
+        for commit, scenario in product(releases, asked.scenarios or SCENARIOS):
+            name, options = f"{commit}-{scenario}", SCENARIOS[scenario]
+            upgrade = Upgrade(
+                reactor, directory / name, releases[commit], RELEASES[commit], options
+            )
             figures, wrong = await upgrade.run()
             for line in [*figures, *(f"WRONG: {each}" for each in wrong[:20])]:
                 print(f"{name}: {line}", flush=True)

@@ -1,4 +1,4 @@
-"""The previous release in an environment of its own, and nodes that run either program."""
+"""Releases in environments of their own, and nodes that run either program."""
 
 from __future__ import annotations
 
@@ -9,17 +9,18 @@ from pathlib import Path
 
 from contrib import ROOT, Cluster, UringServer
 
-RELEASE = "7958a1a"
+RELEASES = {"7958a1a": 1, "e46cad5": 3}
+"""The commit of each release that can be upgraded node by node, and its cluster version."""
 CURRENT = Path(sys.executable)
 
 
-def install_release(directory):
+def install_release(commit, directory):
     """Install the release from git, unless this was done before, and return its interpreter."""
     python, installed = directory / "bin" / "python", directory / "installed"
     if not installed.exists():
-        print(f"installing {RELEASE} in {directory}", flush=True)
+        print(f"installing {commit} in {directory}", flush=True)
         venv.create(directory, clear=True, symlinks=True, with_pip=True)
-        source = f"git+{ROOT.as_uri()}@{RELEASE}"
+        source = f"git+{ROOT.as_uri()}@{commit}"
         subprocess.run([python, "-I", "-m", "pip", "install", "--quiet", source], check=True)
         installed.touch()
     return python

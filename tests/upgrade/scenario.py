@@ -37,8 +37,9 @@ def digest_of(node):
 
 
 class Upgrade:
-    def __init__(self, reactor, directory, release, options):
+    def __init__(self, reactor, directory, release, release_version, options):
         self.reactor, self.directory, self.release = reactor, directory, release
+        self.release_version = release_version
         self.cluster = MixedCluster.on_free_ports(3, directory, options=options, reactor=reactor)
         self.nodes = {node.node_id: node for node in self.cluster.servers}
         self.endpoints = [node.address for node in self.cluster.servers]
@@ -58,7 +59,8 @@ class Upgrade:
             await self.replace(2, new, "KILL")  # and the other way round
             await self.replace(1, new)
             await self.replace(3, new, version=VERSION)
-            await self.refuse_release(2)
+            if self.release_version < VERSION:
+                await self.refuse_release(2)
             wrong = await self.finish()
         except Stuck as problem:
             wrong = [str(problem)]
@@ -96,9 +98,9 @@ class Upgrade:
             )
         self.notes.append(checks.Notes(name, path))
 
-    async def replace(self, node_id, python, signal_name="TERM", version=1):
+    async def replace(self, node_id, python, signal_name="TERM", version=None):
         """Restart a node with another program when it has missed writes, and let it lead."""
-        node = self.nodes[node_id]
+        node, version = self.nodes[node_id], version or self.release_version
         program = "this checkout" if python == CURRENT else "the release"
         print(f"node {node_id}: SIG{signal_name}, then {program}", flush=True)
         await node.stop(PATIENCE_SECONDS, signal_name=signal_name)
