@@ -129,6 +129,113 @@ class LockTests(LockTestCase):
         self.assertEqual(len(self.result(read(self.engine, get("jobs/7")))[0].items), 1)
 
 
+class RepetitionTests(LockTestCase):
+    """A client gives up on a call, and repeats it with the same lease at another node."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.late: list[Any] = []
+
+    def campaign(self, lease: int, value: bytes = b"") -> Deferred[m.CampaignResponse]:
+        request = m.CampaignRequest(b"jobs", lease, value)
+        return Deferred.fromCoroutine(locks.campaign(self.engine, request))
+
+    def stalled_and_cancelled(self) -> None:
+        """Let a node get a call and its end.  Its commands wait for :meth:`resume`."""
+        self.engine.holding = True
+        self.cancel(self.campaign(8, b"late"))
+        self.engine.holding = False
+        self.late, self.engine.held[:] = list(self.engine.held), []
+
+    def resume(self) -> None:
+        while self.late:
+            self.late.pop(0)()
+
+    def cancel(self, call: Deferred[Any]) -> None:
+        call.cancel()
+        self.failureResultOf(call, CancelledError)
+
+    def items(self) -> Any:
+        return self.result(read(self.engine, get("jobs/8")))[0].items
+
+    def test_first_call_has_created_the_key(self) -> None:
+        self.engine.holding = True
+        first = self.campaign(8)
+        self.engine.held.pop(0)()
+        self.engine.holding = False
+        self.successResultOf(self.campaign(8))
+        self.cancel(first)
+        self.engine.release()
+        self.assertEqual(len(self.items()), 1)
+
+    def test_first_call_was_cancelled_before_it_created_the_key(self) -> None:
+        self.stalled_and_cancelled()
+        self.late.pop(0)()
+        self.successResultOf(self.campaign(8))
+        self.resume()
+        self.assertEqual(len(self.items()), 1)
+
+    def test_late_call_changes_nothing_for_a_holder(self) -> None:
+        self.stalled_and_cancelled()
+        self.successResultOf(self.campaign(8, b"new"))
+        before = self.items()
+        self.resume()
+        self.assertEqual(self.items(), before)
+
+    def test_late_call_after_the_release(self) -> None:
+        self.stalled_and_cancelled()
+        self.successResultOf(self.campaign(8))
+        self.result(locks.unlock(self.engine, m.UnlockRequest(b"jobs/8")))
+        self.resume()
+        self.assertEqual(self.items(), ())
+
+    def test_late_call_does_not_keep_a_waiter_that_gives_up(self) -> None:
+        self.campaign(7)
+        self.stalled_and_cancelled()
+        second = self.campaign(8)
+        self.resume()
+        self.cancel(second)
+        self.assertEqual(self.items(), ())
+
+    def test_key_is_deleted_before_it_is_claimed(self) -> None:
+        self.campaign(7)
+        first = self.campaign(8)
+        self.engine.holding = True
+        second = self.campaign(8)
+        self.cancel(first)
+        self.engine.release()
+        self.engine.holding = False
+        self.engine.release()
+        self.result(write(self.engine, Revoke(7)))
+        self.settle()
+        self.assertEqual(self.successResultOf(second).leader.rev, self.items()[0].create_revision)
+
+    def test_creation_with_an_unknown_outcome(self) -> None:
+        """The call learns that the key is its own, and deletes it when there is a leader."""
+        self.campaign(7)
+        submit = type(self.engine).submit
+
+        def lose_answer(engine: Any, commands: Any, done: Any) -> None:
+            submit(engine, commands, lambda results: done([OutcomeUnknown()]))
+
+        losing = self.patch(type(self.engine), "submit", lose_answer)
+        call = self.campaign(8)
+        losing.restore()
+        self.engine.error = NoLeader()
+        self.cancel(call)
+        self.engine.error = None
+        self.assertEqual(len(self.items()), 1)
+        self.engine.access.is_current = True
+        self.assertEqual(self.items(), ())
+
+    def test_refused_call_leaves_nothing_to_do(self) -> None:
+        self.engine.error, applied = NoLeader(), self.engine.applied
+        self.cancel(self.campaign(8))
+        self.engine.error = None
+        self.engine.access.is_current = True
+        self.assertEqual(self.engine.applied, applied)
+
+
 class ElectionTests(LockTestCase):
     def campaign(self, lease: int, value: bytes) -> Deferred[m.CampaignResponse]:
         request = m.CampaignRequest(b"boss", lease, value)

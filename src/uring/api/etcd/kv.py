@@ -144,12 +144,16 @@ async def compact(engine: Engine, request: CompactionRequest) -> Response:
 
 
 async def change(
-    engine: Engine, command: commands.Put | commands.DeleteRange | commands.Txn
+    engine: Engine,
+    command: commands.Put | commands.DeleteRange | commands.Txn,
+    idempotency_key: str = "",
 ) -> Any:
     """Return the result of a command.  Raises EtcdError and UringError."""
     try:
         if _has_system_keys(command):
             return await _import(engine, command)
+        if idempotency_key:
+            return await write(engine, commands.Once(idempotency_key, command))
         return await write(engine, command)
     except TooLarge as error:
         raise EtcdError(Code.RESOURCE_EXHAUSTED, str(error)) from None

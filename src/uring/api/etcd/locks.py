@@ -17,6 +17,7 @@ from uring.api.etcd.errors import translate
 from uring.api.etcd.headers import header
 from uring.api.etcd.kv import bounds, change, check_size, to_kv, to_put
 from uring.api.etcd.streams import Stream
+from uring.api.etcd.turns import Turn
 from uring.api.etcd.waiting import until_served
 from uring.engine.interface import Engine
 from uring.engine.requests import read, write
@@ -74,26 +75,21 @@ class NextChange(Sink):
 async def _acquire(engine: Engine, name: bytes, lease: int, value: bytes) -> LeaderKey:
     """Return the key of this client as soon as it is the oldest one under ``name``.
 
-    If the call fails before, or the client disconnects, the key is deleted, unless a later request
-    has stored it too.
+    If the call fails before, or the client disconnects, its turn is withdrawn.
     """
     if not lease:
         (granted,) = await until_served(engine, partial(write, engine, Grant(TTL_MS)))
         lease = granted.id
     folder, _ = bounds(name + b"/", b"")
     key = etcd_lock_key(folder[:-1], lease)
-    put = to_put(PutRequest(key[1:], value, lease))
-    is_latest: tuple[Compare, ...] = ()
+    turn = Turn(engine, to_put(PutRequest(key[1:], value, lease)))
     try:
-        (stored,) = await until_served(engine, partial(change, engine, put))
-        is_latest = (Compare(key, "mod", "=", stored.revision),)
+        await turn.enter()
         created = await until_served(engine, partial(_until_oldest, engine, folder, key))
-        return LeaderKey(name, key[1:], created, lease)
-    except Exception as error:
-        # The client may have asked for the same key again, through another connection.
-        if is_latest or isinstance(error, CancelledError):
-            engine.submit([Txn(is_latest, (DeleteRange(key),))], lambda results: None)
+    except Exception:
+        Deferred.fromCoroutine(turn.withdraw())
         raise
+    return LeaderKey(name, key[1:], created, lease)
 
 
 async def _until_oldest(engine: Engine, folder: bytes, key: bytes) -> int:
