@@ -37,9 +37,9 @@ PACKAGES: dict[str, str] = {
     "format1": "auth keyspace node.backup node.members.member placement raft ring store",
     "api": """auth diagnosis engine errors etcd_protocol keyspace net partitions placement recipes
         ring watch""",
-    "client": "errors inputs",
+    "client": "errors inputs recipes.locks",
     "etcd_engine": """api auth client engine errors etcd_protocol inputs keyspace net partitions
-        ring watch""",
+        recipes ring watch""",
     "server": """api auth diagnosis engine errors etcd_engine format1 inputs keyspace net node
         partitions peers raft recipes ring store""",
     "cli": """auth.tokens client diagnosis errors etcd_engine.address etcd_engine.grpc etcd_protocol
@@ -68,6 +68,7 @@ PURE = (
     "uring.keyspace",
     "uring.placement",
     "uring.partitions.assignment",
+    "uring.recipes",
     "uring.ring.plans",
 )
 """Packages without input, output and time."""

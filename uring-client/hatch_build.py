@@ -8,7 +8,15 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-FILES = ("uring/__init__.py", "uring/py.typed", "uring/errors.py", "uring/inputs", "uring/client")
+FILES = (
+    "uring/__init__.py",
+    "uring/py.typed",
+    "uring/errors.py",
+    "uring/inputs",
+    "uring/recipes/__init__.py",
+    "uring/recipes/locks.py",
+    "uring/client",
+)
 
 
 class ClientFiles(BuildHookInterface):

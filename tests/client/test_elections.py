@@ -6,6 +6,7 @@ from typing import Any
 
 from tests.client.test_locks import TTL, NearbyTestCase
 from uring.client import Leader, Leadership, LockLost
+from uring.client.keyspace import put_op
 
 
 class ElectionTests(NearbyTestCase):
@@ -53,6 +54,20 @@ class ElectionTests(NearbyTestCase):
         self.done(self.cluster.client().revoke(one.lease))
         self.failureResultOf(self.start(one.proclaim("still one")), LockLost)
         self.assertIsNone(self.done(self.election.leader()))
+
+    def test_data_does_not_lead(self) -> None:
+        """An observer tells data from candidates, also if they are gone when it reads."""
+        self.done(self.client.txn(then=[put_op("boss/2026122600000017", "old data")]))
+        seen = self.election.observe()
+        self.assertIsNone(self.done(seen.__anext__()))
+        self.done(self.client.txn(then=[put_op("boss/2026122600000018", "new data")]))
+        one = self.campaign("one")
+        self.done(one.acquire())
+        self.assertEqual(self.done(self.election.leader()).value, "one")
+        self.done(one.resign())
+        self.assertEqual(self.done(seen.__anext__()).value, "one")
+        self.assertIsNone(self.done(seen.__anext__()))
+        self.done(seen.aclose())
 
     def test_observe(self) -> None:
         """Observers get the present leader, each change, and None without a leader."""

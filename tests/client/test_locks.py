@@ -205,9 +205,21 @@ class LockTests(NearbyTestCase):
     def test_others_keys(self) -> None:
         """Keys of other locks, and other keys below the name, do not hold the lock."""
         self.held("jobs/b")
-        for key in ("jobs/x", "jobs/0123", "jobs/00000000000000zz"):
+        for key in ("jobs/x", "jobs/0123", "jobs/00000000000000zz", "jobs/2026122600000017"):
             self.done(self.client.txn(then=[put_op(key, "1")]))
         self.assertTrue(self.held("jobs").is_held)
+
+    def test_data_beside_a_semaphore(self) -> None:
+        self.done(self.client.txn(then=[put_op("jobs/2026122600000017", "paid")]))
+        self.assertTrue(self.held(limit=2).is_held and self.held(limit=2).is_held)
+
+    def test_key_that_may_be_data_is_named(self) -> None:
+        """With a lease, it cannot be told from the key that a restore keeps."""
+        lease = self.held("other").lease
+        self.done(self.client.txn(then=[put_op("jobs/2026122600000017", "paid", lease)]))
+        refusal = self.failureResultOf(self.start(self.lock(wait=0).acquire()), LockTimeout).value
+        self.assertIn("held by the key 'jobs/2026122600000017'", str(refusal))
+        self.assertEqual(refusal.holders, ("paid",))
 
     def test_wait(self) -> None:
         """After a time-out, no key remains; without waiting, the time-out comes at once."""

@@ -88,7 +88,8 @@ class WheelTests(TestCase):
         small, whole = files(PROJECT), files(ROOT)
         self.assertEqual([name for name in small if small[name] != whole.get(name)], [])
         beside = {name for name in small if not name.startswith(("uring/client/", "uring/inputs/"))}
-        self.assertEqual(beside, {"uring/__init__.py", "uring/errors.py", "uring/py.typed"})
+        shared = ("__init__.py", "errors.py", "py.typed", "recipes/__init__.py", "recipes/locks.py")
+        self.assertEqual(beside, {f"uring/{name}" for name in shared})
 
     def test_no_compiler_on_macos_and_windows(self):
         installed()  # is skipped without an index, while a missing wheel must fail

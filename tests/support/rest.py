@@ -34,7 +34,8 @@ def as_command(method: str, url: str, data: bytes | None) -> tuple[str, dict[str
             given = {name: values[0] for name, values in parse_qs(parts.query).items()}
             return "List", {**given, "limit": int(given["limit"])}
         case "GET", ["kv", key]:
-            return "Look", {"key": key}
+            revision = parse_qs(parts.query).get("revision")
+            return "Look", {"key": key, **({"revision": int(revision[0])} if revision else {})}
         case "POST", ["txn"]:
             return "Txn", json.loads(data or b"")
         case "POST", ["lease"]:

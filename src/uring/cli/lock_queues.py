@@ -11,6 +11,8 @@ from uring.cli import exit_codes
 from uring.cli.leases import age, key_text
 from uring.cli.run import Settings, Stop, one_line, show_json, show_table, with_blocking_client
 from uring.client.rest import RestClient
+from uring.client.values import key_bytes, key_from_json
+from uring.recipes.locks import is_lock_key
 
 _HEADS = ("state", "process", "for", "token", "limit")
 
@@ -78,4 +80,12 @@ async def break_(client: RestClient, settings: Settings, name: str, token: int |
 def _rows(lock: dict[str, Any]) -> Iterator[tuple[Any, ...]]:
     for state, turns in (("holds", lock["holders"]), ("waits", lock["waiters"])):
         for turn in turns:
-            yield state, turn["value"] or None, age(turn), turn["token"], turn["limit"] or "shared"
+            yield state, _process(turn), age(turn), turn["token"], turn["limit"] or "shared"
+
+
+def _process(turn: dict[str, Any]) -> str:
+    """Return the value of a turn, or its key if that may be data, or has no value."""
+    key = key_bytes(key_from_json(turn["key"]))
+    if turn["value"] and is_lock_key(key, turn["lease"] or 0):
+        return str(turn["value"])
+    return f"the key {key_text(turn['key'])}"

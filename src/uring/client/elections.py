@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from attrs import define, evolve, field, frozen
+from attrs import define, field, frozen
 
 from uring.client.arguments import check_ttl
 from uring.client.fencing import FencedKey, LockLost
-from uring.client.followed_keys import FollowedKeys
+from uring.client.followed_queue import FollowedQueue
 from uring.client.keyspace import Item, Value, check_value, put_op
-from uring.client.lock_queue import check_name, is_lock_key, needs_lease, read_queue
+from uring.client.lock_queue import check_name, read_queue
 from uring.client.locks import Lock
 from uring.client.recipes import RETRY_SECONDS, is_transient, process_name
 from uring.client.runtime.base import Task
@@ -158,18 +158,15 @@ class Election:
     async def observe(self) -> AsyncIterator[Leader | None]:
         """Iterate over the leaders and their last proclamations; None without a leader."""
         last: object = ...
-        async with FollowedKeys(self._client, f"{self.name}/") as changes:
-            async for keys, changed in changes:
-                for key in changed:
-                    if key in keys and not keys[key].lease and needs_lease(self.name, key):
-                        found = await self._client.get(key, detail=True)
-                        keys[key] = evolve(keys[key], lease=found.lease if found else 0)
-                leader = _leader(item for item in keys.values() if is_lock_key(self.name, item))
-                if leader != last:
+        async with FollowedQueue(self._client, self.name) as queues:
+            async for queue in queues:
+                if (leader := _leader(queue)) != last:
                     last = leader
                     yield leader
 
 
-def _leader(queue: Iterable[Item]) -> Leader | None:
-    first = min(queue, key=lambda item: item.created, default=None)
-    return None if first is None else Leader(first.value, first.created, first.revision, first.key)
+def _leader(queue: Sequence[Item]) -> Leader | None:
+    if not queue:
+        return None
+    first = queue[0]
+    return Leader(first.value, first.created, first.revision, first.key)

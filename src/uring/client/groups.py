@@ -6,19 +6,21 @@ key, so that export, copy and restore know that it stands for a process.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Self
 
 from uring.client.arguments import check_flag, check_length, check_text, check_ttl
 from uring.client.followed_keys import FollowedKeys
-from uring.client.keyspace import Item, Value, check_value
+from uring.client.followed_queue import FollowedQueue
+from uring.client.keyspace import Value, check_value
 from uring.client.lease import HeldLease
-from uring.client.lock_queue import check_name, is_lock_key, read_queue
+from uring.client.lock_queue import check_name, read_queue
 from uring.client.locks import RELEASE_SECONDS
 from uring.client.recipes import RETRY_SECONDS, is_transient
 from uring.client.runtime.base import Cancellable
 from uring.errors import UringError
+from uring.recipes.locks import SUFFIX_LENGTH, lock_key
 
 if TYPE_CHECKING:
     from uring.client.core import CoreClient
@@ -43,7 +45,7 @@ class Member:
     @property
     def key(self) -> str:
         """The present key of this member; empty without one."""
-        return "" if self._lease is None else f"{self._folder}/{self._lease.id:016x}"
+        return "" if self._lease is None else lock_key(self._folder, self._lease.id)
 
     @property
     def is_current(self) -> bool:
@@ -125,7 +127,9 @@ class Group:
     name: str
 
     def __init__(self, client: CoreClient, name: str, ttl: float, witness: bool) -> None:
-        check_length("the name of a group", check_text("the name", name), len("groups//") + 16)
+        check_length(
+            "the name of a group", check_text("the name", name), len("groups/") + SUFFIX_LENGTH
+        )
         self._client, self.name = client, check_name(name)
         self._ttl, self._uses_witness = check_ttl(ttl), check_flag("witness", witness)
         self._folder = f"groups/{name}"
@@ -136,17 +140,14 @@ class Group:
 
     async def members(self) -> list[Value]:
         """Return the values of the members, in the order in which they have joined."""
-        return self._values((await read_queue(self._client, self._folder))[0])
+        queue, _ = await read_queue(self._client, self._folder)
+        return [item.value for item in queue]
 
     async def observe(self) -> AsyncIterator[list[Value]]:
         """Iterate over the results of :meth:`members`: the present one, and each new one."""
         last = None
-        async with FollowedKeys(self._client, f"{self._folder}/") as changes:
-            async for keys, _ in changes:
-                if (members := self._values(keys.values())) != last:
+        async with FollowedQueue(self._client, self._folder) as queues:
+            async for queue in queues:
+                if (members := [item.value for item in queue]) != last:
                     last = members
                     yield list(members)
-
-    def _values(self, items: Iterable[Item]) -> list[Value]:
-        own = (item for item in items if is_lock_key(self._folder, item))
-        return [item.value for item in sorted(own, key=lambda item: item.created)]

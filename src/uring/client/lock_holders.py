@@ -2,49 +2,72 @@
 
 from __future__ import annotations
 
-import math
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+
+from attrs import frozen
 
 from uring.client.key_calls import KeyCalls
 from uring.client.keyspace import Item, Value
 from uring.client.lock_queue import read_queue
 from uring.client.runtime.base import Runtime
-from uring.client.shared_locks import limit_of
+from uring.client.values import key_bytes, value_bytes
 from uring.errors import UringError
+from uring.recipes.locks import count_holders, is_lock_key, split_limit
 
 READ_SECONDS = 0.5
 """A refusal is delayed by at most this time."""
 NAMES_MAX, NAME_CHARACTERS = 3, 80
 
 
-async def read_holders(calls: KeyCalls, runtime: Runtime, name: str, own_key: str) -> list[Value]:
-    """Return the values of the other holders, none if they cannot be read quickly."""
+@frozen
+class Holders:
+    """Iterates over the values that the holders have given."""
+
+    items: Sequence[Item] = ()
+
+    def __iter__(self) -> Iterator[Value]:
+        return map(_value_of, self.items)
+
+
+async def read_holders(calls: KeyCalls, runtime: Runtime, name: str, own_key: str) -> Holders:
+    """Return the other holders, none if they cannot be read quickly."""
     try:
         queue, _ = await runtime.timeout(READ_SECONDS, read_queue(calls, name))
     except (UringError, TimeoutError):
-        return []
-    return [_without_limit(item.value) for item in _holders(queue) if item.key != own_key]
+        return Holders()
+    return Holders([item for item in holders_of(queue) if item.key != own_key])
 
 
-def _holders(queue: Sequence[Item]) -> Sequence[Item]:
-    limit = math.inf
-    for position, item in enumerate(queue):
-        limit = min(limit, limit_of(item.value))
-        if position >= limit:
-            return queue[:position]
-    return queue
+def holders_of(queue: Sequence[Item]) -> Sequence[Item]:
+    return queue[: count_holders(map(limit_of, queue))]
 
 
-def _without_limit(value: Value) -> Value:
-    if limit_of(value) == 1:
-        return value
-    return value.partition(" ")[2] if isinstance(value, str) else bytes(value).partition(b" ")[2]
+def limit_of(item: Item) -> float:
+    return split_limit(value_bytes(item.value))[0]
 
 
-def describe(holders: Sequence[Value]) -> str:
-    """Return the end of an error message; etcd's clients store no value."""
-    names = [repr(value[:NAME_CHARACTERS]) for value in holders if value][:NAMES_MAX]
+def _value_of(item: Item) -> Value:
+    """Return the value that the holder has given, without the mark of its limit."""
+    _, value = split_limit(value_bytes(item.value))
+    return value.decode() if isinstance(item.value, str) else value
+
+
+def describe(holders: Holders) -> str:
+    """Return the end of an error message."""
+    names = [_name(item) for item in holders.items[:NAMES_MAX]]
     if not names:
         return ""
-    more = f" and {len(holders) - len(names)} more" if len(holders) > len(names) else ""
+    others = len(holders.items) - len(names)
+    more = f" and {others} more" if others else ""
     return f"; it is held by {', '.join(names)}{more}"
+
+
+def _name(item: Item) -> str:
+    """Name a holder by its value, or by its key if that may be data, or has no value."""
+    if not is_lock_key(key_bytes(item.key), item.lease):
+        return (
+            f"the key {item.key!r} (a restore leaves such a key until its lease ends; if it is "
+            "data, rename the key or the lock)"
+        )
+    value = _value_of(item)
+    return repr(value[:NAME_CHARACTERS]) if value else f"the key {item.key!r}"

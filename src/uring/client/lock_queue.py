@@ -1,8 +1,7 @@
 """The queue of a lock, and one place in it.
 
-Each process that wants the lock NAME creates a key ``NAME/<lease in 16 hexadecimal digits>``, which
-is attached to its lease.  The key that was created first has the lock, and the revision at which it
-was created is the fencing token: that of the next holder is greater.
+:mod:`uring.recipes.locks` defines the keys.  The revision at which a key was created is the fencing
+token: that of the next holder is greater.
 
 A node does all of this for the command Lock, and tells the client when its turn has come.  Where
 that command is missing, the client lists the queue, and watches the key before its own.
@@ -11,8 +10,7 @@ that command is missing, the client lists the queue, and watches the key before 
 from __future__ import annotations
 
 import os
-import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
@@ -25,20 +23,20 @@ from uring.client.keyspace import Item, Value, compare, delete_op, get_op, put_o
 from uring.client.lease import HeldLease
 from uring.client.runtime.base import Condition
 from uring.client.transport import PAUSE_SECONDS, Answer
+from uring.client.values import key_bytes
 from uring.client.watch import Snapshot, watch
 from uring.errors import Conflict, NotFound, NotSupported, Unavailable
+from uring.recipes.locks import NAME_RULE, SUFFIX_LENGTH, is_in_queue, is_valid_name, lock_key
 
 if TYPE_CHECKING:
     from uring.client.core import CoreClient
 
-_LEASE = re.compile(r"-?[0-9a-f]{1,16}")
-
 
 def check_name(name: str) -> str:
     """Return ``name``.  Raises ValueError if it is not valid for a lock or an election."""
-    if not check_text("the name", name) or name.endswith("/") or not name.isprintable():
-        raise InvalidValue(f"{name!r}: a name has printable characters, and does not end with /")
-    return check_length("the name", name, len("/") + 16)  # a key ends with the lease
+    if not is_valid_name(check_text("the name", name)):
+        raise InvalidValue(f"{name!r}: {NAME_RULE}")
+    return check_length("the name", name, SUFFIX_LENGTH)
 
 
 def new_lease_id() -> int:
@@ -54,31 +52,17 @@ async def read_queue(calls: KeyCalls, name: str) -> tuple[list[Item], int]:
         page = await calls.page(f"{name}/", cursor, 1000)
         # Later pages may include newer keys, but all keys of the first page's revision are found.
         revision = revision or page.revision
-        found += [item for item in page.items if is_lock_key(name, item)]
+        found += queue_of(name, page.items)
         cursor = page.cursor
         if cursor is None:
-            return sorted(found, key=lambda item: item.created), revision
+            return queue_of(name, found), revision
 
 
-def is_lock_key(name: str, item: Item) -> bool:
-    """Tell whether ``item`` belongs to the lock or election ``name``."""
-    digits = _digits(name, item.key)
-    if needs_lease(name, item.key):
-        return 0 != item.lease % 2**64 == int(digits, 16) % 2**64
-    return bool(digits)
-
-
-def needs_lease(name: str, key: str) -> bool:
-    """Tell whether ``key`` has the form of etcd's clients, which write no leading zeros.
-
-    Such a key counts only if it is attached to that lease, because ``jobs/12`` may also be data.
-    """
-    return len(_digits(name, key)) not in (0, 16)
-
-
-def _digits(name: str, key: str) -> str:
-    digits = key.removeprefix(f"{name}/")
-    return digits if digits != key and _LEASE.fullmatch(digits) else ""
+def queue_of(name: str, items: Iterable[Item]) -> list[Item]:
+    """Return those ``items`` that are in the queue ``name``, the oldest first."""
+    encoded = key_bytes(name)
+    queue = (item for item in items if is_in_queue(encoded, key_bytes(item.key), item.lease))
+    return sorted(queue, key=lambda item: item.created)
 
 
 class Place:
@@ -100,7 +84,7 @@ class Place:
 
     @property
     def key(self) -> str:
-        return f"{self.name}/{self.lease.id:016x}"
+        return lock_key(self.name, self.lease.id)
 
     async def enter(self, value: Value) -> None:
         """Create the lease and the key.  Raises UringError."""

@@ -1,42 +1,25 @@
 """Semaphores and locks for readers: several of the first keys in the queue hold the lock.
 
-The value of each key begins with its limit, the number of holders that it tolerates.  Without that,
-as with all keys of earlier releases, the limit is 1.  A key holds the lock if its position in the
-queue is within its own limit and those of all older keys.  So the stricter rule always applies, and
-nobody overtakes.
+:mod:`uring.recipes.locks` has the rule.
 """
 
 from __future__ import annotations
 
-import math
-import re
 from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from uring.client.keyspace import Value
 from uring.client.lease import HeldLease
+from uring.client.lock_holders import limit_of
 from uring.client.lock_queue import Place, read_queue
 from uring.client.transport import PAUSE_SECONDS
 from uring.client.watch import Snapshot, watch
 from uring.errors import Unavailable
+from uring.recipes.locks import count_holders, with_limit
 
 if TYPE_CHECKING:
     from uring.client.core import CoreClient
-
-_MARK = re.compile(rb"uring:(?:shared|limit=([1-9][0-9]{0,18})) ")
-
-
-def with_limit(value: Value, limit: float) -> Value:
-    mark = "uring:shared " if limit == math.inf else f"uring:limit={limit} "
-    return mark + value if isinstance(value, str) else mark.encode() + bytes(value)
-
-
-def limit_of(value: Value) -> float:
-    found = _MARK.match(value.encode() if isinstance(value, str) else value)
-    if found is None:
-        return 1
-    return int(found[1]) if found[1] else math.inf
 
 
 class SharedPlace(Place):
@@ -56,7 +39,10 @@ class SharedPlace(Place):
         """The limits of the older keys."""
 
     async def enter(self, value: Value) -> None:
-        await super().enter(with_limit(value, self._limit))
+        limit = self._limit
+        await super().enter(
+            with_limit(value, limit) if isinstance(value, str) else with_limit(bytes(value), limit)
+        )
         if not (self.is_first or self.is_gone or self._awaited):
             await self._list()
 
@@ -74,7 +60,7 @@ class SharedPlace(Place):
         queue, revision = await read_queue(self._calls, self.name)
         self._awaited = self.key, revision
         if any(item.created == self.token for item in queue):
-            self._ahead = {it.key: limit_of(it.value) for it in queue if it.created < self.token}
+            self._ahead = {it.key: limit_of(it) for it in queue if it.created < self.token}
             self._check_turn()
         else:
             self._gone()
@@ -96,4 +82,4 @@ class SharedPlace(Place):
         self._awaited = None
 
     def _check_turn(self) -> None:
-        self.is_first |= len(self._ahead) < min((self._limit, *self._ahead.values()))
+        self.is_first |= count_holders((*self._ahead.values(), self._limit)) > len(self._ahead)

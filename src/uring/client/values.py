@@ -33,6 +33,11 @@ def from_json(found: Any) -> Value:
     return b64decode(found["base64"]) if isinstance(found, dict) else str(found)
 
 
+def value_bytes(value: Value) -> bytes:
+    """Return the bytes that are stored for ``value``."""
+    return value.encode() if isinstance(value, str) else bytes(value)
+
+
 def key_bytes(key: str) -> bytes:
     """Return the bytes of a key; :class:`uring.client.Item` describes those that are not UTF-8."""
     return key.encode(errors="surrogateescape")

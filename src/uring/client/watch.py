@@ -88,6 +88,10 @@ class Watch(Subscription[News]):
         """Whether a node sends the changes now."""
         return self._subscribed and self._feed.is_open
 
+    @property
+    def _has_ended(self) -> bool:
+        return self._end is not None
+
     def __aiter__(self) -> Self:
         self.start()
         return self

@@ -10,8 +10,8 @@ from typing import Self
 
 from attrs import frozen
 
-from uring.client.lock_queue import is_lock_key
-from uring.client.shared_locks import limit_of
+from uring.client.lock_holders import holders_of
+from uring.client.lock_queue import queue_of
 from uring.client.sync import Client
 from uring.errors import NotFound
 
@@ -66,14 +66,11 @@ class UringNode:
         Raises NotFound if there is none.
         """
         with Client(self.endpoint) as client:
-            queue = [it for it in client.keys(f"{lock_name}/") if is_lock_key(lock_name, it)]
+            queue = queue_of(lock_name, client.keys(f"{lock_name}/"))
             if not queue:
                 raise NotFound(f"nobody holds the lock {lock_name!r}")
-            limit = float("inf")
-            for position, item in enumerate(sorted(queue, key=lambda item: item.created), 1):
-                limit = min(limit, limit_of(item.value))
-                if position <= limit:
-                    client.revoke(item.lease)
+            for item in holders_of(queue):
+                client.revoke(item.lease)
 
     @contextmanager
     def unreachable(self) -> Iterator[None]:

@@ -1,6 +1,9 @@
-"""The keys of locks, elections and schedules, as nodes and tools read them.
+"""The keys and the rules of locks, elections and schedules, without input and output.
 
-Clients run these recipes (:mod:`uring.client`).  Start with ``running_keys.py``, which tells the
-keys of running processes from data.  A new kind of such keys is added there, so that export,
-import, copy and restore leave it out.  ``schedule_views.py`` has the JSON of schedules for the API.
+Start with ``locks.py``, which clients, nodes and tools share.  It is also part of the package
+uring-client, and so imports nothing of the node.
+
+``running_keys.py`` tells the keys of running processes from data.  A new kind of such keys is added
+there, so that export, import, copy and restore leave it out.  ``schedule_views.py`` has the JSON of
+schedules for the API.
 """

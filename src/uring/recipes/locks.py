@@ -89,9 +89,10 @@ def _has_all_digits(key: bytes) -> bool:
 # -- holders ---------------------------------------------------------------------------------------
 
 
-def with_limit(value: bytes, limit: float) -> bytes:
+def with_limit(value: AnyStr, limit: float) -> AnyStr:
     """Return ``value`` with the mark of ``limit``, which is infinite for a reader."""
-    return (b"uring:shared " if limit == math.inf else b"uring:limit=%d " % limit) + value
+    mark = "uring:shared " if limit == math.inf else f"uring:limit={limit} "
+    return (mark if isinstance(value, str) else mark.encode()) + value
 
 
 def split_limit(value: bytes) -> tuple[float, bytes]:

@@ -16,6 +16,7 @@ from uring.client.schedules.state import LIVE, RUN, STATE, WORKER
 from uring.client.schedules.turns import Offer, Order, Turns, encode_offers
 from uring.client.schedules.writes import Writer
 from uring.errors import Conflict, UringError
+from uring.recipes.locks import lock_key
 
 if TYPE_CHECKING:
     from uring.client.core import CoreClient
@@ -174,7 +175,7 @@ class Scheduler:
     @property
     def key(self) -> str:
         """The key with the offers of this client; empty while it has no lease."""
-        return "" if self.lease is None else f"{WORKER}{self.lease.id:016x}"
+        return "" if self.lease is None else lock_key(WORKER.removesuffix("/"), self.lease.id)
 
     async def _stay_joined(self) -> None:
         has_failed = False
