@@ -13,7 +13,7 @@ from uring.client import Client
 from uring.client import watch as watching
 from uring.client.runtime.twisted import DeferredFuture
 from uring.client.watch import Change, News, Snapshot, Watch
-from uring.errors import BadRequest, Forbidden, Unauthorized, Unavailable
+from uring.errors import BadRequest, Forbidden, InternalError, Unauthorized, Unavailable
 
 
 class FakeSocket:
@@ -296,6 +296,27 @@ class WatchTests(SynchronousTestCase):
             connections = len(self.sockets)
             self.clock.pump([1.0] * 100)
             self.assertEqual(len(self.sockets), connections)
+
+    def fail_at_node(self) -> None:
+        self.sockets[-1].say(Subscribed={"rid": 1, "channel": "kv", "revision": 99})
+        self.sockets[-1].say(Ended={"rid": 1, "code": 500, "error": {"code": InternalError.code}})
+        self.again()
+
+    def test_change_that_no_node_can_send(self) -> None:
+        """The program gets the error, instead of a watch that begins again for ever."""
+        waiting = Deferred.fromCoroutine(self.watch(start=5).__anext__())
+        for _ in range(20):
+            if not waiting.called:
+                self.fail_at_node()
+        self.failureResultOf(waiting, InternalError)
+
+    def test_failures_with_progress_between_them(self) -> None:
+        watch = self.watch(start=5)
+        for revision in range(5, 25):
+            self.sockets[-1].put(revision)
+            self.fail_at_node()
+        self.assertEqual(self.revisions(watch), list(range(5, 25)))
+        self.assertEqual(self.sockets[-1].wanted["from"], 25)
 
     def test_forbidden(self) -> None:
         """A watch ends at once if its token has lost the permission."""

@@ -8,10 +8,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import cas, delete, put
 from tests.support.watching import Recorder, Replica
-from uring.errors import Overloaded, Unavailable
+from uring.errors import InternalError, Overloaded, Unavailable
 from uring.keyspace.commands import Compact, Put, Txn
 from uring.keyspace.records import CLIENT, SYSTEM
-from uring.watch import Notification, hub
+from uring.watch import Notification, Watch, hub
 from uring.watch.hub import SNAPSHOTS_MAX, STALL_SECONDS, WAIT_SECONDS
 
 
@@ -151,17 +151,19 @@ class LiveTests(HubTestCase):
         self.assertEqual((first.revisions, second.revisions), ([2], []))
 
     def test_failing(self) -> None:
-        """A subscriber that raises is dropped, and the others hear everything."""
+        """A subscriber that raises is told where to resume, and the others hear everything."""
 
         def fail() -> None:
             raise ZeroDivisionError
 
-        self.replica.subscribe(Recorder(after_each=fail))
+        failing = Recorder(after_each=fail)
+        self.replica.subscribe(failing)
         self.replica.subscribe(self.sink)
         self.puts(2, 3)
         self.assertEqual(self.sink.revisions, [2, 3])
         self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
         self.assertEqual(self.replica.hub.count(CLIENT), 1)
+        self.assertEqual((type(failing.error), failing.resume), (InternalError, 2))
 
     def test_subscribed_meanwhile(self) -> None:
         """A subscription that begins while events are sent gets the next change first."""
@@ -574,6 +576,30 @@ class EndTests(HubTestCase):
             {"live": 4, "history": 3, "file": 2, "snapshot": None, "idle": 4, "local": None},
         )
         self.assertIsNone(sinks["local"].error)
+
+    def test_each_method_of_a_sink_fails(self) -> None:
+        self.puts(2, 5)
+        cases = (
+            ("on_events", {"start": 3}, 3),
+            ("snapshot", {"begins_with_snapshot": True, "read_snapshot": lambda _: pieces}, None),
+            ("progress", {"progress": 1.0}, 6),
+        )
+        pieces = iter([([], True)])
+        for method, options, resume in cases:
+            sink = type("Failing", (Recorder,), {method: lambda *arguments: 1 / 0})()
+            self.replica.hub.subscribe(Watch(prefix=CLIENT, **options), sink)
+            self.pass_time(2)
+            self.assertEqual((type(sink.error), sink.resume), (InternalError, resume), method)
+            self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
+            self.assertEqual(self.replica.hub.count(CLIENT), 0)
+
+    def test_end_fails(self) -> None:
+        """The other subscriptions are still told."""
+        self.replica.subscribe(type("Failing", (Recorder,), {"ended": lambda *arguments: 1 / 0})())
+        self.replica.subscribe(self.sink)
+        self.replica.hub.stop()
+        self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
+        self.assertIsInstance(self.sink.error, Unavailable)
 
     def test_end_at_a_failed_transaction(self) -> None:
         """The revision to resume from is a new one, although a failed transaction has none."""

@@ -11,7 +11,7 @@ from uring.client.feeds import Feed
 from uring.client.runtime.base import Condition, Task
 from uring.client.subscription import Subscription
 from uring.client.watch_sources import open_watch
-from uring.errors import Forbidden, Unauthorized, Unavailable, UringError
+from uring.errors import Forbidden, InternalError, Unauthorized, Unavailable, UringError
 
 if TYPE_CHECKING:
     from uring.client.core import CoreClient
@@ -21,8 +21,9 @@ PROGRESS_SECONDS = 5
 SILENCE_SECONDS = 3 * PROGRESS_SECONDS
 """After this time without a message, the watch continues at another node."""
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 2.0
-UNAUTHORIZED_SECONDS = 5.0
-"""Nodes that are behind reject a new token; after this time, the rejection counts."""
+REJECTED_SECONDS = 5.0
+"""Nodes that are behind reject a new token, and another node may be able to send a change at which
+one has failed.  After this time without progress, the error counts."""
 WAITING_MAX = 1000
 """News that wait for a slow reader; then the subscription ends until half of them are read."""
 
@@ -76,7 +77,7 @@ class Watch(Subscription[News]):
     _subscribed: bool = field(default=False, init=False)
     """Whether the node has accepted the present subscription."""
     _rejection: UringError | None = field(default=None, init=False)
-    """The error if the node rejected the token for the present subscription."""
+    """The error if the node rejected the token, or has failed, in the present subscription."""
 
     def __attrs_post_init__(self) -> None:
         self._next = self.next
@@ -163,6 +164,7 @@ class Watch(Subscription[News]):
         pause, rejected_for = PAUSE_SECONDS, 0.0
         while self._end is None:
             self._subscribed, self._rejection, moves = False, None, transport.moves
+            resumed_at = self._next
             try:
                 await self._subscribe()
             except Unavailable as error:
@@ -173,9 +175,11 @@ class Watch(Subscription[News]):
                 await self._state_changed.until(lambda: not self._is_full)
                 continue
             transport.move_on_after(moves)
+            if self._next != resumed_at:
+                pause, rejected_for = PAUSE_SECONDS, 0.0
             pause = min(2 * pause, PAUSE_SECONDS_MAX)
             if self._rejection is not None:
-                if rejected_for >= UNAUTHORIZED_SECONDS:
+                if rejected_for >= REJECTED_SECONDS:
                     raise self._rejection
                 rejected_for += pause
             elif self._subscribed:
@@ -255,7 +259,7 @@ class Watch(Subscription[News]):
 
     def _refused(self, error: UringError, is_final: bool) -> None:
         """Leave the node; end the watch if other nodes would refuse it as well."""
-        if isinstance(error, Unauthorized):
+        if isinstance(error, Unauthorized | InternalError):
             self._rejection = error
         elif is_final:
             self._stop(error)

@@ -11,7 +11,7 @@ from attrs import define, field
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from uring.errors import Overloaded, Unavailable, UringError
+from uring.errors import InternalError, Overloaded, Unavailable, UringError
 from uring.keyspace.changes import Change, Event
 from uring.keyspace.history import read
 from uring.keyspace.state_machine import Applied
@@ -20,6 +20,7 @@ from uring.watch.history import PIECE_BYTES, History, notifications
 from uring.watch.pieces import Piece, PieceCache
 from uring.watch.prefix_index import PrefixIndex
 from uring.watch.subscription import (
+    FAILED,
     Backlog,
     Mode,
     Notification,
@@ -256,18 +257,19 @@ class Hub:
             if subscription.sink.on_events(batch) is not False:
                 subscription.last_event_at = now
         except Exception:
-            self._failed(subscription)
+            self._failed(subscription, batch[0].resume_point if subscription.watch.prefix else None)
 
     def _call(self, subscription: Subscription, method: str, *arguments: Any) -> Any:
         """Call a method of the sink; an exception in it ends only this subscription."""
         try:
             return getattr(subscription.sink, method)(*arguments)
         except Exception:
-            self._failed(subscription)
+            self._failed(subscription, self._resume_point(subscription, self.history.next))
 
-    def _failed(self, subscription: Subscription) -> None:
-        self.log.failure("a watch has failed and was closed")
-        self._drop(subscription)
+    def _failed(self, subscription: Subscription, resume: int | None) -> None:
+        self.log.failure("a watch has failed")
+        if subscription.mode is not Mode.ENDED:  # otherwise, the sink knows of its end
+            self._end(subscription, InternalError(FAILED), resume)
 
     # -- subscriptions that are behind -------------------------------------------------------------
 

@@ -14,6 +14,10 @@ from uring.keyspace.changes import Change, Event
 
 Pieces: TypeAlias = Iterator[tuple[Sequence[Any], bool]]
 """Items of a snapshot, and whether they are the last ones."""
+FAILED = (
+    "the watch has failed, and the reason was logged; if it fails again at the same revision, "
+    "begin with a snapshot"
+)
 
 
 class Notification(Struct, eq=False):
@@ -62,7 +66,7 @@ class Watch:
 
 
 class Sink(Protocol):
-    """The connection of a client.  The methods must not raise.
+    """The connection of a client.  If a method raises, the watch ends with InternalError.
 
     A subclass needs only ``full``, ``on_events`` and ``ended``.
     """

@@ -120,11 +120,8 @@ class FollowedQueue(Sink):
         except UringError as error:
             self.ended(error, None)
         except Exception:
-            self._fail()
-
-    def _fail(self) -> None:
-        _log.failure("the queue of a lock cannot be followed")
-        self.ended(replies.INTERNAL, None)
+            _log.failure("the queue of a lock cannot be followed")
+            self.ended(replies.INTERNAL, None)
 
     async def _read(self) -> None:
         """Read any state of the queue.  Its clients wait until the copy has their keys."""
@@ -174,12 +171,9 @@ class FollowedQueue(Sink):
         return False
 
     def on_events(self, batch: Sequence[Notification]) -> bool:
-        try:
-            changed = self._apply(batch)
-            if self._listeners:
-                self._tell(dict.fromkeys(self._front(), self.revision) | changed)
-        except Exception:  # the watch would end silently, and later clients would wait forever
-            self._fail()
+        changed = self._apply(batch)
+        if self._listeners:
+            self._tell(dict.fromkeys(self._front(), self.revision) | changed)
         return bool(self._listeners)  # other keys in the folder must not keep an unused copy
 
     def _apply(self, batch: Sequence[Notification]) -> dict[bytes, int]:
