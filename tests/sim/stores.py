@@ -139,6 +139,9 @@ class Place:
         name.place = self
         return name
 
+    def mkdir(self, mode: int, exist_ok: bool) -> None:
+        """Do nothing: files have no modes, and a database creates its own directory."""
+
     def exists(self) -> bool:
         return self.name in self.files.names
 
@@ -255,6 +258,7 @@ def simulated_files(random: Random) -> Iterator[None]:
         patch.object(leveldb_module, "sync_directory", _sync_directory),
         patch.object(directory_module, "sync_directory", _sync_directory),
         patch.object(directory_module, "create_file", _create_journal),
+        patch.object(directory_module, "make_private", lambda *_: None),
         patch.object(directory_module, "shutil", _Shutil),
         patch.object(directory_module, "os", _Os(random)),
         patch.object(value_log_module, "os", ValueOs()),
