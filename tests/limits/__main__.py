@@ -13,7 +13,7 @@ from tests.etcd_clients.servers import cluster, until
 from tests.limits.probe import probing
 from tests.limits.scenarios import KILLING, SCENARIOS, Target
 
-DELAY_SECONDS_MAX = 0.25
+DELAY_SECONDS_MAX = 0.5
 RESTART_SECONDS_MAX = 15
 KILLED_AFTER_SECONDS = 6
 

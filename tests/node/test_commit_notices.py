@@ -7,9 +7,9 @@ from collections.abc import Callable
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.node.outbox import BATCH_SECONDS, NOTICE_SECONDS, OVERTAKING_BYTES, Outbox
+from uring.node.outbox import NOTICE_SECONDS, Outbox
 from uring.raft.messages import Append, Heartbeat, Message
-from uring.raft.types import Entry, EntryKind
+from uring.raft.types import Entry
 
 
 def append(commit: int, *entries: Entry, to: int = 2) -> Append:
@@ -83,6 +83,14 @@ class CommitNoticesTests(SynchronousTestCase):
         self.clock.advance(NOTICE_SECONDS)
         self.assertEqual(self.late, [(3, [append(5, to=3)])])
 
+    def test_steady_load(self) -> None:
+        """Entries always leave with their commit index, on which changes of the members rely."""
+        for commit in range(5, 10):
+            self.outbox.committed([3])
+            entries = append(commit, Entry(term=1, index=10, data=b"x"))
+            self.assertEqual(self.outgoing([append(commit)]), {})
+            self.assertEqual(self.outgoing([entries]), {2: [entries]})
+
     def test_whole_time(self) -> None:
         """The timer of a notice that was replaced by entries does not send a later one early."""
         self.outgoing([append(5)])
@@ -128,56 +136,3 @@ class CommitNoticesTests(SynchronousTestCase):
         self.outbox.stop()
         self.clock.advance(1)
         self.assertEqual(self.late, [])
-
-
-class SteadyLoadTests(SynchronousTestCase):
-    """Commits follow each other closely, and need follower 2."""
-
-    def setUp(self) -> None:
-        self.clock = Clock()
-        self.sent: list[Message] = []
-        self.outbox = Outbox(self.clock, lambda to, batch: self.sent.extend(batch), lambda f: f())
-        self.addCleanup(self.outbox.stop)
-        for _ in range(2):
-            self.outbox.committed([3])
-
-    def put(self, commit: int, size: int = 1) -> None:
-        """Send the notice of ``commit``, and soon afterwards the next entry."""
-        self.outbox.send([append(commit)])
-        self.outbox.committed([3])
-        self.clock.advance((BATCH_SECONDS - NOTICE_SECONDS) / 4 + 0.0001)
-        self.outbox.send([append(commit, Entry(term=1, index=10, data=bytes(size)))])
-
-    def commits(self) -> list[int]:
-        return [each.commit for each in self.sent]
-
-    def test_overtaken(self) -> None:
-        """Entries leave at once, and the commit index only with the last one in its time."""
-        for commit in range(1, 7):
-            self.put(commit)
-        self.assertEqual(self.commits(), [0, 0, 0, 4, 0, 0])
-        self.clock.advance(BATCH_SECONDS)
-        self.assertEqual(self.sent[6:], [append(6)])
-
-    def test_change_of_the_members(self) -> None:
-        """A follower that gets such a change must know that the one before it is committed."""
-        self.outbox.send([append(1)])
-        change = Entry(term=1, index=10, kind=EntryKind.CONF_CHANGE_V2, data=b"c")
-        self.outbox.send([append(1, change)])
-        self.assertEqual(self.sent, [append(1, change)])
-
-    def test_clients(self) -> None:
-        self.outbox.reported(2, has_watches=True)
-        self.put(1)
-        self.assertEqual(self.commits()[-1], 1)
-
-    def test_large(self) -> None:
-        self.put(1, OVERTAKING_BYTES)
-        self.assertEqual(self.commits(), [1])
-
-    def test_read(self) -> None:
-        """Any other message, such as the answer to a read, comes after the notice."""
-        self.put(1)
-        beat = Heartbeat(to=2, from_=1, term=1)
-        self.outbox.send([beat])
-        self.assertEqual(self.sent[1:], [append(1), beat])

@@ -21,10 +21,6 @@ class OverBudget(Exception):
     """A request needs more work than it is allowed."""
 
 
-class Interrupted(Exception):
-    """The caller does not want the work to go on now, and must discard the transaction."""
-
-
 class Budget(Struct, frozen=True):
     """The work that a request is allowed."""
 
@@ -47,8 +43,8 @@ class Work:
     size: int = 0
     """Bytes of the names and records that were read, replaced or deleted."""
     check_from: int = maxsize
-    """The steps from which :meth:`check` asks ``interrupts``."""
-    interrupts: Callable[[], bool] = lambda: False
+    """The steps from which :meth:`check` calls ``on_heavy``, once."""
+    on_heavy: Callable[[], None] = lambda: None
 
     @property
     def steps(self) -> int:
@@ -56,11 +52,10 @@ class Work:
         return self.parts + 8 * self.alone + self.keys + (self.size >> 10)
 
     def check(self, coming: int = 0) -> None:
-        """Raise Interrupted if the work should not go on; ``coming`` steps are about to follow."""
+        """Report work that proves heavy while it is done; ``coming`` steps are about to follow."""
         if self.steps + coming >= self.check_from:
             self.check_from = maxsize
-            if self.interrupts():
-                raise Interrupted
+            self.on_heavy()
 
 
 @define(eq=False)

@@ -99,10 +99,7 @@ class StateMachine:
     """All work so far, by which a node divides its time, and shows that it makes progress."""
 
     def apply(self, transaction: Transaction, index: int, data: bytes) -> Applied:
-        """Apply the entry at ``index``.  No content of ``data`` causes an exception.
-
-        Raises :exc:`uring.keyspace.budget.Interrupted` if the caller asks for that in :attr:`work`.
-        """
+        """Apply the entry at ``index``.  No content of ``data`` causes an exception."""
         try:
             batch = decode(data)
         except ProposalError:

@@ -8,16 +8,13 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
-from sys import maxsize
 from typing import Any
 
 from attrs import define, field
 from msgspec import Struct
 
-from uring.keyspace.budget import Interrupted
 from uring.keyspace.state_machine import Applied
 from uring.node.context import Context
-from uring.node.heavy_entries import HeavyEntries
 from uring.node.members import joins
 from uring.node.members.cluster_version import ClusterVersion
 from uring.node.members.member import decode_member
@@ -29,7 +26,8 @@ from uring.store.transaction import StateTransaction
 SLICE_STEPS = 4096
 """A slice ends with the entry by which its work reaches this number, after some 20 ms."""
 HEAVY_STEPS = 2048
-"""The work from which an entry is heavy.  A follower that gives it up has done this in vain."""
+"""After this work in a slice, the leader sends the commit notices that it has delayed.  Otherwise
+the followers would begin a heavy entry when the leader ends it, and clients would wait twice."""
 
 
 class Outcomes(Struct):
@@ -51,17 +49,12 @@ class Outcomes(Struct):
 class Applier:
     context: Context
     cluster_version: ClusterVersion
-    heavy: HeavyEntries
     waiting: deque[StorageApply] = field(factory=deque, init=False)
-
-    def __attrs_post_init__(self) -> None:
-        self.context.state_machine.work.interrupts = self.heavy.on_heavy_entry
 
     @property
     def can_apply(self) -> bool:
-        """Whether entries wait, the store has written enough earlier ones, and it is our turn."""
-        state = self.context.directory.state
-        return bool(self.waiting) and not (state.is_behind or self.heavy.is_waiting)
+        """Whether entries wait, and the store has written enough of the earlier ones."""
+        return bool(self.waiting) and not self.context.directory.state.is_behind
 
     def drop_outdated(self) -> None:
         """Drop the queue while the core installs a snapshot, which contains these entries.
@@ -73,35 +66,17 @@ class Applier:
             for response in apply.responses:
                 self.context.raft.step(response)
 
-    def apply_next(self) -> Outcomes | None:
-        """Apply a slice of the oldest queued entries in one transaction.
-
-        Return None if one of them is heavy, and the slice must wait for this node's turn.
-        """
-        apply = self.waiting.popleft()
-        try:
-            outcomes = self._apply_slice(apply)
-        except Interrupted:
-            self.waiting.appendleft(apply)
-            return None
-        finally:
-            self.context.state_machine.work.check_from = maxsize
-        if not self.waiting:
-            self.heavy.caught_up()
-        return outcomes
-
-    def _apply_slice(self, apply: StorageApply) -> Outcomes:
-        context = self.context
+    def apply_next(self) -> Outcomes:
+        """Apply a slice of the oldest queued entries in one transaction."""
+        apply, context = self.waiting.popleft(), self.context
         transaction, machine = context.directory.state.begin(), context.state_machine
         outcomes = Outcomes(apply.entries, apply.responses, context.clock.seconds())
         steps = machine.work.steps
-        end = steps + SLICE_STEPS
+        end, machine.work.check_from = steps + SLICE_STEPS, steps + HEAVY_STEPS
         for count, entry in enumerate(apply.entries, 1):
             if entry.kind is not EntryKind.NORMAL:
                 self._apply_conf_change(entry, transaction, outcomes)
             elif entry.data:
-                # A change of the members has effects outside the transaction, which would remain.
-                machine.work.check_from = maxsize if outcomes.conf_changes else steps + HEAVY_STEPS
                 outcomes.applied.append(machine.apply(transaction, entry.index, entry.data))
             steps = machine.work.steps
             if count < len(apply.entries) and steps >= end:

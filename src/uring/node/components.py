@@ -10,7 +10,6 @@ from uring.keyspace.state_machine import RULES
 from uring.node.applier import Applier, Outcomes
 from uring.node.backup.running import Backups
 from uring.node.context import Context
-from uring.node.heavy_entries import HeavyEntries
 from uring.node.members.admission import Admission
 from uring.node.members.cluster_version import ClusterVersion
 from uring.node.members.membership import MembershipChanges
@@ -96,8 +95,7 @@ class Components:
         self.history_compaction = HistoryCompaction(
             context, self.queries, self.proposals.add, self.health.least_spare_bytes
         )
-        heavy = HeavyEntries(context, self._has_clients, self.serving.is_current)
-        self.applier = Applier(context, self.cluster_version, heavy)
+        self.applier = Applier(context, self.cluster_version)
         self.outbox = Outbox(clock, context.send, context.runner.guard)
         self.proposer = Proposer(context, self.proposals, self.serving, self.outbox)
 
@@ -106,9 +104,6 @@ class Components:
         if self.context.installing or self.context.directory.failed:
             return None
         return self.context.directory.state.view()
-
-    def _has_clients(self) -> bool:
-        return bool(self.proposals.waiting or self.reads.waiting or self.hub.count(b""))
 
     def _load_tokens(self) -> None:
         """Read the tokens from the state, and check the waiting requests against them."""

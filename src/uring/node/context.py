@@ -51,8 +51,6 @@ class Context:
     """Requests a processing turn at the end of this reactor iteration."""
     update_role: Callable[[], None] = field(default=lambda: None, init=False)
     """Notifies the components if this node's role or the leader has changed."""
-    announce_commit: Callable[[], None] = field(default=lambda: None, init=False)
-    """Tells the followers the commit index at once."""
     members: dict[int, Member] = field(factory=dict, init=False)
     """The members of the applied configuration."""
     hellos: dict[int, Hello] = field(factory=dict, init=False)

@@ -45,7 +45,7 @@ class Node(Components):
         self.leadership = Leadership(self, context)
         self.loop = RaftLoop(self, context)
         context.update_role, context.schedule_turn = self.leadership.update, self.loop.schedule
-        context.announce_commit = self.loop.announce_commit
+        context.state_machine.work.on_heavy = self.loop.announce_commit
         self.peers = PeerEvents(self, context, self.loop)
         self.engine = NodeEngine(self, context, warnings, probe)
 

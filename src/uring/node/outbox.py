@@ -2,18 +2,15 @@
 
 - A commit notice is an Append that only carries a new commit index.  The next Append with entries
   follows soon, and carries the same index, which saves half of all messages.  Followers may learn
-  of a commit late (Raft paper, 5.3), unless they wait for a batch that they have forwarded.  If a
-  follower has no clients, small entries even overtake the notice.  It then applies several entries
-  together, which takes much less time than one by one.
+  of a commit late (Raft paper, 5.3), unless they wait for a batch that they have forwarded.
 - A commit waits only for the fastest majority.  The other followers get several small entries in
   one Append, and need only one sync for them.  If a fast follower slows down, another one overtakes
   it, and its Appends are no longer delayed.
 
-This only delays and joins messages, and withholds commit indexes.  The safety of Raft depends on
-the commit index in one case.  A change of the members takes effect when it is applied, so a
-follower that has the next change must know that the first one is committed.  Otherwise it could be
-elected by a majority that does not overlap with the present one.  So such an entry never overtakes
-a notice.
+Raft allows messages to be late or lost, so it is safe to delay an Append, or to drop a notice.  Two
+Appends are joined only if the second continues the first.  No entry leaves with a lower commit
+index than the core gave it: a follower that has a change of the members must know that the one
+before it is committed, or it could be elected by an outdated majority.
 """
 
 from __future__ import annotations
@@ -27,16 +24,13 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from uring.raft.messages import Append, Message
 from uring.raft.storage import data_size
-from uring.raft.types import EntryKind
 
 NOTICE_SECONDS = 0.005
 """The delay of a notice, if the latest entries came within this time after the previous Append."""
 BATCH_SECONDS = 0.05
-"""The longest time that entries wait, and notices for followers without clients."""
+"""The longest time that an Append waits for a follower that no commit needs."""
 BATCH_BYTES = 64 << 10
 """Entries do not wait if they have at least this size together."""
-OVERTAKING_BYTES = 1 << 10
-"""Larger entries do not overtake a notice: applying many of them would delay acknowledgements."""
 _EARLY_SECONDS = NOTICE_SECONDS / 100
 """An Append that is due within this time is not worth another timer."""
 
@@ -129,10 +123,6 @@ class Outbox:
                 frame[:1] = _join(held.append, frame[0])
             elif commit is None or commit < held.append.commit:
                 frame.insert(0, held.append)
-            elif self._overtakes(frame, held, follower):
-                follower.held = held
-                self._send(to, [replace(frame[0], commit=0)])
-                return
         first = frame[0]
         if len(frame) == 1 and type(first) is Append and (delay := self._delay(follower, first)):
             since = self._append_at if held is None else held.since
@@ -149,30 +139,13 @@ class Outbox:
             self._is_steady
             and not follower.has_clients
             and self._append_at - self._committed_at < BATCH_SECONDS
-            and (
-                not append.entries
-                or (append.to in self._unneeded and data_size(append.entries) < BATCH_BYTES)
-            )
+            and append.to in self._unneeded
+            and data_size(append.entries) < BATCH_BYTES
         ):
             return BATCH_SECONDS
         if append.entries or follower.commit < follower.awaited:
             return 0.0
         return NOTICE_SECONDS if self._is_busy else 0.0
-
-    def _overtakes(self, frame: list[Message], notice: _Held, follower: _Follower) -> bool:
-        """Tell whether ``frame`` has small entries that must leave now, while ``notice`` waits."""
-        append = frame[-1]
-        return (
-            len(frame) == 1
-            and type(append) is Append
-            and not follower.has_clients
-            and append.to not in self._unneeded
-            and (append.term, append.commit) == (notice.append.term, notice.append.commit)
-            and 0 < data_size(append.entries) < OVERTAKING_BYTES
-            and all(entry.kind is EntryKind.NORMAL for entry in append.entries)
-            # A notice that is nearly due leaves with these entries, which saves a message.
-            and notice.due - self._append_at > NOTICE_SECONDS
-        )
 
     def _wake_at(self, due: float) -> None:
         # Most Appends leave with the next one, so a timer that is too early is not moved.

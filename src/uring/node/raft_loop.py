@@ -164,8 +164,6 @@ class RaftLoop:
         if not applier.can_apply:
             return False
         outcomes = applier.apply_next()
-        if outcomes is None:
-            return False
         self.node.on_applied(outcomes)
         return bool(outcomes.entries)
 

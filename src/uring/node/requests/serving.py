@@ -63,7 +63,7 @@ class ServingStatus:
             return "Learner"
         return raft.role.value
 
-    def is_current(self, elections: float = 1) -> bool:
+    def is_current(self, elections: int = 1) -> bool:
         """See Engine.
 
         This depends on the clock, not on ticks: a process that was suspended must notice it before
