@@ -8,6 +8,7 @@ from twisted.internet.interfaces import IDelayedCall
 from uring.errors import stops_node_on_error
 from uring.node.components import Components
 from uring.node.context import Context
+from uring.raft.types import Role
 
 
 @define(eq=False)
@@ -18,6 +19,8 @@ class Leadership:
     _role: str = field(default="Follower", init=False)
     _lost_leader: int = field(default=0, init=False)
     """The last leader, if its process has ended and there is no other one yet."""
+    _lost_term: int = field(default=0, init=False)
+    """The term of that leader."""
     _campaign: IDelayedCall | None = field(default=None, init=False)
 
     def update(self) -> None:
@@ -56,7 +59,7 @@ class Leadership:
             return
         if peer == context.raft.leader_id:
             context.log.info("the process of leader {leader} has ended", leader=peer)
-            self._lost_leader = peer
+            self._lost_leader, self._lost_term = peer, context.raft.term
             context.raft.forget_leader()
             context.schedule_turn()
         if peer == self._lost_leader and self._campaign is None:
@@ -68,6 +71,10 @@ class Leadership:
     def _replace_leader(self) -> None:
         self._campaign = None
         raft = self.context.raft
+        if raft.role is Role.FOLLOWER and raft.term > self._lost_term:
+            # Another node has passed a pre-vote, and its votes may be on their way.  A campaign
+            # would depose it just when it wins, so only the election time-out begins the next one.
+            return
         if not raft.leader_id and self._lost_leader and "disk" not in self.context.faults:
             raft.campaign()
             self.context.schedule_turn()
