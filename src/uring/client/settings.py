@@ -51,8 +51,8 @@ class Settings(Mapping[str, Any]):
         self._is_filled = False
         self._readers: dict[object, set[str]] = {}
         """For each iteration over the changes, the names that it has not yielded yet."""
-        self._unseen: set[str] = set()
-        """The names that have changed since the program has last looked."""
+        self._seen = self._values
+        """The values when the program has last looked."""
         self._changed = Condition(self._runtime)
         self._keys: FollowedKeys | None = None
         self._following: Task[None] | None = None
@@ -84,13 +84,13 @@ class Settings(Mapping[str, Any]):
         if not self._is_filled:
             raise RuntimeError("settings are read within `with`, or after start()")
         self._follow_after_fork()
-        self._unseen.clear()
-        return MappingProxyType(self._values)
+        values = self._seen = self._values
+        return MappingProxyType(values)
 
     @property
     def revision(self) -> int:
         """The revision of the values."""
-        self._unseen.clear()
+        self._seen = self._values
         return self._revision
 
     @property
@@ -102,11 +102,16 @@ class Settings(Mapping[str, Any]):
     async def changes(self) -> AsyncIterator[set[str]]:
         """Iterate over the sets of names that have changed, until the settings are closed.
 
-        It begins with those that have changed since the values were last read.  A slow reader gets
+        It begins with those whose values are not the ones that were last read.  A slow reader gets
         the names of several transactions together.
         """
-        reader, unread = object(), set(self._unseen)
-        self.snapshot()
+        reader, seen = object(), self._seen
+        values = self.snapshot()
+        unread = {
+            name
+            for name in {*seen, *values}
+            if seen.get(name, _MISSING) is not values.get(name, _MISSING)
+        }
         self._readers[reader] = unread
         try:
             while await self._changed.until(lambda: unread or self._is_over()) and unread:
@@ -193,8 +198,8 @@ class Settings(Mapping[str, Any]):
             if is_new and (value := self._decoded(item)) is not _MISSING:
                 values[name] = value
                 names.add(name)
-        if self._is_filled:
-            self._unseen |= names
+        if not self._is_filled:
+            self._seen = values
         self._values, self._is_filled = values, True
         for unread in self._readers.values():
             unread |= names

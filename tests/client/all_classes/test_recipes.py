@@ -10,7 +10,7 @@ from queue import Queue
 from tests.client.all_classes.base import for_all_classes
 from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
-from uring.client import LockLost, LockTimeout, put_op
+from uring.client import LockLost, LockTimeout, delete_op, put_op
 
 
 @for_all_classes()
@@ -203,6 +203,18 @@ class SettingsTests:
                 self.assertEqual(later.get("unseen"), "2")
             first = self.in_thread(next, iter(settings.changes()))
             self.assertEqual(first.result(WAIT_SECONDS), {"unseen"})
+
+    def test_deleted_names_are_forgotten(self):
+        """Names that come and go do not pile up in a program that only iterates."""
+        with self.client.settings("config/") as settings:
+            changes = iter(settings.changes())
+            first = self.in_thread(next, changes)
+            self.client.put("config/gone", "1")
+            self.assertEqual(first.result(WAIT_SECONDS), {"gone"})
+            self.client.txn(then=[delete_op("config/gone"), put_op("config/new", "2")])
+            self.assertEqual(self.in_thread(next, changes).result(WAIT_SECONDS), {"gone", "new"})
+            again = self.in_thread(next, iter(settings.changes()))
+            self.assertEqual(again.result(WAIT_SECONDS), {"new"})
 
     def test_keeps_values_without_a_node(self):
         self.client.put("config/a", "1")
