@@ -26,10 +26,11 @@ from uring.errors import (
     UringError,
 )
 from uring.etcd_engine import engine as engines
-from uring.etcd_engine import leases
+from uring.etcd_engine import leases, watches
 from uring.etcd_engine.cluster import Cluster
 from uring.etcd_engine.grpc import methods
-from uring.etcd_engine.grpc.errors import Refusal
+from uring.etcd_engine.grpc.errors import CallFailed, Refusal
+from uring.etcd_engine.health import Health
 from uring.etcd_engine.reads import Reads
 from uring.etcd_engine.translation import Translation
 from uring.etcd_protocol import messages as m
@@ -94,7 +95,7 @@ class ScriptedTests(SynchronousTestCase):
         self.assertEqual(self.successResultOf(reading).revision, 9)
 
     def renew(self):
-        own = leases.Leases(self.cluster, None)
+        own = leases.Leases(self.cluster, Reads(self.cluster, Health(self.channel, None)))
         Deferred.fromCoroutine(own.grant(Grant(5000, 7)))
         self.channel.answer(methods.GRANT, TTL=5)
         return Deferred.fromCoroutine(own.keep_alive(7))
@@ -177,6 +178,46 @@ class SharedEtcdTests(EtcdTestCase):
         await until(lambda: all(each.marks for each in recorders))
         for each in recorders:
             self.assertGreaterEqual(each.marks[0], each.begun)
+
+    async def test_watch_from_the_future(self):
+        """It ends as on a node, and names its revision.  A watch from the next revision goes on."""
+        engine, recorder, other = await self.start_engine(), EventRecorder(), EventRecorder()
+        self.patch(watches, "WAIT_SECONDS", 0.0)
+        following = engine.etcd.header.revision + 1
+        engine.watch(Watch(prefix=b"k", start=following), other)
+        engine.watch(Watch(prefix=b"k", start=following + 10**6, progress=0.1), recorder)
+        await until(lambda: recorder.error)
+        self.assertIsInstance(recorder.error, Unavailable)
+        self.assertIn(f"revision {following + 10**6}", str(recorder.error))
+        self.assertEqual((recorder.marks, other.error), ([], None))
+
+    async def test_watch_is_denied(self):
+        """Denials end a watch only if a read is denied, too: its logins may have ended."""
+        engine, recorder, denials = await self.start_engine(), EventRecorder(), [1, 2, 3, 4]
+        channel, text = engine.channel, "etcdserver: permission denied"
+        open_stream, call = channel.open_stream, channel.call
+
+        async def deny_stream(method, request, stream):
+            if denials:
+                denials.pop()
+                stream.on_message = lambda data: stream.on_end(CallFailed.of_status(7, text))
+            return await open_stream(method, request, stream)
+
+        def deny_read(method, request, **options):
+            if request.key.endswith(b"secret"):
+                raise Refusal(text)
+            return call(method, request, **options)
+
+        self.patch(watches, "PAUSE_SECONDS", 0.0)
+        self.patch(channel, "open_stream", deny_stream)
+        engine.watch(Watch(prefix=b"k"), recorder)
+        await until(lambda: recorder.error or recorder.begun > 0)
+        self.assertEqual((recorder.error, denials), (None, []))
+        denials.append(1)
+        self.patch(channel, "call", deny_read)
+        engine.watch(Watch(prefix=b"ksecret"), recorder)
+        await until(lambda: recorder.error)
+        self.assertIsInstance(recorder.error, Forbidden)
 
     async def test_overload(self) -> None:
         """Requests beyond a limit are refused, and those before it are carried out."""

@@ -171,6 +171,7 @@ class HealthTests(SecuredTestCase):
         self.check_reported(client, "space", "disk", "NOSPACE")
         self.assertRaises(DiskFull, client.put, "full", "2")
         self.assertRaises(DiskFull, client.cas, "full", "1", "2")
+        self.assertRaises(DiskFull, client.lock("full").acquire)
         self.assertEqual(client.delete("full"), "1")
 
     def test_corrupt(self):

@@ -23,6 +23,7 @@ _END_STREAM = _ACK = 1
 _END_HEADERS = 4
 _HEADER, _TERM, _TOKEN, _TTL, _GRANTED_TTL = 1, 4, 2, 3, 4
 """The numbers of fields in the responses."""
+_KEEP_ALIVE = "Lease/LeaseKeepAlive"
 
 
 class EtcdLease:
@@ -61,8 +62,8 @@ class EtcdLease:
 
     def _renew(self, call: Any) -> int:
         """See :meth:`uring.etcd_engine.leases.Leases.keep_alive` for the reason of the read."""
-        kept = call("Lease/LeaseKeepAlive", self._id)
-        if kept is None or not kept.get(_TTL):
+        kept = call(_KEEP_ALIVE, self._id)
+        if kept is None or not 0 < kept.get(_TTL, 0) < 1 << 63:  # etcd's gRPC proxy says -1
             return 0 if kept is None else 404
         read = call("KV/Range", self._range)
         return 200 if read and _term(read) == _term(kept) else 0
@@ -100,11 +101,13 @@ def _call(
         b"hasleader": b"true",
     } | ({b"token": token} if token else {})
     block = b"".join(b"\0" + _literal(each) + _literal(value) for each, value in headers.items())
+    # etcd's gRPC proxy does not answer on a stream whose requests have ended.
+    ending = 0 if name == _KEEP_ALIVE else _END_STREAM
     connection.sendall(
         _PREFACE
         + _frame(_SETTINGS, 0, 0, b"")
         + _frame(_HEADERS, _END_HEADERS, 1, block)
-        + _frame(_DATA, _END_STREAM, 1, struct.pack(">BL", 0, len(request)) + request)
+        + _frame(_DATA, ending, 1, struct.pack(">BL", 0, len(request)) + request)
     )
     data = b""
     with connection.makefile("rb") as frames:

@@ -80,7 +80,10 @@ class Health:
         await self._ask(self.members[self._channel.endpoint])
 
     async def refuse_if_full(self) -> None:
-        """Raise Refusal during the alarm NOSPACE: etcd overlooks puts in nested transactions."""
+        """Raise Refusal during the alarm NOSPACE, instead of sending a write.
+
+        etcd overlooks puts in nested transactions, and its own refusal leaves the outcome open.
+        """
         await self.refresh_present()
         if self.is_full:
             raise Refusal(errors.NO_SPACE)

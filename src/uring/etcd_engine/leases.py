@@ -10,7 +10,7 @@ from attrs import define, field
 from twisted.internet.defer import Deferred, FirstError, gatherResults
 
 from uring.client.lock_queue import new_lease_id
-from uring.errors import Unavailable
+from uring.errors import Unavailable, UringError
 from uring.etcd_engine.cluster import Cluster, Permit
 from uring.etcd_engine.grpc import errors, methods
 from uring.etcd_engine.grpc.channel import ATTEMPT_SECONDS
@@ -46,14 +46,27 @@ class Leases:
         # etcd's own IDs have 63 bits, which JavaScript rounds.
         lease, seconds = command.id or new_lease_id(), -(-command.ttl_ms // 1000)
         request = m.LeaseGrantRequest(seconds, lease)
+        health = self._reads.health
+        if health.is_full:
+            await health.refuse_if_full()
         try:
             seconds = (
                 await self._cluster.channel.call(methods.GRANT, request, repeatable=True)
             ).TTL
         except Refusal as refusal:
+            if refusal.says(errors.NO_SPACE):
+                health.is_full = True
+                if await self._may_exist(lease):
+                    raise errors.full_in_doubt(refusal) from None
             if not (refusal.is_repeated and refusal.says(errors.LEASE_EXISTS)):
                 raise
         return self._remember(Lease(lease, seconds * 1000, True))
+
+    async def _may_exist(self, lease: int) -> bool:
+        try:
+            return (await self.read(lease))[0].alive
+        except (Refusal, UringError):
+            return True
 
     async def keep_alive(self, lease: int) -> Lease:
         """Renew a lease, and make sure that the member that has done so was the leader.

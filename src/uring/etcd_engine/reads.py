@@ -27,7 +27,7 @@ class Reads:
     """All methods raise Refusal and UringError."""
 
     _cluster: Cluster
-    _health: Health
+    health: Health
 
     async def range(
         self, query: Range, permit: Permit | None = None, is_stale: bool = False
@@ -89,7 +89,7 @@ class Reads:
 
         etcd 3.5.0 to 3.5.4 panic if a client disconnects during a transaction that only reads.
         """
-        if not self._health.crashes_on_cancel:
+        if not self.health.crashes_on_cancel:
             return request
         write = tuple(map(self._cluster.names.op, _THROUGH_THE_LOG))
         return replace(request, failure=request.failure + write)

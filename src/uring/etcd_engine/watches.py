@@ -25,6 +25,7 @@ from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
 from uring.watch import Sink, Subscription, Watch
 from uring.watch.history import notifications
+from uring.watch.hub import WAIT_SECONDS
 from uring.watch.subscription import Mode
 
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 1.0
@@ -34,8 +35,6 @@ PROGRESS_REPORTS = 3
 Before 3.4.25 and 3.5.8, etcd answers a request for progress at once, even if events are still on
 their way to the stream.  These arrive within a tenth of a second, and reports are a tick apart.
 """
-DENIALS_MAX = 3
-"""Older releases say "permission denied" also for a token that has expired."""
 HOLDER_DELAY_SECONDS = 0.02
 """The holder of a lock watches its key only after this time, by which many have released it.  The
 watch has its first revision, so it misses nothing."""
@@ -75,10 +74,11 @@ class EtcdWatch:
     _reports: deque[int] = field(factory=lambda: deque(maxlen=PROGRESS_REPORTS), init=False)
     _may_ask: bool = field(default=False, init=False)
     """Whether etcd has created the watch."""
-    _denials: int = field(default=0, init=False)
+    _reached_at: float = field(init=False)
+    """When the watch has begun, or etcd last had all revisions before its next one."""
 
     def __attrs_post_init__(self) -> None:
-        self._readable = Condition(self._runtime)
+        self._readable, self._reached_at = Condition(self._runtime), self._runtime.seconds()
         self.subscription = Subscription(
             self.watch,
             self.sink,
@@ -124,9 +124,14 @@ class EtcdWatch:
         A watch that stayed at its last event could not resume after the next compaction.
         """
         subscription, revision = self.subscription, self._cluster.header.revision
+        now, every = self._runtime.seconds(), self.watch.progress
+        if subscription.next > revision + 1:  # etcd itself would wait for ever
+            if now - self._reached_at > WAIT_SECONDS:
+                self.end(Unavailable(f"etcd has not reached revision {subscription.next} yet"))
+            return
+        self._reached_at = now
         if self.sink.full or not self._is_open:
             return
-        now, every = self._runtime.seconds(), self.watch.progress
         if not self.watch.prefix and self._is_subscribed:
             subscription.next = revision + 1
         elif self._stream is not None and self._may_ask and subscription.next <= revision:
@@ -168,9 +173,8 @@ class EtcdWatch:
             except (CallFailed, Refusal, UringError) as error:
                 self._runtime.log.debug("a watch begins again: {error}", error=error)
                 pause = PAUSE_SECONDS if self._may_ask else pause
-                self._denials += errors.PERMISSION_DENIED in str(error)
-                if self._denials == DENIALS_MAX:
-                    self.end(Refusal(str(error)).to_error())
+                if isinstance(error, Refusal) and error.says(errors.PERMISSION_DENIED):
+                    self.end(error.to_error())
             self._may_ask = False
 
     async def _receive(self) -> None:
@@ -204,9 +208,13 @@ class EtcdWatch:
             problem = await ended or Unavailable("etcd has ended the watch")
         finally:
             self._end_stream()
-        needs_login = isinstance(problem, CallFailed) and problem.kind is Kind.NEEDS_LOGIN
-        if needs_login or errors.PERMISSION_DENIED in str(problem):
+        is_denied = errors.PERMISSION_DENIED in str(problem)
+        if is_denied or (isinstance(problem, CallFailed) and problem.kind is Kind.NEEDS_LOGIN):
             forget_token()
+        if is_denied:
+            # Older releases also deny a watch whose token has ended.  A read tells the two apart:
+            # it raises Refusal only if the user lacks the permission.
+            await self._reads.range(Range(prefix, after(prefix), 1, keys_only=True))
         raise problem
 
     def _end_stream(self) -> None:
@@ -226,7 +234,7 @@ class EtcdWatch:
                 raise _Behind
             revision = max(revision, known)  # this member may be behind
             self._first = subscription.next = self._first or revision + 1
-            self._may_ask, self._denials = True, 0
+            self._may_ask = True
             self._subscribed(revision)
         elif response.events:
             self._reports.clear()

@@ -78,6 +78,8 @@ class Writes:
         try:
             found = await self._cluster.channel.call(methods.RANGE, markers[0].read())
         except (Refusal, UringError):
+            if refusal.says(errors.NO_SPACE):
+                raise errors.full_in_doubt(refusal) from None
             found = m.RangeResponse()
         if found.kvs:
             return (await replay(self._reads, ops[0], markers[0], found.kvs[0]),)
@@ -100,7 +102,7 @@ class Writes:
         while True:
             checked_at = permit.renew()
             guarded = self._guarded(request, is_nested, checked_at, markers)
-            response = await cluster.channel.call(methods.TXN, guarded, repeatable=bool(markers))
+            response = await self._send(guarded, bool(markers))
             revision = cluster.note(response)
             if response.succeeded:
                 break
@@ -121,6 +123,26 @@ class Writes:
             response = response.responses[0].response_txn or m.TxnResponse()
         result = cluster.names.txn_result(txn, response, revision)
         return (result,) if txn is first else result.results
+
+    async def _send(self, request: m.TxnRequest, has_markers: bool) -> m.TxnResponse:
+        """Send a transaction.  Without markers, a Refusal means that it had no effect."""
+        cluster = self._cluster
+        before = cluster.header.revision
+        try:
+            return await cluster.channel.call(methods.TXN, request, repeatable=has_markers)
+        except Refusal as refusal:
+            if not refusal.says(errors.NO_SPACE):
+                raise
+            self._health.is_full = True
+            if has_markers or await self._is_unchanged_since(before):
+                raise
+            raise errors.full_in_doubt(refusal) from None
+
+    async def _is_unchanged_since(self, revision: int) -> bool:
+        try:
+            return (await self._cluster.read_tokens()).revision == revision
+        except UringError:
+            return False
 
     def _guarded(
         self, request: m.TxnRequest, is_nested: bool, checked_at: int, markers: Sequence[Marker]

@@ -180,14 +180,9 @@ class Channel:
             if token is None:
                 token = await self._valid_token(self._timeout)
             connection = self._usable(endpoint) or await self._connect(endpoint, limit)
-            ended, messages = self._runtime.future(), list[bytes]()
-            deadline = self._runtime.seconds() + limit
-            call = Call(messages.append, partial(resolve, ended), deadline, can_move)
-            try:
-                connection.start(call, method.name, token, data, is_last=True)
-                failure = await ended
-            finally:
-                connection.cancel(call)
+            messages, failure = await self._exchange(
+                connection, method, token, data, limit, can_move
+            )
             if failure is None:
                 return _response(method, messages)
             # Without a token, etcd takes the Common Name of a certificate for the user.
@@ -199,6 +194,31 @@ class Channel:
                 raise LoginFailed(f"etcd requires a login ({failure}); {_HOW_TO_LOG_IN}")
             self._forget_token(token)
         raise CallFailed(f"it does not accept a new token ({failure})", Kind.NOT_STARTED)
+
+    async def _exchange(
+        self,
+        connection: Connection,
+        method: Method[R],
+        token: str,
+        data: bytes,
+        limit: float,
+        can_move: bool,
+    ) -> tuple[list[bytes], CallFailed | None]:
+        """Send one request, and return the messages that have come back, and the failure."""
+        ended, messages = self._runtime.future(), list[bytes]()
+
+        def received(message: bytes) -> None:
+            messages.append(message)
+            connection.half_close(call)
+
+        call = Call(received, partial(resolve, ended), self._runtime.seconds() + limit, can_move)
+        try:
+            connection.start(call, method.name, token, data, is_last=not method.is_stream)
+            failure = await ended
+        finally:
+            connection.cancel(call)
+        # The proxy ends a stream with an error, also after it has answered.
+        return messages, None if method.is_stream and messages else failure
 
     # -- connections -----------------------------------------------------------------------------
 

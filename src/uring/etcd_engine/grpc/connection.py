@@ -169,6 +169,13 @@ class Connection:
             self._frame(call)
             self._flush()
 
+    def half_close(self, call: Call) -> None:
+        """End the requests of a call, all of which have been sent."""
+        if call.number in self._calls and not call.is_last:
+            call.is_last = True
+            self._unsent.append(frame(_DATA, h2.END_STREAM, call.number, b""))
+            self._flush()
+
     def resume(self, call: Call) -> None:
         if call.is_paused:
             call.is_paused = False

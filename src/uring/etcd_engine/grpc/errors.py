@@ -28,6 +28,8 @@ COMPACTED, FUTURE_REVISION = "has been compacted", "future revision"
 LEASE_NOT_FOUND, LEASE_EXISTS = "lease not found", "lease already exists"
 KEY_NOT_FOUND = "key not found"
 NO_SPACE = "database space exceeded"
+"""The only refusal of a call that may have taken effect: etcd applies the writes that are in its
+log when it exceeds its quota, and answers them with this error."""
 TOO_LARGE = ("too many operations", "request is too large", "message larger than max")
 
 _NOT_STARTED = (
@@ -117,6 +119,11 @@ class Refusal(Exception):
             if self.says(part):
                 return kind(reason)
         return errors.BadRequest(f"etcd has refused the request: {self}")
+
+
+def full_in_doubt(refusal: Refusal) -> errors.OutcomeUnknown:
+    """Return the error for a write that etcd may have applied, although it has said NO_SPACE."""
+    return errors.OutcomeUnknown(f"the request may have taken effect; {refusal.to_error()}")
 
 
 class LoginFailed(Unavailable):

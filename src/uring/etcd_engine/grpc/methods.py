@@ -19,15 +19,18 @@ class Method(Generic[R]):
     """Whether it changes nothing, however often it is called."""
     has_header: bool = True
     """Whether its response has a header in all versions of etcd."""
+    is_stream: bool = False
+    """Whether it takes a stream of requests.  A call then keeps its half of the stream open until
+    it has the answer: etcd's gRPC proxy takes the end of the requests for the end of the call."""
 
 
 RANGE = Method("KV/Range", m.RangeResponse, is_read=True)
 TXN = Method("KV/Txn", m.TxnResponse)
 READING_TXN = Method("KV/Txn", m.TxnResponse, is_read=True)
-WATCH = Method("Watch/Watch", m.WatchResponse, is_read=True)
+WATCH = Method("Watch/Watch", m.WatchResponse, is_read=True, is_stream=True)
 GRANT = Method("Lease/LeaseGrant", m.LeaseGrantResponse)
 REVOKE = Method("Lease/LeaseRevoke", m.Response)
-KEEP_ALIVE = Method("Lease/LeaseKeepAlive", m.LeaseKeepAliveResponse)
+KEEP_ALIVE = Method("Lease/LeaseKeepAlive", m.LeaseKeepAliveResponse, is_stream=True)
 TIME_TO_LIVE = Method("Lease/LeaseTimeToLive", m.LeaseTimeToLiveResponse, is_read=True)
 LEASES = Method("Lease/LeaseLeases", m.LeaseLeasesResponse, is_read=True)
 STATUS = Method("Maintenance/Status", m.StatusResponse, is_read=True)
