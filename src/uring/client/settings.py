@@ -102,7 +102,7 @@ class Settings(Mapping[str, Any]):
     async def changes(self) -> AsyncIterator[set[str]]:
         """Iterate over the sets of names that have changed, until the settings are closed.
 
-        It begins with those whose values are not the ones that were last read.  A slow reader gets
+        It begins with those that have changed since the values were last read.  A slow reader gets
         the names of several transactions together.
         """
         reader, seen = object(), self._seen
