@@ -51,6 +51,12 @@ class LocksTests(SynchronousTestCase):
         self.assertEqual([it["token"] for it in shown["holders"]], [acquiring.result(WAIT_SECONDS)])
         self.uring("locks", "show", "free", code=1)
 
+    def test_key_that_may_be_data(self):
+        lease = self.stack.enter_context(self.client.lock("other")).lease
+        self.client.put("orders/2026122600000017", "paid", lease=lease)
+        shown = self.uring("--text", "locks", "show", "orders")
+        self.assertIn("the key orders/2026122600000017", shown)
+
     def test_refused_semaphore(self):
         """All holders are named, without the mark of their limit."""
         for who in ("anna", b"\xff"):

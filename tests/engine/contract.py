@@ -15,7 +15,7 @@ from tests.support.watching import Recorder, read_names
 from uring.api.schema.kv import found
 from uring.engine.interface import Engine
 from uring.engine.requests import read, write
-from uring.errors import BadRequest, Conflict, FutureRevision, UringError
+from uring.errors import BadRequest, Conflict, FutureRevision, InternalError, UringError
 from uring.keyspace.changes import Change
 from uring.keyspace.commands import (
     KEEP_LEASE,
@@ -313,6 +313,16 @@ class EngineContract:
         self.assertEqual(values, [[b"0", b"1"], [b"1", None]])
         self.assertEqual(recorder.events[1].revision, done.revision)
         subscription.close()
+
+    async def test_sink_that_fails(self) -> None:
+        """The watch ends, and can be resumed at the change that the sink has not got."""
+        start = (await self.one(Put(b"ka", b"1"))).revision
+        for method, first, resume in (("on_events", start, start), ("progress", None, start + 1)):
+            sink = type("Failing", (Recorder,), {method: lambda *arguments: 1 / 0})()
+            await self.watch(Watch(prefix=b"ka", start=first, progress=0.1), sink)
+            await until(lambda sink=sink: sink.error)
+            self.assertEqual((type(sink.error), sink.resume), (InternalError, resume))
+            self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
 
     async def test_resume(self) -> None:
         """A watch continues from a revision; changes of system keys come together."""

@@ -5,14 +5,16 @@ from tests.engine.contract import until
 from tests.engine.test_engines import EtcdTestCase, NodeTestCase
 from tests.selection import slow
 from uring.api.guard import Guard
+from uring.engine.requests import write
 from uring.etcd_engine.engine import EtcdEngine
+from uring.keyspace.commands import Grant, Put, Revoke
 
 FIRST, SECOND = 2**52 + 9, 2**52 + 1
 
 
 class LockContract:
     def connect(self, engine):
-        self.peer = Peer(Guard(engine))
+        self.peer, self.connected = Peer(Guard(engine)), engine
         self.addCleanup(self.peer.session.close)
 
     async def receive(self):
@@ -36,6 +38,15 @@ class LockContract:
         self.assertIn({"rid": 4, "code": 200, "data": {"held": True}}, messages)
         self.assertEqual([each["Acquired"]["rid"] for each in messages if "rid" not in each], [2])
         self.assertIsNone(await self.ask("Lock", rid=5, lease=FIRST))
+
+    async def test_negative_lease_and_data(self):
+        lease = 2**64 - 0xCD
+        await write(self.connected, Grant(60_000, lease))
+        await write(self.connected, Put(b"kjobs/2026122600000017", b"data"))
+        await write(self.connected, Put(b"kjobs/-cd", b"", lease))
+        self.assertEqual((await self.ask("Lock", rid=1, lease=FIRST + 1, ttl=60))["ahead"], 1)
+        await write(self.connected, Revoke(lease))
+        self.assertIn("Acquired", await self.receive())
 
     async def test_lost_at_once(self):
         """A holder learns of a loss that comes before its watch has begun."""

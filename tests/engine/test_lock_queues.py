@@ -102,6 +102,12 @@ class QueueContract:
         self.assertEqual(await read_queues(self.engine, [b"stuck"]), [])
         self.assertTrue(await self.is_alive(lease))
 
+    async def test_negative_lease(self):
+        await write(self.engine, Grant(600_000, 2**64 - 0xAB))
+        await write(self.engine, Put(b"kjobs/-ab", b"etcd", 2**64 - 0xAB))
+        self.assertEqual((await break_lock(self.engine, b"jobs")).holders[0].value, b"etcd")
+        self.assertFalse(await self.is_alive(2**64 - 0xAB))
+
     async def test_prefixes(self):
         """A token sees only its own locks, and breaks none whose leases have other keys."""
         first, _ = await self.join(b"p/jobs", b"uring:shared a")

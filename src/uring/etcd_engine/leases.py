@@ -18,6 +18,7 @@ from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.markers import is_marker_lease
 from uring.etcd_engine.reads import Reads
 from uring.etcd_protocol import messages as m
+from uring.etcd_protocol.lease_ids import signed, unsigned
 from uring.keyspace.commands import GetLeases, Grant, Lease, LeaseHolder, LeaseHolders, Range
 from uring.keyspace.keys import after
 from uring.keyspace.limits import LEASE_KEYS_SHOWN
@@ -45,7 +46,7 @@ class Leases:
     async def grant(self, command: Grant) -> Lease:
         # etcd's own IDs have 63 bits, which JavaScript rounds.
         lease, seconds = command.id or new_lease_id(), -(-command.ttl_ms // 1000)
-        request = m.LeaseGrantRequest(seconds, lease)
+        request = m.LeaseGrantRequest(seconds, signed(lease))
         health = self._reads.health
         if health.is_full:
             await health.refuse_if_full()
@@ -76,7 +77,7 @@ class Leases:
         that out.  It also lets a leader that is behind apply the grant.
         """
         ttl_ms = self._known.get(lease) or (await self.read(lease))[0].ttl_ms
-        cluster, request, was_missing = self._cluster, m.LeaseRequest(lease), False
+        cluster, request, was_missing = self._cluster, m.LeaseRequest(signed(lease)), False
         seconds = ATTEMPT_SECONDS
         if len(cluster.channel.endpoints) > 1:
             seconds = min(seconds, max(RENEWAL_SECONDS_MIN, ttl_ms / 5000))
@@ -102,7 +103,7 @@ class Leases:
         ttl_ms = self._known.get(lease) or (await self.read(lease))[0].ttl_ms
         if ttl_ms:
             try:
-                request = m.LeaseRequest(lease)
+                request = m.LeaseRequest(signed(lease))
                 self._cluster.note(
                     await self._cluster.channel.call(methods.REVOKE, request, repeatable=True)
                 )
@@ -145,7 +146,7 @@ class Leases:
     async def _all_ids(self) -> set[int]:
         try:
             response = await self._cluster.channel.call(methods.LEASES, m.Empty())
-            return {each.ID for each in response.leases}
+            return {unsigned(each.ID) for each in response.leases}
         except Refusal as refusal:
             if not refusal.says(errors.PERMISSION_DENIED):
                 raise
@@ -163,7 +164,7 @@ class Leases:
 
     async def _read(self, lease: int) -> tuple[Lease, list[bytes]]:
         names, missing = self._cluster.names, (Lease(lease, 0, False), list[bytes]())
-        request = m.LeaseTimeToLiveRequest(lease, keys=True)
+        request = m.LeaseTimeToLiveRequest(signed(lease), keys=True)
         try:
             found = await self._cluster.channel.call(methods.TIME_TO_LIVE, request)
         except Refusal as refusal:

@@ -8,6 +8,7 @@ from typing import Any
 from attrs import frozen
 
 from uring.etcd_protocol import messages as m
+from uring.etcd_protocol.lease_ids import signed, unsigned
 from uring.keyspace import commands
 from uring.keyspace.commands import KEEP_LEASE, Op, OpResult, Range, Txn
 from uring.keyspace.records import CLIENT, SYSTEM, KeyValue, make_record
@@ -46,19 +47,22 @@ class Translation:
 
     def item(self, kv: m.KeyValue) -> KeyValue:
         record = make_record(
-            kv.create_revision, kv.mod_revision, kv.version, kv.value, max(0, kv.lease)
+            kv.create_revision, kv.mod_revision, kv.version, kv.value, unsigned(kv.lease)
         )
         return KeyValue(self.name(kv.key), record)
 
     # -- requests --------------------------------------------------------------------------------
 
     def compare(self, compare: commands.Compare) -> m.Compare:
+        operand = compare.operand
+        if compare.target == "lease" and isinstance(operand, int):
+            operand = signed(operand)
         return m.Compare(
             _RESULTS[compare.operator],
             compare.target.upper(),  # type: ignore[arg-type]
             self.key(compare.key),
             range_end=self.key(compare.end),
-            **{_OPERANDS[compare.target]: compare.operand},  # type: ignore[arg-type]
+            **{_OPERANDS[compare.target]: operand},  # type: ignore[arg-type]
         )
 
     def txn(self, txn: Txn, is_stale: bool = False) -> m.TxnRequest:
@@ -80,7 +84,7 @@ class Translation:
         put = m.PutRequest(
             key,
             op.value or b"",
-            max(0, op.lease),
+            0 if op.lease == KEEP_LEASE else signed(op.lease),
             prev_kv=True,
             ignore_value=op.value is None,
             ignore_lease=op.lease == KEEP_LEASE,

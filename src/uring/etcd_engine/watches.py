@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections import deque
 from collections.abc import Callable
 from typing import Any
 
 from attrs import define, field
 from twisted.internet.defer import CancelledError, Deferred
+from twisted.python.failure import Failure
 
 from uring.client.runtime.base import Cancellable, Condition, Runtime, resolve
 from uring.errors import InternalError, Overloaded, Unavailable, UringError
@@ -23,10 +23,11 @@ from uring.etcd_protocol.encoding import decode, encode
 from uring.keyspace.changes import Change
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
+from uring.recipes.locks import resembles_lock_key
 from uring.watch import Sink, Subscription, Watch
 from uring.watch.history import notifications
 from uring.watch.hub import WAIT_SECONDS
-from uring.watch.subscription import Mode
+from uring.watch.subscription import FAILED, Mode
 
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 1.0
 PROGRESS_REPORTS = 3
@@ -38,7 +39,6 @@ their way to the stream.  These arrive within a tenth of a second, and reports a
 HOLDER_DELAY_SECONDS = 0.02
 """The holder of a lock watches its key only after this time, by which many have released it.  The
 watch has its first revision, so it misses nothing."""
-_LOCK_KEY = re.compile(rb"/[0-9a-f]{16}\Z")
 _PROGRESS_REQUEST = encode(m.WatchRequest(progress_request=m.Empty()))
 
 
@@ -89,7 +89,7 @@ class EtcdWatch:
         )
 
     def start(self) -> None:
-        if self.watch.start and _LOCK_KEY.search(self.watch.prefix):
+        if self.watch.start and resembles_lock_key(self.watch.prefix, has_value=True):
             self._delay = self._runtime.call_later(HOLDER_DELAY_SECONDS, self._begin)
         else:
             self._begin()
@@ -112,7 +112,7 @@ class EtcdWatch:
         """End the watch; the client can continue elsewhere from the next revision."""
         if self._is_open:
             self.close()
-            self.sink.ended(error, self.subscription.next or None)
+            self._call(self.sink.ended, error, self.subscription.next or None)
 
     @property
     def _is_open(self) -> bool:
@@ -139,12 +139,19 @@ class EtcdWatch:
         is_idle = bool(every) and now - subscription.last_event_at >= every
         if is_idle and self._is_subscribed and subscription.next and self._cluster.is_current():
             subscription.last_event_at = now
-            self.sink.progress(min(subscription.next - 1, revision))
+            self._call(self.sink.progress, min(subscription.next - 1, revision))
+
+    def _call(self, method: Callable[..., None], *arguments: Any) -> None:
+        """Call a method of the sink; an exception in it ends only this watch."""
+        try:
+            method(*arguments)
+        except Exception:
+            self._failed(Failure())
 
     def _failed(self, failure: Any) -> None:
         if not failure.check(CancelledError):
             self._runtime.log_error("a watch has failed", failure.value)
-            self.end(InternalError("the watch failed unexpectedly, and the reason was logged"))
+            self.end(InternalError(FAILED))
 
     def _resume(self) -> None:
         if self._stream is not None:
@@ -251,9 +258,9 @@ class EtcdWatch:
             return
         if changes[0].revision < subscription.next:  # a report of progress was too early
             raise _Compacted(subscription.next)
-        subscription.next = changes[-1].revision + 1
         if self.sink.on_events(list(notifications(changes))) is not False:
             subscription.last_event_at = self._runtime.seconds()
+        subscription.next = changes[-1].revision + 1  # not if the sink has raised
         if self.sink.full and self._stream is not None:
             self._stream[1].is_paused = True
 

@@ -13,13 +13,13 @@ from uring.api.etcd import errors
 from uring.api.etcd.errors import EtcdError
 from uring.api.etcd.headers import encoded_header, header
 from uring.api.etcd.key_encoding import ClientKeys, encode_key
-from uring.api.etcd.lease_ids import signed, unsigned
 from uring.auth.permissions import ADMIN
 from uring.engine.interface import Engine
 from uring.engine.requests import read, write
 from uring.errors import BadRequest, Conflict, TooLarge
 from uring.etcd_protocol.codes import Code
 from uring.etcd_protocol.encoding import LongList
+from uring.etcd_protocol.lease_ids import signed, unsigned
 from uring.etcd_protocol.messages import (
     CompactionRequest,
     Compare,

@@ -6,11 +6,11 @@ from typing import Any
 
 from uring.api.etcd import errors
 from uring.api.etcd.headers import header
-from uring.api.etcd.lease_ids import signed, unsigned
 from uring.engine.interface import Engine
 from uring.engine.requests import read, write
 from uring.errors import Conflict
 from uring.etcd_protocol.encoding import LongList
+from uring.etcd_protocol.lease_ids import signed, unsigned
 from uring.etcd_protocol.messages import (
     Empty,
     LeaseGrantRequest,

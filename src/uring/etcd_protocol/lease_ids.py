@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from uring.keyspace.leases import ID_END
+_ID_END = 1 << 64
 
 
 def unsigned(lease: int) -> int:
-    return lease % ID_END
+    return lease % _ID_END
 
 
 def signed(lease: int) -> int:
-    return lease - ID_END if lease >= ID_END // 2 else lease
+    return lease - _ID_END if lease >= _ID_END // 2 else lease
