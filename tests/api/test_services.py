@@ -334,6 +334,12 @@ class LeaseTests(ServiceTestCase):
         for query in ("limit=0", "limit=1001", "after=x", "before=1"):
             self.assertEqual((await self.request("GET", f"/lease?{query}")).code, 400, query)
 
+    async def test_page_after_a_negative_lease(self) -> None:
+        for path in ("/locks",):
+            for after, code in ((2**63, 200), (2**64 - 1, 200), (2**64, 400), (-1, 400)):
+                response = await self.request("GET", f"{path}?after={after}")
+                self.assertEqual(response.code, code, (path, after))
+
     async def test_refused(self) -> None:
         """Times and ids that cannot be are refused."""
         for ttl in (0, -1, 0.5, 1e9, 1e308, "60", None, True):

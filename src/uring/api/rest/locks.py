@@ -12,18 +12,28 @@ from twisted.web.http import Request
 from uring.api.lock_queues import FEW_TURNS, Queue, Turn, break_lock, find_names, read_queues
 from uring.api.rest.parameters import ReadParameters, parse_query
 from uring.api.rest.routes import Routes, as_json, body, shielded
-from uring.api.schema.arguments import Arguments, Id, Key, LeaseId, Prefix
+from uring.api.schema.arguments import Arguments, Id, Key, Prefix
 from uring.api.schema.values import text_or_base64
 from uring.engine.requests import compute
+from uring.keyspace.leases import ID_END
 
 LOCK_VALUE_BYTES = 256
 """Bytes of the value that the holder of a lock has stored, in a list."""
 
 
-class LocksParameters(Arguments, frozen=True):
+class LeasePage(Arguments, frozen=True):
+    """A page that begins after a lease.  The IDs from 2^63 on are etcd's negative ones."""
+
+    after: int = 0
+
+    def __post_init__(self) -> None:
+        if not 0 <= self.after < ID_END:  # msgspec has no bounds of this size
+            raise ValueError("after must be the field after of the previous page")
+
+
+class LocksParameters(LeasePage, frozen=True):
     name: Prefix = ""
     prefix: Prefix = ""
-    after: LeaseId = 0
 
 
 class BreakBody(Arguments, frozen=True):
