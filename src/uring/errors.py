@@ -88,6 +88,13 @@ class Compacted(UringError):
     status = 410
 
 
+class StampExpired(UringError):
+    """The request is so old that the cluster cannot tell whether a copy of it was carried out."""
+
+    code = "stamp_expired"
+    status = 410
+
+
 class PreconditionFailed(UringError):
     """A condition of the request does not hold, or something must be set up first."""
 

@@ -96,6 +96,7 @@ ROUTES: list[tuple[str, str, Any, str, bool]] = [
     ("POST", "/locks/break", {"name": "p/l"}, WRITE, True),
     ("POST", "/locks/break", {"name": "q/l"}, WRITE, False),
     ("POST", "/lease", {"ttl": 60}, WRITE, True),
+    ("GET", "/stamp", None, READ, True),
     ("GET", "/lease", None, READ, True),
     ("GET", "/lease/{mine}", None, READ, True),
     ("GET", "/lease/{other}", None, READ, False),
@@ -134,6 +135,7 @@ COMMANDS: list[tuple[str, str, dict[str, Any], str, bool]] = [
     # protocol, name, fields beside the rid, the least role, whether the tenant may
     ("KV", "Version", {}, NOBODY, True),
     ("KV", "Status", {}, READ, True),
+    ("KV", "Stamp", {}, READ, True),
     ("Status", "Get", {}, READ, True),
     ("Version", "Get", {}, NOBODY, True),
     ("KV", "Get", {"key": "p/a"}, READ, True),

@@ -10,7 +10,7 @@ from uring.api.guard import Guard
 from uring.auth import tokens
 from uring.auth.tokens import Token
 from uring.errors import Forbidden
-from uring.keyspace.commands import Grant, Revoke
+from uring.keyspace.commands import Grant, Revoke, RevokeWithin
 
 WRITER = Token("b" * 16, bytes(32), "write", prefixes=("jobs/",))
 ADMIN = Token("a" * 16, bytes(32), "admin")
@@ -32,15 +32,12 @@ class SeveralCommandsTests(SynchronousTestCase):
         self.guard.submit(commands, self.results.extend)
         self.assertEqual([each.args[0] for each in self.engine.submit.call_args_list], [commands])
 
-    def test_revocation_waits(self):
-        """On etcd, Unlock could otherwise end the lease first, and report the lock as lost."""
-        self.guard.submit([Grant(5000, 7)], list)
-        self.engine.submit = Mock()
+    def test_revocation_keeps_its_place(self):
+        """Unlock could otherwise end the lease first, or a later command could overtake it."""
         self.guard.submit([put("jobs/a", "1"), Revoke(7)], self.results.extend)
-        (first,) = self.engine.submit.call_args_list
-        first.args[1](["stored"])
-        self.engine.submit.call_args.args[1](["revoked"])
-        self.assertEqual(self.results, ["stored", "revoked"])
+        commands = [put("jobs/a", "1"), RevokeWithin(7, (b"kjobs/",))]
+        self.assertEqual([each.args[0] for each in self.engine.submit.call_args_list], [commands])
+        self.engine.query.assert_not_called()
 
     def test_one_forbidden(self):
         self.guard.submit([put("other", "1"), put("jobs/a", "1")], self.results.extend)

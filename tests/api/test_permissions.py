@@ -95,6 +95,11 @@ class AccessTestCase(SiteTestCase):
         await socket.ask({"Select": {"rid": 0, "protocol": protocol}})
         return socket
 
+    def contents(self) -> Any:
+        """Return the state, without the numbers of batches: the log refuses some revocations."""
+        values = {key: value for key, value in self.engine.state._values.items() if key[:1] != b"b"}
+        return values, dict(self.engine.known)
+
 
 class RouteTests(AccessTestCase):
     """Over REST."""
@@ -106,7 +111,7 @@ class RouteTests(AccessTestCase):
         for method, path, body, role, tenant in ROUTES:
             for who in WHO:
                 mine, other = self.lease_with("p/k"), self.lease_with("q/k")
-                before = self.engine.applied, dict(self.engine.known)
+                before = self.contents()
                 asked = path.replace("{mine}", str(mine)).replace("{other}", str(other))
                 found = await self.head(method, asked, body, who)
                 wanted = expected(who, role, tenant)
@@ -115,7 +120,7 @@ class RouteTests(AccessTestCase):
                     self.assertNotIn(found.code, (401, 403, 405, 429, 500, 501), about)
                     continue
                 self.assertEqual(found.code, wanted, about)
-                self.assertEqual((self.engine.applied, self.engine.known), before, about)
+                self.assertEqual(self.contents(), before, about)
                 self.assertEqual("www-authenticate" in found.headers, wanted == 401, about)
                 if wanted == 401:
                     self.assertTrue(found.headers["www-authenticate"].startswith("Bearer"))
@@ -249,7 +254,7 @@ class CommandTests(AccessTestCase):
                 }
                 command = {name: {"rid": 1, **given}}
                 await socket.ask({"Select": {"rid": 0, "protocol": protocol}})
-                before = self.engine.applied
+                before = self.contents()
                 if name not in ("Subscribe", "Watch", "Lock"):
                     await self._check(socket, command, wanted, who)
                     await self._check(socket, [command], wanted, who)
@@ -260,7 +265,7 @@ class CommandTests(AccessTestCase):
                 if name in ("Watch", "Lock"):
                     socket.send({"Cancel": {"rid": 1}})
                 if wanted:
-                    self.assertEqual(self.engine.applied, before, (who, command))
+                    self.assertEqual(self.contents(), before, (who, command))
 
     async def _check(self, socket: Any, message: Any, wanted: int, who: str) -> None:
         count = len(socket.texts)

@@ -73,7 +73,7 @@ class TokenTests(ClientTestCase):
         for token in ("a.b", None):
             client = Client(ADDRESS, reactor=Clock(), http=stub, token=token)
             self.result(client.put("k", "v"))
-        self.assertEqual(given, [[b"Bearer a.b"], None])
+        self.assertEqual(given, [[b"Bearer a.b"]] * 2 + [None] * 2)  # the stamp, and the put
 
     def test_no_token(self) -> None:
         """A malformed token is rejected at once; the error does not contain it."""

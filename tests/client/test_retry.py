@@ -28,6 +28,8 @@ class RetryTests(SynchronousTestCase):
         """How every request after the first is answered."""
 
     def request(self, method: str, url: bytes, **options: Any) -> Deferred[Any]:
+        if url.endswith(b"/stamp"):  # a node of an earlier release; see test_stamps.py
+            return succeed(Response(404, b'{"code":"not_found"}'))
         key = options.get("headers", {}).get("Idempotency-Key")
         self.sent.append((method, "/" + url.decode().split("/", 3)[3], key))
         if len(self.sent) == 1:

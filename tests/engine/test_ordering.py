@@ -9,7 +9,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from uring.etcd_engine.ordering import Ordering
-from uring.keyspace.commands import Put
+from uring.keyspace.commands import KeepAlive, Put, Revoke
 
 
 class OrderingTests(SynchronousTestCase):
@@ -24,10 +24,31 @@ class OrderingTests(SynchronousTestCase):
             done.append(number)
 
         for number in range(1000):
-            running = ordering.run([Put(b"ka", b"")], partial(work, number))
+            running = ordering.run([Put(b"ka", b"")], None, partial(work, number))
             Deferred.fromCoroutine(running)
-        self.successResultOf(ordering.run([Put(b"kb", b"")], partial(work, 1000)))
+        self.successResultOf(ordering.run([Put(b"kb", b"")], None, partial(work, 1000)))
         self.assertEqual(done, [1000])
         answered.callback(None)
         clock.pump([0] * 1000)
         self.assertEqual(done, [1000, *range(1000)])
+
+    def test_one_client(self) -> None:
+        """The writes of a client wait for its earlier ones of other keys, but renewals do not."""
+        clock, answered, done = Clock(), Deferred[None](), list[str]()
+        ordering = Ordering(clock)
+
+        async def work(name: str) -> None:
+            if name == "put":
+                await answered
+            done.append(name)
+
+        for name, command, client in [
+            ("put", Put(b"ka", b""), "one"),
+            ("revoke", Revoke(7), "one"),
+            ("renew", KeepAlive(8), "one"),
+            ("other", Put(b"kb", b""), "two"),
+        ]:
+            Deferred.fromCoroutine(ordering.run([command], client, partial(work, name)))
+        answered.callback(None)
+        clock.advance(0)
+        self.assertEqual(done, ["renew", "other", "put", "revoke"])

@@ -48,6 +48,9 @@ class CommandTests(SynchronousTestCase):
                 "Expire": 2,
                 "Compact": 1,
                 "Once": 2,
+                "Stamped": 3,
+                "Step": 3,
+                "GrantUnused": 3,
             },
         )
         parts = {kind.__name__: len(kind.__struct_fields__) for kind in (Compare, Range)}

@@ -42,7 +42,7 @@ class MemberTests(SynchronousTestCase):
         for member in (Member("h:1"), Member("[::1]:8080", b"i" * 16)):
             self.assertEqual(load_member(member.line()), member)
             for level in (0, 3):
-                found = decode_member(encode_member(7, member, level))
+                found = decode_member(encode_member(7, member, level))[:3]
                 self.assertEqual(found, (7, member, level))
 
 

@@ -17,6 +17,7 @@ from uring.engine.callbacks import Check, Done, one_by_one
 from uring.engine.interface import Position
 from uring.engine.metrics import Measures
 from uring.errors import Conflict, NotFound, Unavailable, UringError
+from uring.keyspace import idempotency
 from uring.keyspace.commands import Command, Query
 from uring.keyspace.encoding import Proposal, encode
 from uring.keyspace.keys import auth_revision
@@ -307,6 +308,14 @@ class FakeEngine:
         """See Engine."""
         return succeed(15.5)
 
+    def stamp(self) -> int | None:
+        """See Engine."""
+        return idempotency.stamp(self.state)
+
+    def is_finished(self, call: Any) -> bool:
+        """See Engine."""
+        return idempotency.is_finished(self.state, call)
+
     def peek(self, query: Any) -> Any:
         """See Engine."""
         return self.state_machine.query(self.state, query).items
@@ -332,7 +341,7 @@ class FakeEngine:
         return self.backup
 
     def add_member(
-        self, node_id: int, address: str | None, as_learner: bool = False
+        self, node_id: int, address: str | None, as_learner: bool = False, call: Any = None
     ) -> Deferred[None]:
         """See Engine."""
         if self.error is not None:
@@ -343,7 +352,7 @@ class FakeEngine:
             self.known[node_id] = address
         return succeed(None)
 
-    def remove_member(self, node_id: int, force: bool = False) -> Deferred[None]:
+    def remove_member(self, node_id: int, force: bool = False, call: Any = None) -> Deferred[None]:
         """See Engine."""
         if self.error is not None:
             return fail(self.error)
@@ -354,7 +363,7 @@ class FakeEngine:
         del self.known[node_id]
         return succeed(None)
 
-    def transfer_leadership(self, node_id: int) -> Deferred[None]:
+    def transfer_leadership(self, node_id: int, call: Any = None) -> Deferred[None]:
         """See Engine."""
         if self.error is not None:
             return fail(self.error)

@@ -61,7 +61,7 @@ class Nearby:
         self._ticking.clock = clock
         self._ticking.start(TICK)
         self.asked: list[str] = []
-        """The commands that came, in order."""
+        """The commands that came, in order, except Stamp."""
         self.lost_answers: list[str] = []
         """Commands whose next answer gets lost, after they were carried out."""
         self.away = False
@@ -92,7 +92,8 @@ class Nearby:
         if self.hangs:
             return Deferred()
         name, fields = as_command(method, url.decode(), options.get("data"))
-        self.asked.append(name)
+        if name != "Stamp":
+            self.asked.append(name)
         once = options.get("headers", {}).get("Idempotency-Key")
         reply = self._answers.get(once) if once else None
         if reply is None:

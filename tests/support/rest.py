@@ -36,6 +36,8 @@ def as_command(method: str, url: str, data: bytes | None) -> tuple[str, dict[str
         case "GET", ["kv", key]:
             revision = parse_qs(parts.query).get("revision")
             return "Look", {"key": key, **({"revision": int(revision[0])} if revision else {})}
+        case "GET", ["stamp"]:
+            return "Stamp", {}
         case "POST", ["txn"]:
             return "Txn", json.loads(data or b"")
         case "POST", ["lease"]:

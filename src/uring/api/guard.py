@@ -6,31 +6,32 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from functools import partial
 from typing import Any, TypeVar
 from weakref import WeakSet
 
 from attrs import define, field
+from msgspec.structs import replace
 from twisted.internet.defer import Deferred, DeferredLock, fail
 
 from uring.auth.permissions import ADMIN, READ, Permission, needed, outside, refusal
 from uring.auth.tokens import Access, Token
-from uring.engine.callbacks import Check, Done, one_by_one, single, with_refusals
+from uring.engine.callbacks import Check, Done, with_refusals
 from uring.engine.interface import BackupSource, Engine, Position
 from uring.engine.metrics import Measures
 from uring.errors import Forbidden, Unauthorized, UringError
 from uring.keyspace.commands import (
+    Call,
     Command,
     GetLease,
     LeaseHolders,
     Query,
-    Refused,
     Revoke,
     RevokeWithin,
+    Stamped,
 )
 from uring.keyspace.keys import after
 from uring.keyspace.leases import OTHER_KEYS
-from uring.keyspace.records import CLIENT, SYSTEM
+from uring.keyspace.records import CLIENT
 from uring.watch import Sink, Subscription, Watch
 from uring.watch.subscription import Mode
 
@@ -135,30 +136,14 @@ class Guard:
         if self._unrestricted_revision == self.access.revision:
             self.engine.submit(commands, done, self.check_again, client)
             return
+        if token is not None and token.prefixes:
+            commands = [_within_prefixes(each, token) for each in commands]
         problems = self.check_again(commands)
-        is_revoking = token is not None and bool(token.prefixes) and Revoke in map(type, commands)
-        if not (is_revoking or any(problems)):
-            # They stay together, because etcd may reorder separate commands.
-            self.engine.submit(commands, done, self.check_again, client)
-        elif len(commands) > 1:
-            self._submit_apart(commands, done, client or done)
-        elif problems[0] is not None:
-            done(problems)
+        allowed = [each for each, why in zip(commands, problems, strict=True) if why is None]
+        if allowed:
+            self.engine.submit(allowed, with_refusals(problems, done), self.check_again, client)
         else:
-            assert token is not None and type(commands[0]) is Revoke
-            self._revoke(commands[0], token, done, client)
-
-    def _submit_apart(self, commands: Sequence[Command], done: Done, client: object) -> None:
-        submit = partial(self.submit, client=client)
-        *others, last = commands
-        if type(last) is not Revoke or Revoke in map(type, others):
-            one_by_one(submit, commands, done)
-            return
-
-        def revoke(results: Sequence[Any]) -> None:
-            submit([last], single(lambda result: done([*results, result])))
-
-        submit(others, revoke)  # Unlock compares the key before the lease ends
+            done(problems)
 
     def query(
         self, queries: Sequence[Query], done: Done, stale: bool = False, check: Check | None = None
@@ -174,27 +159,6 @@ class Guard:
             if self.token is not None and self.token.prefixes:
                 done = _without_other_keys(self.token, queries, done)
         self.engine.query(queries, done, stale, self.check_again)
-
-    def _revoke(self, command: Revoke, token: Token, done: Done, client: object) -> None:
-        """End a lease if the token has access to all of its keys, and no ring node holds it.
-
-        The state machine checks this again, because keys can be attached meanwhile.  etcd and
-        cluster version 1 cannot do that, so the lease is read first.
-        """
-
-        def on_lease(found: Any) -> None:
-            if isinstance(found, UringError | Refused):
-                done([found])
-            elif any(name[:1] == SYSTEM for name in found[1]):
-                why = "only a token without prefixes can end this lease, because a node of the ring"
-                done([Forbidden(f"{why} holds it")])
-            else:
-                prefixes = tuple(CLIENT + prefix.encode() for prefix in token.prefixes)
-                within = RevokeWithin(command.lease, prefixes)
-                self.engine.submit([within], done, self.check_again, client)
-
-        queries = [GetLease(command.lease)]
-        self.engine.query(queries, _without_other_keys(token, queries, single(on_lease)))
 
     def compute(self, work: Callable[[], T]) -> Deferred[T]:
         return self.engine.compute(work)
@@ -236,6 +200,7 @@ class Guard:
     held_since = _readable("held_since")
     lease_seconds_left = _readable("lease_seconds_left")
     members = _readable("members")
+    stamp = _readable("stamp")
     peek = _readable("peek")
     joins = _readable("joins")
 
@@ -259,6 +224,10 @@ class Guard:
     def is_member(self) -> bool:
         return self.engine.is_member
 
+    def is_finished(self, call: Call) -> bool:
+        """See Engine.  The call may have removed its own token."""
+        return self.engine.is_finished(call)
+
     def position(self) -> Position:
         return self.engine.position()
 
@@ -267,6 +236,15 @@ class Guard:
 
     def catch_up(self) -> Deferred[None]:
         return self.engine.catch_up()
+
+
+def _within_prefixes(command: Command, token: Token) -> Command:
+    """Let a revocation depend on the keys that the lease has when the engine carries it out."""
+    if isinstance(command, Stamped):
+        return replace(command, command=_within_prefixes(command.command, token))
+    if type(command) is not Revoke:
+        return command
+    return RevokeWithin(command.lease, tuple(CLIENT + each.encode() for each in token.prefixes))
 
 
 def _without_other_keys(token: Token, queries: Sequence[Query], done: Done) -> Done:

@@ -20,6 +20,7 @@ from uring.keyspace.commands import (
     Query,
     RaiseCounters,
     Range,
+    Step,
     Txn,
 )
 from uring.keyspace.keys import AUTH, after
@@ -42,6 +43,8 @@ READ, ADMIN = Permission("read"), Permission("admin")
 
 def needed(request: Command | Query) -> Permission:
     """Return the permission that a command or query needs."""
+    if isinstance(request, Step):  # it writes the record of its call, even if it only reads
+        return Permission("write", needed(request.command).ranges)
     if isinstance(request, Once):
         return needed(request.command)
     if isinstance(request, Put | DeleteRange | Txn | Range):

@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Self
 
 from uring.client.errors import field
 from uring.client.json_text import encode
 from uring.client.transport import Answer, Request, unanswered
 from uring.client.values import from_json
-from uring.errors import NotSupported, UringError
+from uring.errors import NotFound, NotSupported, UringError
 
 if TYPE_CHECKING:
     from uring.client.feeds import Feed
 
 JSON = {"Content-Type": "application/json"}
-_READS = frozenset({"Get", "Look", "List", "Lease"})
+_READS = frozenset({"Get", "Look", "List", "Lease", "Stamp"})
 _WEBSOCKET_ONLY = frozenset({"Lock", "Unlock"})
+_ACCEPTS = {"Stamp": NotFound.status, **dict.fromkeys(_WEBSOCKET_ONLY, NotSupported.status)}
 _LEASE_METHODS = {"KeepAlive": "POST", "Revoke": "DELETE", "Lease": "GET"}
 
 
@@ -26,25 +27,33 @@ class Command:
     with the status of NotSupported where there is no WebSocket for it.
     """
 
-    __slots__ = ("accepts", "feed", "fields", "is_read", "name", "repeatable", "was_sent")
+    __slots__ = ("accepts", "feed", "fields", "is_read", "name", "repeatable", "stamp", "was_sent")
 
     def __init__(
         self, name: str, fields: dict[str, Any], repeatable: bool = False, feed: Feed | None = None
     ) -> None:
         self.name, self.fields, self.repeatable, self.feed = name, fields, repeatable, feed
         self.is_read = name in _READS
-        self.accepts = NotSupported.status if name in _WEBSOCKET_ONLY else 0
+        self.accepts = _ACCEPTS.get(name, 0)
+        self.stamp: dict[str, Any] = {}
+        """Further fields, which nodes of earlier releases would refuse."""
         self.was_sent = False
         """Whether it was written to a WebSocket."""
 
     def unanswered(self, reason: str) -> UringError:
         return unanswered(self.is_read, reason)
 
+    def stamped(self, key: str, stamp: int) -> Self:
+        """Add a stamp.  The lease of a lock serves as its key, and writes of keys have one."""
+        has_key = self.name == "Lock" or "idempotency_key" in self.fields
+        self.stamp = {"stamp": stamp} if has_key else {"stamp": stamp, "idempotency_key": key}
+        return self
+
     def for_http(self) -> Request | None:
         """Return the request that does the same, if there is one."""
         if self.name in _WEBSOCKET_ONLY:
             return None
-        fields = dict(self.fields)
+        fields = self.fields | self.stamp
         headers = _headers(fields)
         method, target, body = _route(self.name, fields)
         if isinstance(body, dict):
@@ -67,6 +76,8 @@ def _headers(fields: dict[str, Any]) -> dict[str, str]:
     headers = {}
     if "idempotency_key" in fields:
         headers["Idempotency-Key"] = fields.pop("idempotency_key")
+    if "stamp" in fields:
+        headers["Idempotency-Stamp"] = str(fields.pop("stamp"))
     revision = fields.pop("if_revision", None)
     if revision == 0:
         headers["If-None-Match"] = "*"
@@ -81,6 +92,8 @@ def _route(name: str, fields: dict[str, Any]) -> tuple[str, str, Any]:
         return _LEASE_METHODS[name], f"/lease/{fields['lease']}", None
     if name in ("Grant", "Txn"):
         return "POST", "/lease" if name == "Grant" else "/txn", fields
+    if name == "Stamp":
+        return "GET", "/stamp", None
     if name == "List":
         return "GET", f"/kv{query(**fields)}", None
     target = path("kv", fields.pop("key"))

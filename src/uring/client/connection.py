@@ -14,8 +14,8 @@ from uring.client.network import Network
 from uring.client.runtime.base import Cancellable, Future, Runtime, resolve
 from uring.client.transport import Answer
 
-SUBPROTOCOL = "uring.2"
-"""A node that accepts this in the handshake has everything that the client needs."""
+STAMPED, UNSTAMPED = "uring.3", "uring.2"
+"""The subprotocols of nodes that can serve all calls on one WebSocket: with stamps, and without."""
 
 
 class Connection:
@@ -53,7 +53,8 @@ class Connection:
         self._calls[rid] = reply, deadline
         code = 0
         try:
-            self._send(b'{"%b":{"rid":%d,%b}' % (command.name.encode(), rid, text[1:]), is_alone)
+            fields = b"}" if text == b"{}" else b"," + text[1:]
+            self._send(b'{"%b":{"rid":%d%b}' % (command.name.encode(), rid, fields), is_alone)
             found = await reply
             if type(found) is str:
                 raise command.unanswered(

@@ -18,6 +18,8 @@ from uring.errors import NotFound, NotSupported
 if TYPE_CHECKING:
     from uring.client.keyspace import Item, Page, Swap, TxnResult
 
+_READ_STAMP = Command("Stamp", {})
+
 
 class KeyCalls:
     """The calls that go over the shared WebSocket, if the transport has one.
@@ -194,8 +196,7 @@ class KeyCalls:
 
     async def grant(self, ttl: float) -> int:
         """Create a lease of ``ttl`` seconds (from 1) and return its ID."""
-        # A repeated request creates an additional lease, which ends by itself.
-        answer = await self._run(Command("Grant", {"ttl": check_ttl(ttl)}, self._limits.retry))
+        answer = await self._run_once(Command("Grant", {"ttl": check_ttl(ttl)}, self._limits.retry))
         return int(field(answer.expect(200, 201).data, "id"))
 
     async def keep_alive(self, lease: int) -> float:
@@ -216,7 +217,8 @@ class KeyCalls:
 
     async def _on_lease(self, name: str, lease: int) -> Any:
         fields = {"lease": check_number("lease", lease)}
-        answer = await self._run(Command(name, fields, self._limits.retry))
+        run = self._run_once if name == "Revoke" else self._run
+        answer = await run(Command(name, fields, self._limits.retry))
         if answer.expect(200, 204, 404).code != 404:
             return answer.data
         if name == "Revoke" and answer.is_repeated:
@@ -228,12 +230,19 @@ class KeyCalls:
         answer = await self._transport.ask(command, self._limits)
         return command.from_http(answer) if answer.rid is None else answer
 
+    async def _run_once(self, command: Command) -> Answer:
+        """Return any reply to a command whose late copies must have no effect."""
+        if not command.repeatable:
+            return await self._run(command)
+        answer = await self._transport.ask_once(command, self._limits, _READ_STAMP)
+        return command.from_http(answer) if answer.rid is None else answer
+
     async def _write(self, name: str, fields: dict[str, Any], repeatable: bool = False) -> Answer:
         """Run a command that changes keys."""
         transport = self._transport
         if self._limits.retry:
             fields["idempotency_key"] = transport.idempotency_key()
-            answer = await self._run(Command(name, fields, True))
+            answer = await self._run_once(Command(name, fields, True))
             if answer.code != NotSupported.status:
                 return answer
             del fields["idempotency_key"]  # etcd has no room for its marker

@@ -92,7 +92,7 @@ class Place:
         lease.id = new_lease_id()  # known before it exists, so that it can always be revoked
         fields = {"name": self.name, "lease": lease.id, "ttl": lease.ttl, "value": to_json(value)}
         self._request = Command("Lock", fields, True, self._feed)
-        answer = await self._calls._run(self._request)
+        answer = await self._calls._run_once(self._request)
         if answer.code != NotSupported.status:
             self._learn(answer)
             lease.keep(sent_at)

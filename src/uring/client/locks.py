@@ -18,6 +18,7 @@ from uring.client.lock_queue import Place, check_name
 from uring.client.runtime.base import Condition, Task
 from uring.client.shared_locks import SharedPlace
 from uring.errors import Conflict, UringError
+from uring.recipes.locks import lock_key
 
 if TYPE_CHECKING:
     from uring.client.core import CoreClient
@@ -71,7 +72,7 @@ class Lock(FencedKey):
     @property
     def key(self) -> str:
         """The key of this turn; empty before it exists."""
-        return f"{self.name}/{self.lease:016x}" if self.lease else ""
+        return lock_key(self.name, self.lease) if self.lease else ""
 
     @property
     def lease(self) -> int:

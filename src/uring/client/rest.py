@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
 __all__ = ["RestClient", "RingNode", "Swap", "parse_ring"]
 
+_READ_STAMP = Request("GET", "/stamp", accepts=NotFound.status)
+
 
 class RestClient(KeyCalls):
     """A typed method for each route of a node."""
@@ -40,7 +42,9 @@ class RestClient(KeyCalls):
 
         body = [{name: dict(fields)} for name, fields in commands]
         are_reads = all(name == "Get" for name, _ in commands)
-        found = await self._do("POST", "/kv" + query(stale), body, repeatable=are_reads)
+        found = await self._do(
+            "POST", "/kv" + query(stale), body, repeatable=are_reads, changes=False
+        )
         with parsing(found, "a list of replies"):
             return [
                 Reply(None, int(each["code"]), each["data"], each.get("error"))
@@ -73,7 +77,8 @@ class RestClient(KeyCalls):
 
     async def probe_disk(self) -> list[float]:
         """Return how long some synced writes to the node's disk take now, in milliseconds."""
-        return [float(each) for each in await self._field("writes_ms", "POST", "/disk/probe")]
+        found = await self._do("POST", "/disk/probe", changes=False)
+        return [float(each) for each in field(found, "writes_ms")]
 
     async def version(self) -> str:
         return str(await self._do("GET", "/version"))
@@ -166,7 +171,7 @@ class RestClient(KeyCalls):
         """Return the effects of a change of the ring; its "plan" is for :meth:`commit_ring`."""
         body: dict[str, Any] = {"add": list(add), "remove": list(remove), "format": "ranges"}
         body |= {"weights": dict(weights or {}), "zones": dict(zones or {})}
-        return await self._do("POST", "/mring/plan", body)
+        return await self._do("POST", "/mring/plan", body, changes=False)
 
     async def commit_ring(self, plan: dict[str, Any]) -> list[RingNode]:
         """Make exactly the planned change, or raise Conflict; return the whole ring."""
@@ -246,14 +251,19 @@ class RestClient(KeyCalls):
         target: str,
         body: Any = None,
         repeatable: bool | None = None,
+        changes: bool = True,
         **options: Any,
     ) -> Answer:
-        """Send one request with a body of JSON; return any answer."""
+        """Send one request with a body of JSON; return any answer.
+
+        ``changes`` is false for a POST that only reads.
+        """
         headers = {} if body is None else JSON
         data = None if body is None else encode(body)
-        # These requests have the same effect if they are repeated.  Exceptions set ``repeatable``.
         may_repeat = self._limits.retry if repeatable is None else repeatable
         request = Request(method, target, data, headers, may_repeat, **options)
+        if may_repeat and changes and not request.is_read:
+            return await self._transport.ask_once(request, self._limits, _READ_STAMP)
         return await self._transport.ask(request, self._limits)
 
     async def _remove(self, target: str) -> Answer:

@@ -8,7 +8,7 @@ from functools import partial
 from typing import NamedTuple
 
 from uring.client.commands import Command
-from uring.client.connection import SUBPROTOCOL, Connection
+from uring.client.connection import STAMPED, UNSTAMPED, Connection
 from uring.client.framing import NoWebSocket, WebSocket
 from uring.client.json_text import encode
 from uring.client.network import Network
@@ -115,14 +115,19 @@ class SharedTransport(Transport):
         return self._command(self._main, request, endpoint, limit)
 
     async def _command(self, lane: _Lane, command: Command, endpoint: str, limit: float) -> Answer:
-        text, connection = encode(command.fields), lane.connection
+        connection = lane.connection
         if connection is None or not connection.socket.is_open:
             began = self._seconds()
             connection = await self._connect(lane, endpoint, limit)
             limit = max(limit / 4, limit - (self._seconds() - began))
-        if connection is not None and len(text) <= COMMAND_BYTES_MAX:
-            connection.closes_when_idle |= self._is_closed or lane is self._spare
-            return await connection.call(command, text, limit)
+        if connection is not None:
+            has_stamps = connection.socket.subprotocol == STAMPED
+            if command.name == "Stamp" and not has_stamps:
+                return Answer(0, 200, None)
+            text = encode(command.fields | command.stamp if has_stamps else command.fields)
+            if len(text) <= COMMAND_BYTES_MAX:
+                connection.closes_when_idle |= self._is_closed or lane is self._spare
+                return await connection.call(command, text, limit)
         request = command.for_http()
         if request is None:
             return Answer(0, NotSupported.status, None)
@@ -175,14 +180,14 @@ class SharedTransport(Transport):
 
     async def _open(self, lane: _Lane, endpoint: str) -> None:
         connection = Connection(self._runtime, self.network, endpoint, self._connections.discard)
-        headers = {**self._authorization, "Sec-WebSocket-Protocol": SUBPROTOCOL}
+        headers = {**self._authorization, "Sec-WebSocket-Protocol": f"{STAMPED}, {UNSTAMPED}"}
         try:
             await connection.socket.open(self.network, endpoint, headers, self.attempt_seconds)
         except NoWebSocket as error:
             self._fall_back(endpoint, error)
             return
         self._connections.add(connection)
-        if connection.socket.subprotocol != SUBPROTOCOL:
+        if connection.socket.subprotocol not in (STAMPED, UNSTAMPED):
             self._fallbacks[endpoint] = _Fallback(self._seconds() + 60, has_websocket=True)
             connection.retire()
         elif lane is self._main or lane is self._spare:

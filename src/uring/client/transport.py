@@ -10,7 +10,15 @@ from typing import Any, NamedTuple, Protocol, Self
 from uring.client import endpoints as addresses
 from uring.client.errors import TlsFailed, Unreachable, error_from, none_reachable
 from uring.client.json_text import json_or_text
-from uring.errors import OutcomeUnknown, Unavailable, UringError
+from uring.errors import (
+    OutcomeUnknown,
+    Overloaded,
+    StampExpired,
+    TooManyFailures,
+    Unauthorized,
+    Unavailable,
+    UringError,
+)
 
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 1.0
 """The pause after the first round of all nodes, which doubles with each round."""
@@ -21,6 +29,8 @@ ATTEMPT_SHARE = 2 / 3
 than a node itself waits, so that the node can still send the reason of a failure."""
 ATTEMPT_SECONDS_MIN = 0.25
 """The least time that a lock waits for one node."""
+STAMP_SECONDS = 2.0
+"""A stamp is read again after this time.  The busiest cluster keeps it valid for 13 seconds."""
 REPLICATED_ERRORS = (404, 409, 412)
 """Errors that come from the replicated state: a request that is repeated with its idempotency key
 gets the error of its first attempt.  Other errors say nothing about earlier attempts."""
@@ -73,6 +83,7 @@ class Call(Protocol):
     def accepts(self) -> int: ...
     def unanswered(self, reason: str) -> UringError: ...
     def for_http(self) -> Request | None: ...
+    def stamped(self, key: str, stamp: int) -> Self: ...
 
 
 class Request(NamedTuple):
@@ -96,6 +107,11 @@ class Request(NamedTuple):
 
     def for_http(self) -> Self:
         return self
+
+    def stamped(self, key: str, stamp: int) -> Self:
+        """Return the request with an idempotency key and a stamp."""
+        headers = {**self.headers, "Idempotency-Key": key, "Idempotency-Stamp": str(stamp)}
+        return self._replace(headers=headers)
 
 
 class Limits(NamedTuple):
@@ -127,6 +143,8 @@ class Transport(ABC):
         self.moves = 0
         """How often :meth:`move_on` was called."""
         self._key_prefix, self._keys = "", 0
+        self._stamp: int | None = None
+        self._stamp_until = float("-inf")
 
     @abstractmethod
     async def _pause(self, seconds: float) -> None:
@@ -185,6 +203,37 @@ class Transport(ABC):
         attempt = min(max(ttl / 6, ATTEMPT_SECONDS_MIN), self.attempt_seconds)
         return Limits(timeout, attempt, True, own.wait_for_ready)
 
+    async def ask_once(self, request: Call, limits: Limits, read_stamp: Call) -> Answer:
+        """Do what :meth:`ask` does, so that no copy takes effect later, however late it arrives.
+
+        All attempts have the same stamp, which ``read_stamp`` gets from the cluster.  Earlier
+        releases and etcd have none.
+        """
+        began = self._seconds()
+        while True:
+            left = limits
+            if self._seconds() >= self._stamp_until:
+                await self._read_stamp(read_stamp, _spent(limits, self._seconds() - began))
+                left = _spent(limits, self._seconds() - began)
+            if self._stamp is None:
+                return await self.ask(request, left)
+            answer = await self.ask(request.stamped(self.idempotency_key(), self._stamp), left)
+            if answer.code != StampExpired.status or type(answer.exception()) is not StampExpired:
+                return answer
+            # No attempt is in doubt, or ``ask`` would have raised OutcomeUnknown.
+            self._stamp_until = float("-inf")
+            if self._seconds() - began >= limits.timeout:
+                raise Overloaded("the cluster is too busy to recognise this call; try again later")
+
+    async def _read_stamp(self, request: Call, limits: Limits) -> None:
+        answer = await self.ask(request, limits)
+        if answer.code in (Unauthorized.status, TooManyFailures.status):
+            raise answer.exception()
+        # Other refusals are those of earlier releases, and of proxies that do not know the route.
+        found = answer.data.get("stamp") if isinstance(answer.data, Mapping) else answer.data
+        self._stamp = found if type(found) is int else None
+        self._stamp_until = self._seconds() + STAMP_SECONDS
+
     async def ask(self, request: Call, limits: Limits | None = None) -> Answer:
         """Return the answer, or raise UringError if no node could serve the request in time."""
         limits = limits or self.limits
@@ -231,6 +280,12 @@ class Transport(ABC):
             reason = f"{endpoint} did not answer as a node does ({answer.exception()})"
             return None, request.unanswered(reason)
         return answer, answer.exception() if answer.code >= 400 else None
+
+
+def _spent(limits: Limits, seconds: float) -> Limits:
+    """Return the limits for the rest of a call that has taken ``seconds`` so far."""
+    patience = limits.patience and max(0.0, limits.patience - seconds)
+    return limits._replace(timeout=max(PAUSE_SECONDS, limits.timeout - seconds), patience=patience)
 
 
 def _is_worth_another_round(

@@ -13,7 +13,7 @@ from uring.auth.tokens import Access
 from uring.engine.callbacks import Check, Done
 from uring.engine.metrics import Measures
 from uring.errors import UringError
-from uring.keyspace.commands import Command, Query, Range
+from uring.keyspace.commands import Call, Command, Query, Range
 from uring.keyspace.records import KeyValue
 from uring.watch import Sink, Subscription, Watch
 
@@ -105,6 +105,15 @@ class Engine(Protocol):
     ) -> None:
         """Read one or more ``queries``; linearizable unless ``stale``."""
 
+    def stamp(self) -> int | None:
+        """Return the stamp for a call that begins now, None if stamps are ignored.
+
+        Raises Unavailable.
+        """
+
+    def is_finished(self, call: Call) -> bool:
+        """Tell whether this node knows that ``call`` is finished.  Raises Unavailable."""
+
     def peek(self, query: Range) -> tuple[KeyValue, ...]:
         """Return a few keys from this node's own state, however old.  Raises Unavailable."""
 
@@ -155,17 +164,20 @@ class Engine(Protocol):
         """
 
     def add_member(
-        self, node_id: int, address: str | None, as_learner: bool = False
+        self, node_id: int, address: str | None, as_learner: bool = False, call: Call | None = None
     ) -> Deferred[None]:
         """Add a member as a learner, which is promoted by itself as soon as it has caught up.
 
-        Fires when it was promoted, or with ``as_learner``, when it was added.
+        Fires when it was promoted, or with ``as_learner``, when it was added.  No change of the
+        members or of the leader begins when its ``call`` is finished.
         """
 
-    def remove_member(self, node_id: int, force: bool = False) -> Deferred[None]:
+    def remove_member(
+        self, node_id: int, force: bool = False, call: Call | None = None
+    ) -> Deferred[None]:
         """Remove a member; if too few live voters would be left, only with ``force``."""
 
-    def transfer_leadership(self, node_id: int) -> Deferred[None]:
+    def transfer_leadership(self, node_id: int, call: Call | None = None) -> Deferred[None]:
         """Make ``node_id`` the leader; fires once it is."""
 
     def watch(self, watch: Watch, sink: Sink) -> Subscription:

@@ -15,10 +15,11 @@ from uring.api.authentication import Authenticator
 from uring.api.client_limits import Limits
 from uring.api.guard import Guard
 from uring.api.rest.keys import Keys
+from uring.api.websocket.order import CommandOrder
 from uring.api.websocket.session import Session
 from uring.client.authorities import authorities
 from uring.client.configuration import Configuration
-from uring.client.connection import SUBPROTOCOL
+from uring.client.connection import UNSTAMPED
 from uring.client.network import Http, Network, Receiver, Stream
 from uring.client.runtime.base import Cancellable, Condition, Runtime, Task
 from uring.client.transport import Answer, Request
@@ -213,7 +214,7 @@ class _Conversation:
         self, network: Network, endpoint: str, headers: Mapping[str, str], timeout: float
     ) -> None:
         host, running = self._network.host, self._network.enter(self)
-        self.subprotocol = headers.get("Sec-WebSocket-Protocol", "")
+        self.subprotocol = UNSTAMPED if "Sec-WebSocket-Protocol" in headers else ""
         try:
             guard = await await_in(host, running.guard(headers))
         except BaseException:
@@ -227,7 +228,9 @@ class _Conversation:
             lambda is_busy: None,
             hang_up=self.abort,
             authenticate=running.authenticate,
-            is_multiplexed=self.subprotocol == SUBPROTOCOL,
+            is_multiplexed=bool(self.subprotocol),
+            # The calls on the shared connection are those of independent tasks and threads.
+            order=CommandOrder(is_strict=not self.subprotocol),
         )
         self.is_open = self.is_connected = True
 

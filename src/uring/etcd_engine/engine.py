@@ -52,8 +52,11 @@ from uring.keyspace.commands import (
     Range,
     Refused,
     Revoke,
+    RevokeWithin,
     Txn,
+    without_stamp,
 )
+from uring.keyspace.leases import other_keys
 from uring.keyspace.validation import only_reads
 from uring.watch import Sink, Subscription, Watch
 
@@ -159,12 +162,13 @@ class EtcdEngine(WithoutMembers):
         check: Check | None = None,
         client: object = None,
     ) -> None:
+        commands = list(map(without_stamp, commands))
         permit = Permit(self.access, self.access.revision, check, commands)
         deadline = self.runtime.seconds() + TIMEOUT_SECONDS
 
         async def run() -> list[Any]:
             if self.runtime.seconds() > deadline:
-                problem = Unavailable("earlier writes of the same keys took too long; try again")
+                problem = Unavailable("earlier writes took too long; try again")
                 return [problem] * len(commands)
             match commands:
                 case [Grant() as grant, Txn() as txn] if grant.id:
@@ -174,7 +178,7 @@ class EtcdEngine(WithoutMembers):
                 results += await self._apply_batch(batch, permit, results)
             return results
 
-        self._run(lambda: self._ordering.run(commands, run), len(commands), done)
+        self._run(lambda: self._ordering.run(commands, client, run), len(commands), done)
 
     def query(
         self, queries: Sequence[Query], done: Done, stale: bool = False, check: Check | None = None
@@ -281,6 +285,10 @@ class EtcdEngine(WithoutMembers):
         if isinstance(command, Revoke):
             if not has_read_tokens:  # they are not compared when etcd deletes the keys
                 await self.catch_up()
+            if isinstance(command, RevokeWithin):
+                _, names = await self._leases.read(command.lease)
+                if refusal := other_keys(names, command.prefixes):
+                    return refusal
             permit.renew()
             return await self._leases.revoke(command.lease)
         raise not_supported("revisions and their compaction are managed with etcdctl")

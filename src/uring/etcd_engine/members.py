@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred, fail
 
 from uring.engine.interface import BackupSource
 from uring.errors import NotSupported
-from uring.keyspace.commands import Range
+from uring.keyspace.commands import Call, Range
 from uring.keyspace.records import KeyValue
 
 
@@ -37,6 +37,12 @@ class WithoutMembers:
 
     def probe_disk(self) -> Deferred[dict[str, Any]]:
         return fail(not_supported("there is no disk to measure"))
+
+    def stamp(self) -> None:
+        """etcd cannot count the requests, so markers end by time."""
+
+    def is_finished(self, call: Call) -> bool:
+        return False
 
     def joins(self) -> dict[int, int]:
         return {}

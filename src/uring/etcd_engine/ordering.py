@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any, TypeVar
 from weakref import WeakValueDictionary
 
@@ -10,7 +10,7 @@ from attrs import define, field
 from twisted.internet.defer import DeferredLock
 
 from uring.auth.permissions import needed
-from uring.keyspace.commands import Command, Grant, Revoke
+from uring.keyspace.commands import Command, Grant, KeepAlive, Revoke
 
 T = TypeVar("T")
 
@@ -18,14 +18,21 @@ T = TypeVar("T")
 @define
 class Ordering:
     _clock: Any
-    _locks: WeakValueDictionary[bytes, DeferredLock] = field(
+    _locks: WeakValueDictionary[object, DeferredLock] = field(
         factory=WeakValueDictionary, init=False
     )
-    """By key, as long as a write uses or awaits them."""
+    """By key, lease and client, as long as a write uses or awaits them."""
 
-    async def run(self, commands: Iterable[Command], work: Callable[[], Awaitable[T]]) -> T:
-        """Return the result of ``work``, which begins after all earlier work on the same keys."""
-        names = {name for command in commands for name in _names(command)}
+    async def run(
+        self, commands: Sequence[Command], client: object, work: Callable[[], Awaitable[T]]
+    ) -> T:
+        """Return the result of ``work``, which follows all earlier work on the same keys.
+
+        It also follows the earlier work of ``client``, unless that is None.  Renewals never wait.
+        """
+        names: set[object] = {name for command in commands for name in _names(command)}
+        if client is not None and not all(isinstance(each, KeepAlive) for each in commands):
+            names.add(client)
         locks = [self._locks.setdefault(name, DeferredLock()) for name in names]
         for turn in [lock.acquire() for lock in locks]:
             await turn

@@ -110,6 +110,15 @@ class Grant(_Entry, frozen=True, tag="G"):
     id: int = 0
 
 
+class GrantUnused(Grant, frozen=True, tag="U"):
+    """Create a lease, unless one with this ID has ended recently; the result is not alive then.
+
+    ``stamp`` is that of a :class:`Call`, or 0.  This needs cluster version 4.
+    """
+
+    stamp: int = 0
+
+
 class KeepAlive(_Entry, frozen=True, tag="K"):
     """Renew a lease for its whole time."""
 
@@ -164,8 +173,48 @@ class Once(_Entry, frozen=True, tag="O"):
     command: Put | DeleteRange | Txn
 
 
-LeaseCommand: TypeAlias = Grant | KeepAlive | Revoke | RevokeWithin | Expire
-Command: TypeAlias = Put | DeleteRange | Txn | LeaseCommand | Compact | RaiseCounters | Once
+class Call(_Entry, frozen=True):
+    """The identity that all attempts of one call of a client share (see idempotency.py)."""
+
+    key: str
+    stamp: int
+
+
+class Stamped(Once, frozen=True, tag="S"):
+    """Apply ``command`` once, however late a copy of it arrives.  This needs cluster version 4."""
+
+    command: Put | DeleteRange | Txn | Grant | Revoke | RevokeWithin  # type: ignore[assignment]
+    stamp: int
+
+
+class Step(Stamped, frozen=True, tag="A"):
+    """One write of a call that reads and writes several times.  This needs cluster version 4.
+
+    The first transaction whose comparisons hold finishes the call.  Later steps have no effect:
+    a transaction succeeds without results, and other commands are refused.
+    """
+
+
+LeaseCommand: TypeAlias = Grant | GrantUnused | KeepAlive | Revoke | RevokeWithin | Expire
+Repeatable: TypeAlias = Once | Stamped | Step
+Command: TypeAlias = Put | DeleteRange | Txn | LeaseCommand | Compact | RaiseCounters | Repeatable
+
+
+def unwrapped(command: Command) -> Command:
+    """Return ``command`` without its idempotency key."""
+    return command.command if isinstance(command, Once) else command
+
+
+def without_stamp(command: Command) -> Command:
+    """Return the nearest command for an engine that has no stamps."""
+    if isinstance(command, GrantUnused):
+        return Grant(command.ttl_ms, command.id)
+    if not isinstance(command, Stamped):
+        return command
+    change = command.command
+    if type(command) is Stamped and isinstance(change, Put | DeleteRange | Txn):
+        return Once(command.key, change)
+    return change
 
 
 class PutResult(Struct, frozen=True, array_like=True, tag="P", gc=False):

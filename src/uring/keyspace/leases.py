@@ -37,7 +37,7 @@ from uring.keyspace.limits import (
     LEASES_MAX,
     LEASES_SHOWN,
 )
-from uring.keyspace.records import KeyValue
+from uring.keyspace.records import SYSTEM, KeyValue
 from uring.keyspace.state import Readable, Transaction, read_all
 
 _COUNTERS = b"n"
@@ -169,6 +169,18 @@ def refusal(state: Readable, lease: int, more: int) -> str:
     if count + more > LEASE_KEYS_MAX:
         return f"a lease can have at most {LEASE_KEYS_MAX} keys; use another lease"
     return ""
+
+
+def other_keys(names: Sequence[bytes], prefixes: tuple[bytes, ...]) -> Refused | None:
+    """Return why a token with ``prefixes`` cannot end a lease with these keys, or None."""
+    if any(name[:1] == SYSTEM for name in names):
+        why = (
+            "only a token without prefixes can end this lease, because a node of the ring holds it"
+        )
+        return Refused("forbidden", why)
+    if not all(name.startswith(prefixes) for name in names):
+        return Refused("forbidden", OTHER_KEYS)
+    return None
 
 
 def attach(transaction: Transaction, lease: int, name: bytes) -> None:

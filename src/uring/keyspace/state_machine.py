@@ -27,6 +27,7 @@ from uring.keyspace.commands import (
     DeleteRange,
     Expire,
     Grant,
+    GrantUnused,
     KeepAlive,
     Lease,
     Once,
@@ -39,6 +40,8 @@ from uring.keyspace.commands import (
     Result,
     Revoke,
     RevokeWithin,
+    Stamped,
+    Step,
     Txn,
 )
 from uring.keyspace.counters import REVISION_MAX
@@ -56,7 +59,7 @@ from uring.keyspace.limits import (
 from uring.keyspace.records import CLIENT, LEASED, SYSTEM, KeyValue, lease_of, new_record
 from uring.keyspace.state import Readable, Transaction, read_all
 
-RULES = 3
+RULES = 4
 """The last cluster version that has changed what entries do."""
 
 _CLIENT = CLIENT[0]
@@ -221,7 +224,7 @@ def _fast_path(command: Command) -> Callable[..., list[Any]] | None:
     """Return the function that applies several commands of this kind together, if there is one."""
     if type(command) is Expire or type(command) is Revoke:
         return _prepare_endings
-    if type(command) is Once:
+    if type(command) is Stamped or type(command) is Once:
         return _put_all_once if _is_plain_put(command.command) else None
     return _put_all if _is_plain_put(command) else None
 
@@ -315,6 +318,8 @@ def _once(transaction: Transaction, command: Once, batch: Batch) -> Result:
     def run() -> Result:
         if _is_plain_put(command.command):
             return _put_all(transaction, [command.command], batch)[0]
+        if isinstance(command.command, Grant | Revoke):
+            return _apply(transaction, command.command, batch)
         return _change(transaction, command.command, batch, is_kept=True)
 
     return idempotency.apply(transaction, command, batch, run)
@@ -331,17 +336,31 @@ def _renew(transaction: Transaction, command: Grant | KeepAlive, batch: Batch) -
     return result
 
 
+def _grant_unused(transaction: Transaction, command: GrantUnused, batch: Batch) -> Result:
+    if not leases.load(transaction, command.id).alive:
+        if idempotency.has_ended(transaction, command.id):
+            return Lease(command.id, 0, False)
+        if command.stamp and not idempotency.is_valid(transaction, command.stamp):
+            return idempotency.STAMP_EXPIRED
+    return _renew(transaction, command, batch)
+
+
 def _end_lease(transaction: Transaction, command: Revoke | Expire, batch: Batch) -> Result:
     """Delete a lease and its keys, unless it was renewed since the leader has measured."""
     lease = leases.load(transaction, command.lease)
     is_renewed = type(command) is Expire and command.renewals != lease.renewals
+    is_remembered = batch.version >= idempotency.STAMPS_VERSION
     if not lease.is_ending and (not lease.alive or is_renewed):
+        if is_remembered and not lease.alive:  # the revocation may have overtaken the grant
+            idempotency.note_end(transaction, lease.id)
         return lease
     if type(command) is RevokeWithin:
         names = leases.keys_of(transaction, lease.id)
         batch.work.keys += len(names)
-        if not all(name.startswith(command.prefixes) for name in names):
-            return Refused("forbidden", leases.OTHER_KEYS)
+        if refusal := leases.other_keys(names, command.prefixes):
+            return refusal
+    if is_remembered:
+        idempotency.note_end(transaction, lease.id)
     if batch.version == 1:
         ended = version_1.end_lease(transaction, lease, batch)
     else:
@@ -403,7 +422,10 @@ _COMMANDS: dict[type, Callable[[Transaction, Any, Batch], Result]] = {
     DeleteRange: _change,
     Txn: _change,
     Once: _once,
+    Stamped: _once,
+    Step: _once,
     Grant: _renew,
+    GrantUnused: _grant_unused,
     KeepAlive: _renew,
     Revoke: _end_lease,
     RevokeWithin: _end_lease,

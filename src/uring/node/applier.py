@@ -13,6 +13,7 @@ from typing import Any
 from attrs import define, field
 from msgspec import Struct
 
+from uring.keyspace import idempotency
 from uring.keyspace.state_machine import Applied
 from uring.node.context import Context
 from uring.node.members import joins
@@ -97,9 +98,11 @@ class Applier:
         context, raft = self.context, self.context.raft
         change, members = decode_conf_change(entry.data), dict(context.members)
         if change.context:
-            node_id, member, version = decode_member(change.context)
-            members[node_id] = member
-            self.cluster_version.apply(version, transaction)
+            about = decode_member(change.context)
+            members[about.node_id] = about.member
+            self.cluster_version.apply(about.cluster_version, transaction)
+            if about.call is not None:
+                idempotency.finish(transaction, about.call)
         context.conf_index = entry.index
         conf_state = raft.apply_conf_change(change)
         transaction.conf_state = conf_state

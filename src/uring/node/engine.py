@@ -15,8 +15,21 @@ from uring.engine.callbacks import Check, Done, one_by_one, with_refusals
 from uring.engine.interface import Position
 from uring.engine.metrics import Measures
 from uring.errors import Unavailable, UringError
-from uring.keyspace import keys
-from uring.keyspace.commands import Command, Once, Query, Range, Revoke, RevokeWithin, Txn
+from uring.keyspace import idempotency, keys, leases
+from uring.keyspace.commands import (
+    Call,
+    Command,
+    GetLease,
+    Once,
+    Query,
+    Range,
+    Revoke,
+    RevokeWithin,
+    Stamped,
+    Txn,
+    unwrapped,
+    without_stamp,
+)
 from uring.keyspace.records import KeyValue
 from uring.keyspace.state import Readable
 from uring.keyspace.state_machine import RULES
@@ -37,7 +50,7 @@ STOPPING = "the node is stopping; ask another node"
 
 def _as_query(command: Command) -> Txn | None:
     """Return the transaction in ``command`` if it only reads.  Repeating it does no harm."""
-    txn = command.command if type(command) is Once else command
+    txn = command.command if type(command) is Stamped or type(command) is Once else command
     return txn if type(txn) is Txn and only_reads(txn) else None
 
 
@@ -69,9 +82,14 @@ class NodeEngine:
         check: Check | None = None,
         client: object = None,
     ) -> None:
-        kinds = set(map(type, commands))
-        if (Txn in kinds or Once in kinds) and any(map(_as_query, commands)):
+        if self.node.cluster_version.current < idempotency.STAMPS_VERSION:
+            commands = list(map(without_stamp, commands))
+        kinds = set(map(type, map(unwrapped, commands)))
+        if Txn in kinds and any(map(_as_query, commands)):
             self._submit_apart(commands, done, check, client)
+            return
+        if RevokeWithin in kinds and self.node.cluster_version.current == 1:
+            self._revoke_after_reading(commands, done, check, client)
             return
         if Revoke in kinds or RevokeWithin in kinds:
             done = self.node.lease_endings.after_last_key(done)
@@ -89,7 +107,8 @@ class NodeEngine:
                 problem or self.node.cluster_version.too_new(each) for each, problem in pairs
             ]
         if self.node.cluster_version.current == 1:
-            commands, problems = self._for_version_1(commands, problems)
+            pairs = zip(commands, problems, strict=True)
+            problems = [problem or self.node.budget_check.refusal(each) for each, problem in pairs]
         if problems and any(problems):
             done = with_refusals(problems, done)
             pairs = zip(commands, problems, strict=True)
@@ -114,15 +133,29 @@ class NodeEngine:
 
         one_by_one(ask, commands, done)
 
-    def _for_version_1(
-        self, commands: Sequence[Command], problems: Sequence[UringError | None]
-    ) -> tuple[Sequence[Command], Sequence[UringError | None]]:
-        """Return commands that every member can apply, and why some must not be proposed."""
-        pairs = zip(commands, problems or [None] * len(commands), strict=True)
-        problems = [problem or self.node.budget_check.refusal(each) for each, problem in pairs]
-        # The guard has compared the keys of the lease with the prefixes a moment ago.
-        known = [Revoke(each.lease) if type(each) is RevokeWithin else each for each in commands]
-        return known, problems
+    def _revoke_after_reading(
+        self, commands: Sequence[Command], done: Done, check: Check | None, client: object
+    ) -> None:
+        """Read the keys of the leases here, because cluster version 1 has no RevokeWithin."""
+        revocations = [each for each in commands if type(each) is RevokeWithin]
+
+        def on_leases(answers: Sequence[Any]) -> None:
+            refusals: dict[Command, Any] = {
+                each: leases.other_keys(found[1], each.prefixes) if type(found) is tuple else found
+                for each, found in zip(revocations, answers, strict=True)
+            }
+            problems = [refusals.get(each) for each in commands]
+            allowed = [
+                Revoke(each.lease) if type(each) is RevokeWithin else each
+                for each in commands
+                if not refusals.get(each)
+            ]
+            if allowed:
+                self.submit(allowed, with_refusals(problems, done), check, client)
+            else:
+                done(problems)
+
+        self.query([GetLease(each.lease) for each in revocations], on_leases)
 
     def query(
         self, queries: Sequence[Query], done: Done, stale: bool = False, check: Check | None = None
@@ -138,6 +171,13 @@ class NodeEngine:
         else:
             self.node.reads.add(queries, done, context.clock.seconds(), check)
             context.schedule_turn()
+
+    def stamp(self) -> int | None:
+        has_stamps = self.node.cluster_version.current >= idempotency.STAMPS_VERSION
+        return idempotency.stamp(self._own_state()) if has_stamps else None
+
+    def is_finished(self, call: Call) -> bool:
+        return idempotency.is_finished(self._own_state(), call)
 
     def peek(self, query: Range) -> tuple[KeyValue, ...]:
         return keys.read(self._own_state(), query, 0).items
@@ -206,26 +246,30 @@ class NodeEngine:
         return joins.load(self._own_state())
 
     def add_member(
-        self, node_id: int, address: str | None, as_learner: bool = False
+        self, node_id: int, address: str | None, as_learner: bool = False, call: Call | None = None
     ) -> Deferred[None]:
         action: Action = "add-learner" if as_learner else "add"
-        return self._change_members(action, node_id, address or "")
+        return self._change_members(action, node_id, address or "", call)
 
-    def remove_member(self, node_id: int, force: bool = False) -> Deferred[None]:
-        return self._change_members("remove-forced" if force else "remove", node_id)
+    def remove_member(
+        self, node_id: int, force: bool = False, call: Call | None = None
+    ) -> Deferred[None]:
+        return self._change_members("remove-forced" if force else "remove", node_id, "", call)
 
-    def _change_members(self, action: Action, node_id: int, address: str = "") -> Deferred[None]:
+    def _change_members(
+        self, action: Action, node_id: int, address: str, call: Call | None
+    ) -> Deferred[None]:
         """Request a change when this node knows all earlier ones.
 
         The result may be cancelled, such as when the client disconnects; the request goes on.
         """
-        request = partial(self.node.membership.request, action, node_id, address)
+        request = partial(self.node.membership.request, action, node_id, address, call)
         changed: Deferred[None] = Deferred()
         self.catch_up().addCallback(lambda _: request()).addBoth(changed.callback)
         return changed
 
-    def transfer_leadership(self, node_id: int) -> Deferred[None]:
-        return self.node.membership.request("transfer", node_id)
+    def transfer_leadership(self, node_id: int, call: Call | None = None) -> Deferred[None]:
+        return self.node.membership.request("transfer", node_id, call=call)
 
     # -- information -----------------------------------------------------------------------------
 

@@ -51,7 +51,8 @@ class AdminRequest(_Addressed, frozen=True, kw_only=True):
     """A requested membership change; it is repeated until the change is complete.
 
     ``age`` is the time in microseconds since the client's request.  ``confirm`` asks for an
-    AdminReply also if the change succeeds.
+    AdminReply also if the change succeeds.  The last two fields are those of the client's call, if
+    it has a stamp.
     """
 
     action: str
@@ -59,6 +60,8 @@ class AdminRequest(_Addressed, frozen=True, kw_only=True):
     address: str
     age: int = 0
     confirm: bool = False
+    idempotency_key: str = ""
+    stamp: int = 0
 
 
 class AdminReply(_Addressed, frozen=True, kw_only=True):

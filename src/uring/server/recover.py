@@ -87,8 +87,8 @@ def members_of(directory: DataDirectory) -> dict[int, str]:
             continue
         change = decode_conf_change(entry.data)
         if change.context:
-            node_id, member, _ = decode_member(change.context)
-            members[node_id] = member.address
+            about = decode_member(change.context)
+            members[about.node_id] = about.member.address
         for step in change.changes:
             if step.kind is ConfChangeKind.REMOVE_NODE:
                 members.pop(step.node_id, None)
@@ -118,7 +118,7 @@ def apply_log(directory: DataDirectory) -> int:
 
 def _apply_version(transaction: StateTransaction, present: int, entry: Entry) -> None:
     context = decode_conf_change(entry.data).context
-    version = decode_member(context)[2] if context else 0
+    version = decode_member(context).cluster_version if context else 0
     require_support(version, VERSION)
     if version > present:
         transaction.cluster_version = version

@@ -20,7 +20,9 @@ METHODS = frozenset(
 )
 """Known methods; others are refused with 501."""
 _SAFE = frozenset({b"GET", b"HEAD", b"OPTIONS"})
-CORS_HEADERS = b"Content-Type, Authorization, Idempotency-Key, If-Match, If-None-Match"
+CORS_HEADERS = (
+    b"Content-Type, Authorization, Idempotency-Key, Idempotency-Stamp, If-Match, If-None-Match"
+)
 """Headers that web pages of allowed origins may send."""
 # Bytes that no header may contain; autobahn takes some of them for line ends.
 _FORBIDDEN = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 from attrs import define, field
@@ -17,14 +16,13 @@ from uring.api.client_certificates import certificate_name
 from uring.api.rest.parameters import parse_id, parse_query
 from uring.api.rest.routes import Routes, as_json, body, shielded
 from uring.api.schema import members, replies
-from uring.api.schema.arguments import Arguments, Prefix
+from uring.api.schema.arguments import Arguments, ChangingTask, Outcome, Prefix
 from uring.api.schema.decode import decode
 from uring.auth import tokens
 from uring.auth.tokens import Token
-from uring.engine.interface import BackupSource
+from uring.engine.interface import BackupSource, Engine
 from uring.engine.requests import update
 from uring.errors import NotFound, UringError
-from uring.keyspace.commands import RangeResult, Txn
 
 _log = Logger(namespace="uring.rest")
 
@@ -42,6 +40,14 @@ class TokenBody(Arguments, frozen=True):
     name: str = ""
     prefixes: list[Prefix] = []
     certificate: bool = False
+
+
+class RemoveToken(ChangingTask, frozen=True):
+    id: str
+
+    async def run(self, engine: Engine) -> Outcome:
+        await update(engine, tokens.QUERY, lambda found: tokens.remove(found, self.id))
+        return 200, {"id": self.id}, None
 
 
 @implementer(IPushProducer)
@@ -127,7 +133,7 @@ class ClusterRoutes(Routes):
 
     @app.route("/leader/<member>", methods=["POST"])
     async def transfer_leadership(self, request: Request, member: str) -> bytes:
-        await shielded(members.TransferLeader(parse_id(member)).apply(self.engine))
+        await self.outcome(request, members.TransferLeader(parse_id(member)))
         return as_json(request, 200, {"leader": int(member)})
 
     @app.route("/tokens", methods=["POST"])
@@ -143,7 +149,8 @@ class ClusterRoutes(Routes):
             given.name,
         )
         shown = certificate_name(request.transport)
-        txn, _ = await self.change_tokens(lambda found: tokens.add(found, token, shown))
+        adding = update(self.engine, tokens.QUERY, lambda found: tokens.add(found, token, shown))
+        txn, _ = await shielded(Deferred.fromCoroutine(adding))
         data = replies.token_to_json(tokens.added(txn))
         if not given.certificate:
             data["token"] = f"{token.id}.{secret}"
@@ -163,14 +170,10 @@ class ClusterRoutes(Routes):
 
     @app.route("/tokens/<token_id>", methods=["DELETE"])
     async def remove_token(self, request: Request, token_id: str) -> bytes:
-        await self.change_tokens(lambda found: tokens.remove(found, token_id))
-        return as_json(request, 200, {"id": token_id})
+        return await self.run(request, RemoveToken(token_id))
 
     async def read_tokens(self, request: Request) -> tuple[Token, ...]:
         return tokens.load(await self.query(request, tokens.QUERY))
-
-    def change_tokens(self, change: Callable[[RangeResult], Txn]) -> Deferred[Any]:
-        return shielded(Deferred.fromCoroutine(update(self.engine, tokens.QUERY, change)))
 
     @app.route("/backup", methods=["GET"])
     async def backup(self, request: Request) -> bytes:

@@ -3,7 +3,7 @@
 The ETag of a key is the revision of its last change.  ``If-Match: "17"`` allows a write only over
 that change, ``If-Match: *`` only over an existing key, and ``If-None-Match: *`` only over none (RFC
 9110, 13.1).  With an ``Idempotency-Key``, a client can repeat a request if it does not know the
-outcome.
+outcome.  An ``Idempotency-Stamp`` makes that safe however late a copy arrives.
 """
 
 from __future__ import annotations
@@ -14,25 +14,27 @@ from typing import Any
 from msgspec import Struct
 from twisted.web.http_headers import Headers
 
-from uring.api.schema.conditions import EXISTS, Condition, conditional, repeatable
+from uring.api.schema.conditions import EXISTS, Condition, call_of, conditional, repeatable
 from uring.errors import BadRequest
-from uring.keyspace.commands import DeleteRange, Put
+from uring.keyspace.commands import Call, DeleteRange, Put
 from uring.keyspace.limits import ONCE_KEY_BYTES_MAX
 from uring.keyspace.records import KeyValue
 
-HEADERS = (b"if-match", b"if-none-match", b"idempotency-key")
+HEADERS = (b"if-match", b"if-none-match", b"idempotency-key", b"idempotency-stamp")
 _ETAG = re.compile(r'"([0-9]{1,19})"')
+_STAMP = re.compile(r"[1-9][0-9]{0,18}")
 
 
 class Conditions(Struct, frozen=True):
     comparison: Condition | None = None
     idempotency_key: str | None = None
+    stamp: int | None = None
     lease: int = 0
     """The lease to which the key is attached; 0 for none."""
 
     def command(self, op: Put | DeleteRange) -> Any:
         """Return the command that carries out ``op`` if the key fulfils the conditions."""
-        return repeatable(conditional(op, self.comparison), self.idempotency_key)
+        return repeatable(conditional(op, self.comparison), self.idempotency_key, self.stamp)
 
 
 def parse_conditions(headers: Headers, lease: int = 0) -> Conditions:
@@ -59,7 +61,20 @@ def parse_conditions(headers: Headers, lease: int = 0) -> Conditions:
                 'If-Match must be * or one revision in quotes, as the ETag shows it, such as "17"'
             )
         comparison = ("=", int(tag[1]))
-    return Conditions(comparison, once, lease)
+    return Conditions(comparison, once, _stamp(headers), lease)
+
+
+def parse_call(headers: Headers) -> Call | None:
+    """Return the call of a request that has a stamp.  Raises BadRequest."""
+    stamp = _stamp(headers)
+    return None if stamp is None else call_of(_single(headers, b"idempotency-key"), stamp)
+
+
+def _stamp(headers: Headers) -> int | None:
+    text = _single(headers, b"idempotency-stamp")
+    if text is not None and not (_STAMP.fullmatch(text) and int(text) < 1 << 63):
+        raise BadRequest("an Idempotency-Stamp must be the number that GET /stamp has returned")
+    return None if text is None else int(text)
 
 
 def _single(headers: Headers, name: bytes) -> str | None:

@@ -205,7 +205,7 @@ class Keys(Resource):
         """Compare and swap; on the old path, a missing key or an equal value is no conflict."""
         given = decode(body, CasBody)
         swap = kv.Cas(key[1:].decode(), given.store, given.check)
-        command = swap.transaction()
+        command = swap.command()
         if is_old and given.check is not None:
             # A missing key has no other value than ``check``.
             compare = replace(command.compares[0], operator="!=")
@@ -222,7 +222,9 @@ class Keys(Resource):
             else:
                 respond(replies.refused(error, key=swap.key, value=value))
 
-        self.engine.submit([repeatable(command, conditions.idempotency_key)], done)
+        self.engine.submit(
+            [repeatable(command, conditions.idempotency_key, conditions.stamp)], done
+        )
 
 
 def _present(found: KeyValue, parameters: GetParameters, headers: Headers | None) -> Response:

@@ -14,7 +14,7 @@ from uring.api.rest.conditional import parse_conditions
 from uring.api.rest.locks import shortened
 from uring.api.rest.parameters import ReadParameters, parse_id, parse_query
 from uring.api.rest.routes import Routes, as_json, body, respond, sized
-from uring.api.schema import kv, replies
+from uring.api.schema import calls, kv, replies
 from uring.api.schema.arguments import Arguments, Consistency, Count, LeaseId
 from uring.api.schema.conditions import repeatable
 from uring.api.schema.decode import decode_list
@@ -76,7 +76,8 @@ class KeyspaceRoutes(Routes):
                 "If-None-Match out"
             )
         txn = body(request, kv.TxnBody)
-        (result,) = await write(self.engine, repeatable(txn.request(), conditions.idempotency_key))
+        command = repeatable(txn.request(), conditions.idempotency_key, conditions.stamp)
+        (result,) = await write(self.engine, command)
         if txn.size(result) <= replies.PIECES_BYTES:
             return respond(request, txn.outcome(result))
         clock, pieces = request.channel.site.clock, []
@@ -88,9 +89,14 @@ class KeyspaceRoutes(Routes):
         await finished
         return None
 
+    @app.route("/stamp", methods=["GET"])
+    async def stamp(self, request: Request) -> bytes:
+        _, stamp, _ = await self.outcome(request, calls.Stamp())
+        return as_json(request, 200, {"stamp": stamp})
+
     @app.route("/lease", methods=["POST"])
     async def grant(self, request: Request) -> bytes:
-        return await self.run(request, body(request, kv.Grant), 201)
+        return await self.run(request, kv.Grant(body(request, kv.GrantBody).ttl), 201)
 
     @app.route("/lease", methods=["GET"])
     async def leases(self, request: Request) -> bytes:

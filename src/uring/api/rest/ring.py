@@ -49,7 +49,7 @@ class RingRoutes(Routes):
 
     @app.route("/mring", methods=["POST"])
     async def set_ring_size(self, request: Request) -> bytes:
-        status, size, error = await self.outcome(body(request, ring.SetSize))
+        status, size, error = await self.outcome(request, body(request, ring.SetSize))
         if error is not None:
             return refuse(request, error, size=size)
         return as_json(request, status, {"size": size})

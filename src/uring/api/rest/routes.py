@@ -5,15 +5,19 @@ from __future__ import annotations
 from typing import Any, TypeVar
 
 from attrs import define
+from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.web.http import Request
 
 from uring.api.client_limits import Limits
+from uring.api.rest.conditional import parse_call
 from uring.api.rest.parameters import ReadParameters, parse_query
 from uring.api.rest.route_table import RouteTable
 from uring.api.schema import replies
-from uring.api.schema.arguments import Outcome, Read, Task, Write
+from uring.api.schema.arguments import ChangingTask, Outcome, Read, Task, Write
+from uring.api.schema.calls import run_once
 from uring.api.schema.decode import decode
+from uring.api.schema.kv import Repeatable
 from uring.api.schema.values import dumps
 from uring.engine.interface import Engine
 from uring.engine.requests import read, write
@@ -34,17 +38,20 @@ class Routes:
     async def run(self, request: Request, arguments: Write | Read | Task, status: int = 0) -> bytes:
         """Run a request, and respond; ``status`` replaces that of a success."""
         if isinstance(arguments, Task):
-            outcome = await self.outcome(arguments)
+            outcome = await self.outcome(request, arguments)
         elif isinstance(arguments, Read):
             outcome = arguments.outcome(await self.query(request, arguments.request()))
         else:
+            if isinstance(arguments, Repeatable) and (call := parse_call(request.requestHeaders)):
+                arguments = replace(arguments, idempotency_key=call.key, stamp=call.stamp)
             (result,) = await write(self.engine, arguments.request())
             outcome = arguments.outcome(result)
         return respond(request, (status or outcome[0], *outcome[1:]))
 
-    def outcome(self, task: Task) -> Deferred[Outcome]:
+    def outcome(self, request: Request, task: Task) -> Deferred[Outcome]:
         """Return the outcome of a task, which goes on if the client disconnects."""
-        return shielded(Deferred.fromCoroutine(task.run(self.engine)))
+        call = parse_call(request.requestHeaders) if isinstance(task, ChangingTask) else None
+        return shielded(Deferred.fromCoroutine(run_once(self.engine, task, call)))
 
     async def query(self, request: Request, query: Query) -> Any:
         """Run a query with the consistency that the request asks for."""

@@ -34,6 +34,7 @@ Count: TypeAlias = Annotated[int, Meta(ge=1, le=PAGE_MAX)]
 Id: TypeAlias = Annotated[int, Meta(ge=1, le=_INT64_MAX)]
 Revision: TypeAlias = Annotated[int, Meta(ge=0, le=_INT64_MAX)]
 LeaseId: TypeAlias = Annotated[int, Meta(ge=0, le=_INT64_MAX)]
+Stamp: TypeAlias = Annotated[int, Meta(ge=1, le=_INT64_MAX)]
 Number: TypeAlias = Annotated[int, Meta(ge=-_INT64_MAX - 1, le=_INT64_MAX)]
 Ttl: TypeAlias = Annotated[float, Meta(ge=LEASE_TTL_MS_MIN / 1000, le=LEASE_TTL_MS_MAX / 1000)]
 """Seconds."""
@@ -97,3 +98,7 @@ class Task(Arguments, frozen=True):
 
     async def run(self, engine: Engine) -> Outcome:
         raise NotImplementedError
+
+
+class ChangingTask(Task, frozen=True):
+    """A task that changes something.  :func:`uring.api.schema.calls.run_once` runs it."""

@@ -8,8 +8,19 @@ from __future__ import annotations
 
 from typing import Any, TypeAlias
 
-from uring.errors import PreconditionFailed
-from uring.keyspace.commands import Compare, DeleteRange, Once, Operator, Put, Range, Txn
+from uring.errors import BadRequest, PreconditionFailed
+from uring.keyspace.commands import (
+    Call,
+    Compare,
+    DeleteRange,
+    Once,
+    Operator,
+    Put,
+    Range,
+    Stamped,
+    Txn,
+)
+from uring.keyspace.limits import ONCE_KEY_BYTES_MAX
 from uring.keyspace.records import KeyValue
 
 Condition: TypeAlias = tuple[Operator, int]
@@ -24,9 +35,28 @@ def conditional(op: Put | DeleteRange, condition: Condition | None) -> Put | Del
     return Txn((Compare(op.key, "mod", *condition),), (op,), (Range(op.key),))
 
 
-def repeatable(command: Put | DeleteRange | Txn, idempotency_key: str | None) -> Any:
-    """Return the command that carries out ``command`` once for each idempotency key."""
-    return Once(idempotency_key, command) if idempotency_key else command
+def repeatable(command: Any, idempotency_key: str | None, stamp: int | None = None) -> Any:
+    """Return the command that carries out ``command`` once for each idempotency key.
+
+    The grant and the revocation of a lease ignore a key without a stamp.
+    """
+    call = call_of(idempotency_key, stamp)
+    if call is not None:
+        return Stamped(call.key, command, call.stamp)
+    if idempotency_key and isinstance(command, Put | DeleteRange | Txn):
+        return Once(idempotency_key, command)
+    return command
+
+
+def call_of(idempotency_key: str | None, stamp: int | None) -> Call | None:
+    """Return the call of a request that has a stamp.  Raises BadRequest."""
+    if stamp is None:
+        return None
+    if not idempotency_key or len(idempotency_key.encode()) > ONCE_KEY_BYTES_MAX:
+        raise BadRequest(
+            f"a request with a stamp needs an idempotency key of 1 to {ONCE_KEY_BYTES_MAX} bytes"
+        )
+    return Call(idempotency_key, stamp)
 
 
 def failure(found: KeyValue | None) -> tuple[PreconditionFailed, int]:

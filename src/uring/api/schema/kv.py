@@ -22,6 +22,7 @@ from uring.api.schema.arguments import (
     Prefix,
     Read,
     Revision,
+    Stamp,
     Ttl,
     Value,
     Write,
@@ -73,11 +74,23 @@ class Get(Read, frozen=True):
         return text_or_base64(result.items[0].value) if result.items else None
 
 
-class KeyChange(Write, frozen=True, kw_only=True):
+class Repeatable(Write, frozen=True, kw_only=True):
+    """A write that is carried out once for each idempotency key."""
+
+    idempotency_key: IdempotencyKey | None = None
+    stamp: Stamp | None = None
+
+    def command(self) -> commands.Command:
+        raise NotImplementedError
+
+    def request(self) -> Any:
+        return repeatable(self.command(), self.idempotency_key, self.stamp)
+
+
+class KeyChange(Repeatable, frozen=True, kw_only=True):
     """A change of one key, if it has the revision ``if_revision``; 0 is that of a missing key."""
 
     if_revision: Revision | Literal["*"] | None = None
-    idempotency_key: IdempotencyKey | None = None
 
     def operation(self) -> commands.Put | DeleteRange:
         raise NotImplementedError
@@ -86,11 +99,11 @@ class KeyChange(Write, frozen=True, kw_only=True):
         """Return the outcome for the ``result`` of the operation."""
         raise NotImplementedError
 
-    def request(self) -> Any:
+    def command(self) -> commands.Command:
         condition: Condition | None = None
         if self.if_revision is not None:
             condition = EXISTS if isinstance(self.if_revision, str) else ("=", self.if_revision)
-        return repeatable(conditional(self.operation(), condition), self.idempotency_key)
+        return conditional(self.operation(), condition)
 
     def outcome(self, result: Any) -> Outcome:
         if not isinstance(result, commands.TxnResult):
@@ -139,18 +152,14 @@ class Delete(KeyChange, frozen=True):
         return 200, previous_value(result.previous[0]), None
 
 
-class Cas(Write, frozen=True):
+class Cas(Repeatable, frozen=True):
     """Store a value if the key has the value ``check``; None means that it must not exist."""
 
     key: Key
     store: Value | Base64
     check: Value | Base64 | None = None
-    idempotency_key: IdempotencyKey | None = None
 
-    def request(self) -> Any:
-        return repeatable(self.transaction(), self.idempotency_key)
-
-    def transaction(self) -> commands.Txn:
+    def command(self) -> commands.Txn:
         name = key_name(self.key)
         if self.check is None:
             compare = Compare(name, "create", "=", 0)
@@ -294,9 +303,10 @@ class TxnBody(Write, frozen=True, rename={"otherwise": "else"}):
 
 class Txn(TxnBody, frozen=True):
     idempotency_key: IdempotencyKey | None = None
+    stamp: Stamp | None = None
 
     def request(self) -> Any:
-        return repeatable(super().request(), self.idempotency_key)
+        return repeatable(super().request(), self.idempotency_key, self.stamp)
 
 
 def _operation(operation: Operation) -> Op:
@@ -336,10 +346,16 @@ class LeaseChange(Write, frozen=True):
         return 404, None, NotFound("the lease does not exist, or has expired")
 
 
-class Grant(LeaseChange, frozen=True):
+class GrantBody(Arguments, frozen=True):
+    """A grant in REST, where the idempotency key is a header."""
+
     ttl: Ttl
 
-    def request(self) -> commands.Grant:
+
+class Grant(Repeatable, LeaseChange, frozen=True):
+    ttl: Ttl
+
+    def command(self) -> commands.Grant:
         return commands.Grant(round(self.ttl * 1000))
 
 
@@ -350,10 +366,10 @@ class KeepAlive(LeaseChange, frozen=True):
         return commands.KeepAlive(self.lease)
 
 
-class Revoke(LeaseChange, frozen=True):
+class Revoke(Repeatable, LeaseChange, frozen=True):
     lease: LeaseId
 
-    def request(self) -> commands.Revoke:
+    def command(self) -> commands.Revoke:
         return commands.Revoke(self.lease)
 
 

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from uring.api.schema.arguments import Arguments, Id, Key, Outcome, Task, Ttl, Value
+from uring.api.schema.arguments import Arguments, Id, Key, Stamp, Ttl, Value
 from uring.api.schema.kv import Base64
 from uring.api.schema.values import key_name
-from uring.auth.permissions import Permission
-from uring.engine.interface import Engine
-from uring.engine.requests import write
 from uring.errors import BadRequest
-from uring.keyspace.commands import Compare, DeleteRange, Revoke, Txn
+from uring.keyspace.commands import Command, Compare, DeleteRange, Revoke, Txn
 from uring.recipes.locks import NAME_RULE, is_valid_name, lock_key
 
 
@@ -31,17 +28,16 @@ class Lock(_LockKey, frozen=True):
     ttl: Ttl | None = None
     value: Value | Base64 = ""
     token: Id = 0
+    stamp: Stamp | None = None
 
 
-class Unlock(_LockKey, Task, frozen=True):
+class Unlock(_LockKey, frozen=True):
     """Revoke the lease, and tell whether its key had ``token`` until then."""
 
     token: Id
 
-    async def run(self, engine: Engine) -> Outcome:
+    def commands(self) -> list[Command]:
         key = self.key()
         # With a write, the comparison has its place in the log, just before the end of the lease.
         check = Txn((Compare(key, "create", "=", self.token),), (), (DeleteRange(key),))
-        engine.require(Permission("write", ((key, b""),)))
-        checked, _ = await write(engine, check, Revoke(self.lease))
-        return 200, {"held": checked.succeeded}, None
+        return [check, Revoke(self.lease)]

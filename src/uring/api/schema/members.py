@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.internet.defer import Deferred
 
-from uring.api.schema.arguments import Id, Outcome, Task
+from uring.api.schema.arguments import ChangingTask, Id, Outcome, Task
 from uring.api.schema.decode import check_address
 from uring.engine.interface import Engine
 from uring.errors import Conflict, NotFound, StillLearning, Unavailable
@@ -48,7 +48,7 @@ class GetNode(Task, frozen=True):
         return 200, {"id": self.id, "address": address}, None
 
 
-class MemberChange(Task, frozen=True):
+class MemberChange(ChangingTask, frozen=True):
     id: Id
 
     def apply(self, engine: Engine) -> Deferred[None]:

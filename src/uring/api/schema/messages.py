@@ -11,8 +11,15 @@ from typing import Any, Literal, TypeAlias
 import msgspec
 from msgspec import Raw, Struct
 
-from uring.api.schema import kv, locks, members, ring, transfers
-from uring.api.schema.arguments import Arguments, Prefix, Revision
+from uring.api.schema import calls, kv, locks, members, ring, transfers
+from uring.api.schema.arguments import (
+    Arguments,
+    ChangingTask,
+    IdempotencyKey,
+    Prefix,
+    Revision,
+    Stamp,
+)
 from uring.api.schema.decode import decode
 from uring.errors import BadRequest
 
@@ -79,16 +86,21 @@ Commands: TypeAlias = dict[str, type[Any]]
 
 
 def _with_rid(shapes: Iterable[type[Arguments]]) -> Commands:
-    return {
-        shape.__name__: msgspec.defstruct(
-            shape.__name__, [("rid", int)], bases=(shape,), frozen=True, kw_only=True
-        )
-        for shape in shapes
-    }
+    """Add the fields that the bodies of REST do not have."""
+    found: Commands = {}
+    for shape in shapes:
+        name, fields = shape.__name__, list[Any]([("rid", int)])
+        if issubclass(shape, ChangingTask):
+            fields += [
+                ("idempotency_key", IdempotencyKey | None, None),
+                ("stamp", Stamp | None, None),
+            ]
+        found[name] = msgspec.defstruct(name, fields, bases=(shape,), frozen=True, kw_only=True)
+    return found
 
 
 CONTROL: Commands = {
-    **_with_rid((Select, Auth, members.Status, Version)),
+    **_with_rid((Select, Auth, members.Status, Version, calls.Stamp)),
     **{shape.__name__: shape for shape in (As, Subscribe, Unsubscribe, Watch, Cancel)},
 }
 """The commands of every protocol."""

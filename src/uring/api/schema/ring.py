@@ -6,7 +6,15 @@ from typing import Annotated, Any, Literal, TypeAlias
 
 from msgspec import Meta
 
-from uring.api.schema.arguments import Arguments, LeaseId, Outcome, Revision, Task, Ttl
+from uring.api.schema.arguments import (
+    Arguments,
+    ChangingTask,
+    LeaseId,
+    Outcome,
+    Revision,
+    Task,
+    Ttl,
+)
 from uring.api.schema.kv import KeepAlive
 from uring.auth.permissions import ADMIN, Permission
 from uring.engine.interface import Engine
@@ -52,7 +60,7 @@ class GetSize(View, frozen=True):
         return ring.definition.size or None
 
 
-class SetSize(Task, frozen=True):
+class SetSize(ChangingTask, frozen=True):
     size: Annotated[int, Meta(ge=1, le=SIZE_MAX)]
     strategy: Literal["continuous", "minimal"] = "minimal"
     replicas: Annotated[int, Meta(ge=1, le=REPLICAS_MAX)] = 1
@@ -79,7 +87,7 @@ class GetNodes(View, frozen=True):
         return views.nodes(ring, self.format, self.start, self.count)
 
 
-class AddNode(Task, frozen=True):
+class AddNode(ChangingTask, frozen=True):
     node: NodeName
     weight: Weight = 1
     zone: Zone = ""
@@ -90,7 +98,7 @@ class AddNode(Task, frozen=True):
         return await _ring(rings)
 
 
-class RemoveNode(Task, frozen=True):
+class RemoveNode(ChangingTask, frozen=True):
     node: NodeName
 
     async def run(self, engine: Engine) -> Outcome:
@@ -135,7 +143,7 @@ class PlannedChange(Change, frozen=True, kw_only=True):
     digest: Annotated[str, Meta(max_length=64)]
 
 
-class Commit(Task, frozen=True):
+class Commit(ChangingTask, frozen=True):
     plan: PlannedChange
 
     async def run(self, engine: Engine) -> Outcome:
@@ -162,7 +170,7 @@ class GetHandoffs(View, frozen=True):
         return views.handoffs(ring, self.source, self.start, self.count)
 
 
-class Abandon(Task, frozen=True):
+class Abandon(ChangingTask, frozen=True):
     """Give up a node that will not come back."""
 
     node: NodeName
@@ -171,7 +179,7 @@ class Abandon(Task, frozen=True):
         return 200, {"vnodes": await _changeable(engine, ADMIN).abandon(self.node)}, None
 
 
-class Join(Task, frozen=True):
+class Join(ChangingTask, frozen=True):
     """Take part in hand-offs as a node."""
 
     node: NodeName
@@ -195,7 +203,7 @@ class Renew(KeepAlive, frozen=True):
     """Renew the lease of a node."""
 
 
-class FinishHandoff(Task, frozen=True):
+class FinishHandoff(ChangingTask, frozen=True):
     """Make the assigned node the owner of a vnode, because it has received the data."""
 
     vnode: Vnode

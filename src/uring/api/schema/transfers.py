@@ -11,7 +11,7 @@ from msgspec import UNSET, Meta, UnsetType
 from msgspec.structs import asdict
 
 from uring.api.schema import ring
-from uring.api.schema.arguments import LeaseId, Outcome, Revision, Task
+from uring.api.schema.arguments import ChangingTask, LeaseId, Outcome, Revision
 from uring.auth.permissions import ADMIN
 from uring.engine.interface import Engine
 from uring.errors import BadRequest
@@ -62,7 +62,7 @@ class Join(ring.Join, frozen=True):
         return status, {**lease, "revision": (await Rings(engine).read()).revision}, error
 
 
-class Limit(Task, frozen=True):
+class Limit(ChangingTask, frozen=True):
     """Set how many transfers there may be at a time."""
 
     per_node: Count
@@ -75,7 +75,7 @@ class Limit(Task, frozen=True):
         return 200, asdict(limits), None
 
 
-class BeginHandoff(Task, frozen=True):
+class BeginHandoff(ChangingTask, frozen=True):
     """Begin to transfer a vnode to the node that it is assigned to."""
 
     vnode: ring.Vnode
@@ -87,7 +87,7 @@ class BeginHandoff(Task, frozen=True):
         return await GetVnode(self.vnode).run(engine)
 
 
-class CancelHandoff(Task, frozen=True):
+class CancelHandoff(ChangingTask, frozen=True):
     """End a transfer without a change of the owner."""
 
     vnode: ring.Vnode
@@ -100,7 +100,7 @@ class CancelHandoff(Task, frozen=True):
         return await GetVnode(self.vnode).run(engine)
 
 
-class FinishHandoff(Task, frozen=True):
+class FinishHandoff(ChangingTask, frozen=True):
     """Make the assigned node the owner.  After BeginHandoff, ``began`` replaces ``joined``."""
 
     vnode: ring.Vnode

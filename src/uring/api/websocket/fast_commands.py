@@ -12,12 +12,12 @@ from typing import Annotated, Any, Literal, TypeAlias
 import msgspec
 from msgspec import Meta, Struct
 
-from uring.api.schema.arguments import IdempotencyKey, Number, Value
+from uring.api.schema.arguments import IdempotencyKey, Number, Stamp, Value
 from uring.api.schema.messages import PROTOCOLS
 from uring.api.schema.replies import refusal, reply, to_error
 from uring.api.schema.values import text_or_base64
 from uring.engine.callbacks import Forgotten
-from uring.keyspace.commands import Once, Put, PutResult, Range, RangeResult
+from uring.keyspace.commands import Once, Put, PutResult, Range, RangeResult, Stamped
 from uring.keyspace.limits import KEY_BYTES_MAX
 from uring.keyspace.records import CLIENT, value_start
 
@@ -40,6 +40,7 @@ class _Put(_Get):
     store: Value
     returns: Literal["old", "revision"] = "old"
     idempotency_key: IdempotencyKey | None = None
+    stamp: Stamp | None = None
 
 
 class _Reply(Struct, gc=False):
@@ -74,11 +75,14 @@ def decode(texts: Sequence[bytes]) -> tuple[bool, list[Any], list[Any]] | None:
             for text in texts:
                 put = _decode_put(text).Put
                 arguments.append(_Reply(put.rid, put.returns == "revision"))
-                command, once = (
-                    Put(CLIENT + put.key.encode(), put.store.encode()),
-                    put.idempotency_key,
-                )
-                requests.append(Once(once, command) if once else command)
+                command = Put(CLIENT + put.key.encode(), put.store.encode())
+                key, stamp = put.idempotency_key, put.stamp
+                if key:
+                    requests.append(Stamped(key, command, stamp) if stamp else Once(key, command))
+                elif stamp:
+                    return None
+                else:
+                    requests.append(command)
             return False, arguments, requests
         if start == b'{"Get"':
             for text in texts:

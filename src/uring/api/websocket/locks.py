@@ -18,6 +18,7 @@ from uring.api.schema.kv import value_bytes
 from uring.api.schema.locks import Lock
 from uring.api.schema.values import dumps
 from uring.api.websocket.followed_queue import FollowedQueue, first_page, follow
+from uring.api.websocket.order import CommandOrder
 from uring.auth.permissions import Permission
 from uring.engine.interface import Engine
 from uring.engine.requests import read
@@ -26,7 +27,7 @@ from uring.keyspace.commands import (
     Command,
     Compare,
     GetLease,
-    Grant,
+    GrantUnused,
     Put,
     Range,
     RangeResult,
@@ -43,8 +44,7 @@ class Contender:
     """One client that waits for a lock, or holds it."""
 
     _engine: Engine
-    _client: object
-    """The connection, whose later commands must not overtake this one."""
+    _order: CommandOrder
     _arguments: Lock
     _send: Callable[[bytes], None]
     _send_now: Callable[[bytes], None]
@@ -124,9 +124,9 @@ class Contender:
         txn = Txn((Compare(key, "create", "=", 0),), (put, *reads), (Range(key),))
         commands: list[Command] = [txn]
         if given.ttl is not None:
-            commands.insert(0, Grant(round(given.ttl * 1000), given.lease))
+            commands.insert(0, GrantUnused(round(given.ttl * 1000), given.lease, given.stamp or 0))
         answers: Deferred[Sequence[Any]] = Deferred()
-        self._engine.submit(commands, answers.callback, None, self._client)
+        self._order.submit(self._engine, commands, answers.callback)
         *granted, result = await answers
         if isinstance(result, TxnResult):
             last: Any = result.results[-1]

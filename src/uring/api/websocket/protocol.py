@@ -25,8 +25,9 @@ from uring.net.websocket_protocol import ExtensibleProtocol
 
 _log = Logger(namespace="uring.websocket")
 
-SUBPROTOCOL = "uring.2"
-"""For clients that send all their calls, watches and renewals over one connection."""
+SUBPROTOCOLS = ("uring.3", "uring.2")
+"""For clients that send all their calls, watches and renewals over one connection.  They are the
+same, but the newer name tells the client that this node knows stamps."""
 FLUSHES_A_TURN = 500
 """The number of clients that are sent to in one reactor turn, which takes about 5 ms."""
 TEXTS = 64
@@ -61,7 +62,7 @@ class SessionProtocol(ExtensibleProtocol):
     """Bytes that may still be read although the socket is full, so that renewals are served."""
 
     def onConnect(self, request: Any) -> str | None:
-        return SUBPROTOCOL if SUBPROTOCOL in request.protocols else None
+        return next((each for each in SUBPROTOCOLS if each in request.protocols), None)
 
     def onOpen(self) -> None:
         factory = self.factory
@@ -89,7 +90,7 @@ class SessionProtocol(ExtensibleProtocol):
             full=lambda: self._is_blocked,
             hang_up=self._hang_up,
             authenticate=lambda token: factory.authenticator.authenticate(token, peer).guard,
-            is_multiplexed=self.websocket_protocol_in_use == SUBPROTOCOL,
+            is_multiplexed=self.websocket_protocol_in_use in SUBPROTOCOLS,
         )
         factory.open.add(self)
         # Before the upgrade, the HTTP channel was the producer.

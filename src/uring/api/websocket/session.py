@@ -16,18 +16,23 @@ from twisted.python.failure import Failure
 from uring.api.client_limits import Limits
 from uring.api.guard import Guard
 from uring.api.schema import kv, messages, replies
-from uring.api.schema.arguments import Read, Task, Write
+from uring.api.schema.arguments import ChangingTask, Read, Task, Write
+from uring.api.schema.calls import run_once
+from uring.api.schema.conditions import call_of
 from uring.api.schema.decode import decode_list
-from uring.api.schema.locks import Lock
+from uring.api.schema.locks import Lock, Unlock
 from uring.api.schema.messages import Commands
 from uring.api.schema.values import dumps
 from uring.api.websocket import fast_commands
 from uring.api.websocket.locks import Contender
+from uring.api.websocket.order import CommandOrder
 from uring.api.websocket.paced_reads import PacedReads
 from uring.api.websocket.subscriptions import Subscriptions
+from uring.auth.permissions import Permission
 from uring.engine.callbacks import Done
 from uring.engine.interface import Engine
 from uring.errors import BadRequest, UringError
+from uring.keyspace.commands import Refused
 
 Send: TypeAlias = Callable[[bytes], None]
 SendAll: TypeAlias = Callable[[Sequence[bytes]], None]
@@ -75,6 +80,7 @@ class Session:
     """Returns the engine for a token.  Raises UringError."""
     is_multiplexed: bool = field(default=False, kw_only=True)
     """Whether the client has chosen the subprotocol: KV is selected, and reads are paced."""
+    order: CommandOrder = field(factory=CommandOrder, kw_only=True)
     subscriptions: Subscriptions = field(init=False)
     in_flight: int = field(default=0, init=False)
     """Commands that wait for their replies."""
@@ -152,6 +158,8 @@ class Session:
             self._submit()  # commands are carried out in their order
             if isinstance(arguments, messages.As):
                 self._run(arguments.cmd, messages.check_as(arguments), slot)
+            elif isinstance(arguments, Unlock):
+                self._unlock(arguments, self._send_one if slot is None else reply)
             elif isinstance(arguments, Task):
                 self._run_task(arguments, self._send_one if slot is None else reply)
             elif isinstance(arguments, messages.Version):
@@ -194,7 +202,7 @@ class Session:
         self.subscriptions.check_room(rid)
         contender = Contender(
             self.engine,
-            self,
+            self.order,
             arguments,
             self.send,
             lambda message: self.send(message) if self.in_flight > 1 else send_now((message,)),
@@ -204,6 +212,18 @@ class Session:
         self.subscriptions.add(rid, contender)
         self._started(1)
         contender.start()
+
+    def _unlock(self, arguments: Unlock, reply: Send) -> None:
+        def done(results: Sequence[Any]) -> None:
+            self._finished(1)
+            if problems := [each for each in results if isinstance(each, Refused | UringError)]:
+                reply(replies.refusal(arguments.rid, replies.to_error(problems[0])))
+            else:
+                reply(replies.reply(arguments.rid, 200, {"held": results[0].succeeded}))
+
+        self.engine.require(Permission("write", ((arguments.key(), b""),)))
+        self._started(1)
+        self.order.submit(self.engine, arguments.commands(), done)
 
     def _run_task(self, task: Any, reply: Send) -> None:
         def done(result: Any) -> None:
@@ -216,8 +236,14 @@ class Session:
                 _log.failure("a command failed", failure=result)
                 reply(replies.refusal(task.rid, replies.INTERNAL))
 
+        if isinstance(task, ChangingTask):
+            fields: Any = task
+            call = call_of(fields.idempotency_key, fields.stamp)
+            running = self.order.run(partial(run_once, self.engine, task, call))
+        else:
+            running = task.run(self.engine)
         self._started(1)
-        Deferred.fromCoroutine(task.run(self.engine)).addBoth(done)
+        Deferred.fromCoroutine(running).addBoth(done)
 
     # -- requests to the engine ------------------------------------------------------------------
 
@@ -293,17 +319,16 @@ class Session:
 
     def _ask(self, requests: list[Any], done: Done, is_read: bool, is_stale: bool = False) -> None:
         self._started(len(requests))
-        if is_read and self.is_multiplexed:
-            self._reads.ask(partial(self._pass_on, requests, is_read, is_stale), done)
+        if not is_read:
+            self.order.submit(self.engine, requests, done)
+        elif self.is_multiplexed:
+            self._reads.ask(partial(self._query, requests, is_stale), done)
         else:
-            self._pass_on(requests, is_read, is_stale, done)
+            self._query(requests, is_stale, done)
 
-    def _pass_on(self, requests: list[Any], is_read: bool, is_stale: bool, done: Done) -> None:
+    def _query(self, requests: list[Any], is_stale: bool, done: Done) -> None:
         try:
-            if is_read:
-                self.engine.query(requests, done, is_stale)
-            else:
-                self.engine.submit(requests, done, None, self)
+            self.engine.query(requests, done, is_stale)
         except Exception:
             _log.failure("a request failed")
             done([replies.INTERNAL] * len(requests))

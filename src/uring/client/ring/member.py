@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import warnings
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
@@ -17,7 +18,7 @@ from uring.client.reactor import monotonic_clock
 from uring.client.ring.handoff import Receiver, Vnodes, factory, send_vnode
 from uring.client.tls import Trust
 from uring.client.websocket import WebSocketSession
-from uring.errors import NotFound, OutcomeUnknown, Overloaded, Unavailable, UringError
+from uring.errors import BadRequest, NotFound, OutcomeUnknown, Overloaded, Unavailable, UringError
 
 _PAGE = 1000
 _RETRY_SECONDS = 0.2
@@ -66,6 +67,8 @@ class RingMember:
     _last_transfer: int = field(default=0, init=False)
     _seconds: Callable[[], float] = field(init=False)
     _lease: int = field(default=0, init=False)
+    _join_call: dict[str, Any] | None = field(default=None, init=False)
+    """The idempotency key and the stamp of a Join that has no answer yet."""
     _valid_until: float = field(default=0.0, init=False)
     """The lease has not ended before this time, counted from before the renewal was sent."""
     _socket: WebSocketSession | None = field(default=None, init=False)
@@ -199,6 +202,25 @@ class RingMember:
         self._changed = True
 
     async def _join(self) -> None:
+        """Send Join.  Its attempts are one call, so that a late one cannot end the new lease."""
+        if self._join_call is None:
+            self._join_call = await self._new_call()
+        try:
+            await self._send_join(self._join_call)
+        except UringError as error:
+            if error.status < 500:
+                self._join_call = None
+            raise
+        self._join_call = None
+
+    async def _new_call(self) -> dict[str, Any]:
+        try:
+            stamp = await self._ask("Stamp")
+        except BadRequest:  # a node of an earlier release
+            stamp = None
+        return {"idempotency_key": os.urandom(16).hex(), "stamp": stamp} if stamp else {}
+
+    async def _send_join(self, call: dict[str, Any]) -> None:
         sent_at = self._seconds()
         joined = await self._ask(
             "Join",
@@ -210,6 +232,7 @@ class RingMember:
             zone=self.zone,
             # Later, the node may have been removed.  Older nodes do not know this field.
             **({"add": False} if self._lease else {}),
+            **call,
         )
         self._lease = joined["lease"]
         self._valid_until = sent_at + self.ttl

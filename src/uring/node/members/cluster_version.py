@@ -16,7 +16,7 @@ from contextlib import suppress
 from attrs import define
 
 from uring.errors import BadRequest
-from uring.keyspace.commands import Command, Grant, Once, Put, Txn
+from uring.keyspace.commands import Command, Grant, Put, Txn, unwrapped
 from uring.keyspace.keys import value_bytes_max
 from uring.keyspace.leases import EARLIER_ID_END, LARGER_IDS_VERSION
 from uring.keyspace.validation import largest_value
@@ -28,7 +28,7 @@ from uring.raft.errors import ProposalDropped
 from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle
 from uring.store.transaction import StateTransaction
 
-VERSION = 3
+VERSION = 4
 """The cluster version that this program supports.  Increase it with the first command or record
 that the previous release cannot read."""
 UNTIL_UPGRADED = "until all members are upgraded"
@@ -89,7 +89,7 @@ class ClusterVersion:
 
     def too_new(self, command: Command) -> BadRequest | None:
         """Return why ``command`` needs a higher cluster version, or None."""
-        change = command.command if isinstance(command, Once) else command
+        change = unwrapped(command)
         size_max = value_bytes_max(self.current)
         if isinstance(change, Put | Txn) and largest_value(change) > size_max:
             return BadRequest(f"a value must have at most {size_max} bytes {UNTIL_UPGRADED}")

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 import msgspec
 from msgspec import Struct
+
+from uring.keyspace.commands import Call
 
 
 class Member(Struct, frozen=True, array_like=True):
@@ -20,7 +24,18 @@ class Member(Struct, frozen=True, array_like=True):
         return f"{self.address} {self.instance.hex()}"
 
 
-_CONTEXT = msgspec.msgpack.Decoder(tuple[int, Member, int])
+class ChangeContext(NamedTuple):
+    """The context of a configuration change that concerns ``node_id``."""
+
+    node_id: int
+    member: Member
+    cluster_version: int
+    """If it is above 0, it raises that of the cluster (see cluster_version.py)."""
+    call: Call | None = None
+    """The call of a client that this change finishes.  This needs cluster version 4."""
+
+
+_CONTEXT = msgspec.msgpack.Decoder(ChangeContext)
 
 
 def load_member(line: str) -> Member:
@@ -29,14 +44,14 @@ def load_member(line: str) -> Member:
     return Member(address, bytes.fromhex(instance))
 
 
-def encode_member(node_id: int, member: Member, cluster_version: int = 0) -> bytes:
-    """Return the context of a configuration change that concerns ``node_id``.
+def encode_member(
+    node_id: int, member: Member, cluster_version: int = 0, call: Call | None = None
+) -> bytes:
+    """Return the encoding of a :class:`ChangeContext`."""
+    fields = (node_id, member, cluster_version)
+    return msgspec.msgpack.encode(fields if call is None else (*fields, call))
 
-    A ``cluster_version`` above 0 raises that of the cluster (see cluster_version.py).
-    """
-    return msgspec.msgpack.encode((node_id, member, cluster_version))
 
-
-def decode_member(context: bytes) -> tuple[int, Member, int]:
-    """Return the arguments of :func:`encode_member`.  Raises ``msgspec.DecodeError``."""
+def decode_member(context: bytes) -> ChangeContext:
+    """Raises ``msgspec.DecodeError``."""
     return _CONTEXT.decode(context)

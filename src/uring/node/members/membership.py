@@ -3,6 +3,9 @@
 The node that got a request keeps it until the applied configuration matches, or until it times out.
 Meanwhile the leader takes the next step at every tick, and any other node repeats the request to
 the leader.  So a lost message or a change of leader delays a request and never loses it.
+
+A request may be a late copy of a call that is finished.  The node that gets it may not know that
+yet, or may pause after it has looked, so the leader looks again before each step.
 """
 
 from __future__ import annotations
@@ -18,11 +21,14 @@ from uring.errors import (
     NotFound,
     NotMember,
     OutcomeUnknown,
+    StampExpired,
     StillLearning,
     Unavailable,
     UringError,
     error_class,
 )
+from uring.keyspace import idempotency
+from uring.keyspace.commands import Call
 from uring.node.context import Context
 from uring.node.members.admission import Admission, other_data_directory
 from uring.node.members.cluster_version import ClusterVersion
@@ -53,9 +59,13 @@ class MembershipChanges:
 
     # -- requests --------------------------------------------------------------------------------
 
-    def request(self, action: Action, node_id: int, address: str = "") -> Deferred[None]:
+    def request(
+        self, action: Action, node_id: int, address: str = "", call: Call | None = None
+    ) -> Deferred[None]:
         """Begin a change for a client of this node; fires when it is in force."""
-        change = self._new(action, node_id, address)
+        change = self._new(action, node_id, address, call)
+        if late := self._late_copy(change):
+            return fail(late)
         change.confirm = any(each.node_id == node_id for each in self._pending.values())
         if not change.confirm:
             problem = self._problem(change)
@@ -71,11 +81,13 @@ class MembershipChanges:
         self._advance(change)
         return waiting
 
-    def _new(self, action: Action, node_id: int, address: str, age: float = 0) -> PendingChange:
+    def _new(
+        self, action: Action, node_id: int, address: str, call: Call | None, age: float = 0
+    ) -> PendingChange:
         known = self.admission.connected(node_id) or self.admission.announced.get(node_id)
         address = address or (known.address if known else "")
         deadline = self.context.clock.seconds() - age + self.context.settings.request_timeout
-        return PendingChange(action, node_id, address, deadline)
+        return PendingChange(action, node_id, address, deadline, call)
 
     def on_request(self, request: AdminRequest) -> None:
         """As the leader, take over a change that another node was asked for."""
@@ -84,9 +96,12 @@ class MembershipChanges:
         action: Action = request.action  # type: ignore[assignment]
         if (action, request.node_id) in self._pending:
             return  # the next tick advances it
-        change = self._new(action, request.node_id, request.address, request.age / 1e6)
+        call = Call(request.idempotency_key, request.stamp) if request.stamp else None
+        change = self._new(action, request.node_id, request.address, call, request.age / 1e6)
         change.asked_by, change.confirm = request.from_, request.confirm
-        if any(each.undoes(change) and each.deadline > change.deadline for each in self._recent):
+        if late := self._late_copy(change):
+            self._finish(change, late)
+        elif any(each.undoes(change) and each.deadline > change.deadline for each in self._recent):
             self._finish(change, change.replaced())
         else:
             self._advance(self._keep(change))
@@ -209,6 +224,25 @@ class MembershipChanges:
             return change.node_id in {*conf.voters, *conf.learners}
         return change.node_id not in {*conf.voters, *conf.learners, *conf.voters_outgoing}
 
+    def _late_copy(self, change: PendingChange) -> UringError | None:
+        """Return why a change must not begin, if it would be a second effect of its call."""
+        context, call = self.context, change.call
+        if change.action == "transfer":
+            has_begun = context.raft.leader_id == change.node_id
+        else:
+            has_begun = (change.node_id in context.members) == change.action.startswith("add")
+        if call is None or has_begun:
+            return None
+        if context.installing:
+            return self.serving.unavailable()
+        if idempotency.is_finished(context.directory.state, call):
+            return Conflict(
+                "an earlier copy of this request was answered, and the cluster has changed since"
+            )
+        if not idempotency.is_valid(context.directory.state, call.stamp):
+            return StampExpired(idempotency.STAMP_EXPIRED.reason)
+        return None
+
     def _problem(self, change: PendingChange) -> UringError | None:
         """Return why a change is impossible in the present configuration, or None."""
         conf = self.context.raft.conf_state
@@ -233,7 +267,7 @@ class MembershipChanges:
         if context.raft.is_leader:
             if self._is_in_force(change):
                 return  # it only has to become durable
-            problem = self._problem(change) or self._propose_next(change)
+            problem = self._late_copy(change) or self._problem(change) or self._propose_next(change)
             if problem is not None:
                 self._finish(change, problem)
             return
@@ -248,14 +282,18 @@ class MembershipChanges:
                 address=change.address,
                 age=round((now + context.settings.request_timeout - change.deadline) * 1e6),
                 confirm=change.confirm or self._removes_self(change),
+                idempotency_key=change.call.key if change.call else "",
+                stamp=change.call.stamp if change.call else 0,
             )
             context.mesh.send(leader, [request])
 
     def _propose_next(self, change: PendingChange) -> UringError | None:
         """Propose the next step, or return why that is impossible."""
-        if change.action == "transfer":
+        # This also lets a new leader apply the entries by which a call may be finished.
+        must_wait = self.context.raft.conf_change_pending
+        if change.action == "transfer" and not (must_wait and change.call):
             return self._transfer(change)
-        if self.context.raft.conf_change_pending:
+        if must_wait:
             return None
         if change.action.startswith("add"):
             if change.node_id in self.context.raft.conf_state.learners:
@@ -263,7 +301,7 @@ class MembershipChanges:
             member = self._new_member(change)
             if isinstance(member, UringError):
                 return member
-            self._propose(change.node_id, ConfChangeKind.ADD_LEARNER, member)
+            self._propose(change.node_id, ConfChangeKind.ADD_LEARNER, member, change.call)
             change.proposed = self.context.clock.seconds()
             return None
         if change.action == "remove" and not self._has_quorum_without(change.node_id):
@@ -284,7 +322,8 @@ class MembershipChanges:
             self.context.raft.transfer_leader(successor)
             self.context.schedule_turn()
             return None
-        self._propose(change.node_id, ConfChangeKind.REMOVE_NODE, None)
+        removed = self.context.members[change.node_id] if change.call else None
+        self._propose(change.node_id, ConfChangeKind.REMOVE_NODE, removed, change.call)
         change.proposed = self.context.clock.seconds()
         return None
 
@@ -319,9 +358,11 @@ class MembershipChanges:
             '{"address": "10.0.0.2:8080"}'
         )
 
-    def _propose(self, node_id: int, kind: ConfChangeKind, member: Member | None) -> None:
+    def _propose(
+        self, node_id: int, kind: ConfChangeKind, member: Member | None, call: Call | None = None
+    ) -> None:
         self._proposed_node = node_id
-        context = b"" if member is None else encode_member(node_id, member)
+        context = b"" if member is None else encode_member(node_id, member, call=call)
         with suppress(ProposalDropped):  # tried again at the next tick
             self.context.raft.propose_conf_change(
                 ConfChange((ConfChangeSingle(kind, node_id),), context=context)

@@ -8,6 +8,7 @@ from attrs import define, field
 from twisted.internet.defer import Deferred
 
 from uring.errors import Conflict
+from uring.keyspace.commands import Call
 
 Action = Literal["add", "add-learner", "remove", "remove-forced", "transfer"]
 NEVER = float("-inf")
@@ -21,6 +22,7 @@ class PendingChange:
     node_id: int
     address: str
     deadline: float
+    call: Call | None = None
     asked_by: int = 0
     """The node that gets an error; 0 if a client of this node asked."""
     waiting: list[Deferred[None]] = field(factory=list)

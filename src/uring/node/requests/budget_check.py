@@ -9,7 +9,7 @@ from __future__ import annotations
 from attrs import define, field
 
 from uring.errors import Conflict, Overloaded, TooLarge, Unavailable, UringError
-from uring.keyspace.commands import Command, DeleteRange, Once, Txn
+from uring.keyspace.commands import Command, DeleteRange, Once, Txn, unwrapped
 from uring.keyspace.limits import ONCE_RESULT_BYTES_MAX
 from uring.node.context import Context
 from uring.store.failures import StoreFailed
@@ -28,7 +28,7 @@ class BudgetCheck:
 
     def refusal(self, command: Command) -> UringError | None:
         """Return why ``command`` must not be proposed, or None."""
-        change = command.command if isinstance(command, Once) else command
+        change = unwrapped(command)
         if isinstance(change, DeleteRange) and change.end:
             change = Txn((), (change,))
         if not isinstance(change, Txn):

@@ -17,9 +17,8 @@ import math
 from bisect import insort
 from collections import deque
 from collections.abc import Callable, Sequence
-from functools import partial
 from operator import attrgetter
-from typing import Any
+from typing import Any, TypeAlias
 
 from attrs import define, field
 from msgspec import Struct
@@ -28,7 +27,7 @@ from msgspec.structs import replace
 from uring.engine.callbacks import Check, Done, call_back, one_by_one, with_refusals
 from uring.engine.metrics import Measures
 from uring.errors import BadRequest, OutcomeUnknown, Overloaded, Unavailable, UringError
-from uring.keyspace.commands import Command, Once, Txn
+from uring.keyspace.commands import Command, Txn, unwrapped
 from uring.keyspace.encoding import ProposalError, decode_commands, encode_commands, join
 from uring.keyspace.limits import COMMAND_BYTES_MAX
 from uring.keyspace.sessions import WINDOW
@@ -46,6 +45,9 @@ SINGLE_COMMANDS = 2
 """So many commands may be a single call of one client: that for a lock has two."""
 REST_SECONDS = 1.0
 """The longest time that postponed commands wait for the store to write the earlier changes."""
+
+Complete: TypeAlias = Callable[[Done, Sequence[Any]], None]
+"""Answers a request after it has read the values that its results lack."""
 
 
 class QueuedCommands(Struct, eq=False):
@@ -95,8 +97,7 @@ class Proposals:
     """Returns the cluster version whose rules apply to new batches."""
     has_room: Callable[[], bool] = lambda: True
     """Tells whether the store has written the earlier changes."""
-    complete: Callable[[Done, Sequence[Any]], None] = call_back
-    """Answers a request after it has read the values that its results lack."""
+    complete: Complete = call_back
     _queue: deque[QueuedCommands] = field(factory=deque, init=False)
     _batches: dict[int, Batch] = field(factory=dict, init=False)
     """By sequence number, ascending."""
@@ -275,12 +276,10 @@ class Proposals:
             return
         if applied.is_postponed:
             self._awaited = self._sequence
-        place = 0
+        place, complete = 0, self.complete if applied.has_omitted else call_back
         for each in batch.requests:
             found: list[Any] = results[place : place + each.count]
             place += each.count
-            if applied.has_omitted:
-                each.done = partial(self.complete, each.done)
             if not found:
                 self._repeat(each)
                 continue
@@ -288,12 +287,12 @@ class Proposals:
                 self._slow_clients.add(each.client)
                 self._rest_until = self.seconds() + REST_SECONDS
                 if len(found) < each.count:
-                    self._repeat(_rest_of(each, found))
+                    self._repeat(_rest_of(each, found, complete))
                     continue
             if len(found) < each.count:
                 error = Unavailable("the tokens have changed meanwhile; nothing was done")
                 found += [error] * (each.count - len(found))
-            call_back(each.done, found)
+            complete(each.done, found)
 
     def refuse(self, sequence: int, error: UringError) -> bool:
         """Answer a batch that was not accepted for the log with ``error``.
@@ -376,20 +375,21 @@ def _count_parts(commands: Sequence[Command]) -> int:
     """Return the number of comparisons and operations in the transactions among ``commands``."""
     parts = 0
     for each in commands:
-        change = each.command if type(each) is Once else each
+        change = unwrapped(each)
         if type(change) is Txn:
             parts += count_parts(change)
     return parts
 
 
-def _rest_of(request: QueuedCommands, results: list[Any]) -> QueuedCommands:
+def _rest_of(request: QueuedCommands, results: list[Any], complete: Complete) -> QueuedCommands:
     """Return the commands of ``request`` after the first ones, which have ``results``."""
     rest = decode_commands(request.count, request.data)[len(results) :]
     answer = request.done
     if isinstance(answer, _Continued):  # one callback within the other could exceed the stack
         results = answer.results + results
+        complete = answer.complete if complete is call_back else complete
         answer = answer.done
-    done = _Continued(results, answer)
+    done = _Continued(results, answer, complete)
     return replace(request, data=encode_commands(rest), count=len(rest), done=done)
 
 
@@ -398,6 +398,7 @@ class _Continued(Struct):
 
     results: list[Any]
     done: Done
+    complete: Complete
 
     def __call__(self, others: Sequence[Any]) -> None:
-        self.done([*self.results, *others])
+        self.complete(self.done, [*self.results, *others])

@@ -1,0 +1,68 @@
+"""Late copies of requests that change the members or the leader."""
+
+from twisted.internet.defer import Deferred
+
+from tests.node.bench_cluster import BenchClusterTestCase
+from uring.api.schema import members
+from uring.api.schema.calls import run_once
+from uring.errors import Conflict, NotFound, StampExpired
+from uring.keyspace.commands import Call
+from uring.peers.messages import AdminRequest
+
+
+class LateChangeTests(BenchClusterTestCase):
+    def setUp(self):
+        self.leader = self.found(3).node
+        self.call = Call("call", self.leader.engine.stamp())
+
+    def run_at(self, node_id, task, call=None):
+        running = Deferred.fromCoroutine(run_once(self.benches[node_id].node.engine, task, call))
+        self.pass_time(2)
+        return running
+
+    def add_learner(self):
+        added = self.leader.engine.add_member(4, "host:4", True)
+        self.pass_time(1)
+        self.successResultOf(added)
+
+    def remove_and_add(self):
+        self.add_learner()
+        self.successResultOf(self.run_at(2, members.RemoveNode(4), self.call))
+        self.assertNotIn(4, self.leader.engine.members())
+        self.add_learner()
+
+    def test_removal(self):
+        self.remove_and_add()
+        self.failureResultOf(self.run_at(3, members.RemoveNode(4), self.call), Conflict)
+        self.assertIn(4, self.leader.engine.members())
+
+    def test_removal_without_an_answer(self):
+        """The change itself finishes its call, also if the node that was asked has ended."""
+        self.add_learner()
+        self.leader.engine.remove_member(4, False, self.call)
+        self.pass_time(1)
+        self.assertTrue(self.benches[3].node.engine.is_finished(self.call))
+
+    def test_follower_has_paused(self):
+        """A follower may pause after its own check, and ask the leader much later."""
+        self.remove_and_add()
+        late = {"action": "remove", "node_id": 4, "address": "", "idempotency_key": "call"}
+        self.leader.peers.receive(3, [AdminRequest(to=1, from_=3, stamp=self.call.stamp, **late)])
+        self.pass_time(2)
+        self.assertIn(4, self.leader.engine.members())
+
+    def test_refused_removal(self):
+        self.failureResultOf(self.run_at(2, members.RemoveNode(4), self.call), NotFound)
+        self.add_learner()
+        self.failureResultOf(self.run_at(3, members.RemoveNode(4), self.call), Conflict)
+
+    def test_expired(self):
+        self.add_learner()
+        self.failureResultOf(self.run_at(2, members.RemoveNode(4), Call("a", 99)), StampExpired)
+        self.assertIn(4, self.leader.engine.members())
+
+    def test_transfer(self):
+        self.successResultOf(self.run_at(3, members.TransferLeader(2), self.call))
+        self.successResultOf(self.run_at(3, members.TransferLeader(1)))
+        self.failureResultOf(self.run_at(3, members.TransferLeader(2), self.call), Conflict)
+        self.assertTrue(self.leader.raft.is_leader)
