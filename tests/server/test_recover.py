@@ -123,9 +123,11 @@ class RecoverTests(SynchronousTestCase):
         self.assertTrue(directory.state._pending.current.is_empty)
 
     def test_directory_as_it_was_is_kept(self) -> None:
-        """A copy of the directory from before can be opened and is unchanged."""
+        """A copy of the directory from before can be opened, is unchanged, and is private."""
+        self.path.chmod(0o755)
         main(["--id", "1", "--data-dir", str(self.path), "--yes"])
         (copy,) = self.path.parent.glob(f"{self.path.name}.backup-*")
+        self.assertEqual(copy.stat().st_mode & 0o777, 0o700)
         directory = open_directory(copy, 1, journal_bytes=JOURNAL_BYTES)
         self.addCleanup(directory.close)
         self.assertEqual(directory.state.conf_state.voters, (1, 2, 3))

@@ -25,6 +25,7 @@ from uring.server import new_cluster
 from uring.server.run_as_owner import as_owner
 from uring.store.directory import JOURNAL, DataDirectory, has_format_1, open_directory
 from uring.store.failures import StoreFailed
+from uring.store.permissions import DIRECTORY_MODE
 from uring.store.transaction import StateTransaction
 
 BATCH_BYTES = 4 * 1024 * 1024
@@ -56,6 +57,7 @@ def copy_directory(path: Path) -> Path:
     partial = copy.with_name(f"{copy.name}.partial")
     try:
         shutil.copytree(path, partial)
+        partial.chmod(DIRECTORY_MODE)  # the original may be from an earlier release
         for each in (partial, *partial.rglob("*")) if os.geteuid() == 0 else ():
             os.chown(each, owner.st_uid, owner.st_gid)
         os.sync()
