@@ -319,6 +319,7 @@ class ServerTests(TestCase):
         """A cluster whose node ends at once is given up, with the node's last words."""
         cluster = Cluster([Node(0, 1, True)], self.mktemp(), reactor=reactor)
         fake = self.server("import sys; sys.exit('damaged')")
+        (fake.port,) = free_ports(1)
         cluster.servers = [fake]
         with self.assertRaisesRegex(Exception, "exit code 1:\ndamaged"):
             await cluster.start()
