@@ -335,7 +335,7 @@ class LeaseTests(ServiceTestCase):
             self.assertEqual((await self.request("GET", f"/lease?{query}")).code, 400, query)
 
     async def test_page_after_a_negative_lease(self) -> None:
-        for path in ("/locks",):
+        for path in ("/locks", "/lease"):
             for after, code in ((2**63, 200), (2**64 - 1, 200), (2**64, 400), (-1, 400)):
                 response = await self.request("GET", f"{path}?after={after}")
                 self.assertEqual(response.code, code, (path, after))

@@ -11,11 +11,11 @@ from twisted.web.http import Request
 
 from uring.api.http.large_bodies import send_pieces
 from uring.api.rest.conditional import parse_conditions
-from uring.api.rest.locks import shortened
+from uring.api.rest.locks import LeasePage, shortened
 from uring.api.rest.parameters import ReadParameters, parse_id, parse_query
 from uring.api.rest.routes import Routes, as_json, body, respond, sized
 from uring.api.schema import calls, kv, replies
-from uring.api.schema.arguments import Arguments, Consistency, Count, LeaseId
+from uring.api.schema.arguments import Consistency, Count
 from uring.api.schema.conditions import repeatable
 from uring.api.schema.decode import decode_list
 from uring.api.schema.values import text_or_base64
@@ -35,8 +35,7 @@ class _StaleGet(kv.Get, frozen=True):
     consistency: Consistency = "stale"
 
 
-class LeasesParameters(Arguments, frozen=True):
-    after: LeaseId = 0
+class LeasesParameters(LeasePage, frozen=True):
     limit: Count = 100
 
 
