@@ -8,7 +8,9 @@ from tests.peers.base import LIMIT, MeshBench, hello
 from uring.peers.codec import decode_messages, encode_messages
 from uring.peers.framing import PeerLimits, encode_frame
 from uring.peers.hello import MAGIC, HelloRefused, encode_hello
-from uring.raft.messages import Heartbeat
+from uring.raft.encoding import seal
+from uring.raft.messages import Append, Heartbeat
+from uring.raft.types import EntryKind
 
 BEAT = Heartbeat(to=1, from_=2, term=3)
 ANSWER = Heartbeat(to=2, from_=1, term=3)
@@ -178,6 +180,17 @@ class ConnectionTests(SynchronousTestCase):
         wire.link.resumeProducing()
         self.assertEqual(len(wire.frames()), 1 + sent)
         self.assertTrue(self.bench.mesh.send(2, [ANSWER]))
+
+    def test_one_list_cannot_exceed_the_outbox(self) -> None:
+        """The limit also applies to messages that are sent together."""
+        self.bench.mesh.limits = PeerLimits(outbox_bytes=2 << 20)
+        wire = self.bench.accept().greet(hello(2))
+        wire.link.pauseProducing()
+        entry = seal(3, 1, EntryKind.NORMAL, bytes(1 << 19))
+        append = Append(to=2, from_=1, term=3, prev_index=0, prev_term=0, entries=(entry,))
+        self.assertFalse(self.bench.mesh.send(2, [append] * 40))
+        wire.link.resumeProducing()
+        self.assertIn(len(wire.transport.value()) >> 20, (2, 3))
 
     def test_nothing_after_the_end(self) -> None:
         """Data after the end of a connection is ignored."""

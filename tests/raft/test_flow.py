@@ -57,6 +57,30 @@ class Flow(SynchronousTestCase):
         entries = [entry.index for m in self._sent_to_2(bench) for entry in m.entries]
         self.assertEqual([2, 3], entries)
 
+    def test_probe_is_repeated_without_entries(self) -> None:
+        """A follower that answers many heartbeats at once gets the missing entries only twice."""
+        bench = self._replicating()
+        bench.raw.propose(b"a")
+        bench.take()
+        bench.raw.report_unreachable(2)
+        for _ in range(50):
+            bench.step(HeartbeatResponse(to=1, from_=2, term=1))
+        bench.raw.propose(b"b")
+        self.assertEqual([1, 1] + [0] * 48, [len(m.entries) for m in self._sent_to_2(bench)])
+
+    def test_lost_probe(self) -> None:
+        """The response to an empty probe starts the replication."""
+        bench = self._replicating()
+        bench.raw.report_unreachable(2)
+        bench.raw.propose(b"a")
+        for _ in range(2):
+            bench.take()
+            bench.step(HeartbeatResponse(to=1, from_=2, term=1))
+        (probe,) = self._sent_to_2(bench)
+        self.assertEqual((), probe.entries)
+        acknowledge(bench, 2, probe.prev_index)
+        self.assertEqual([b"a"], [e.data for m in self._sent_to_2(bench) for e in m.entries])
+
     def test_window_in_messages(self) -> None:
         """No more Appends are under way than the window holds; an answer makes room."""
         bench = self._replicating(max_inflight_messages=2)

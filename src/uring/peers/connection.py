@@ -31,6 +31,8 @@ from uring.peers.hello import (
 )
 from uring.peers.shared_secret import Secret, Side
 from uring.raft.encoding import DecodeError
+from uring.raft.messages import Append
+from uring.raft.storage import data_size
 
 UNACKNOWLEDGED_MILLISECONDS = 5000
 """The kernel closes a connection if the peer does not acknowledge sent bytes within this time."""
@@ -300,16 +302,20 @@ class PeerConnection(Protocol):
     # -- sending ---------------------------------------------------------------------------------
 
     def send(self, messages: Sequence[PeerMessage]) -> bool:
-        """Send ``messages``; False if they were dropped because too much data is waiting."""
-        limits = self.owner.limits
+        """Send ``messages``; False if some were dropped because too much data is waiting.
+
+        Large lists are split before they are encoded, so the waiting data exceeds its limit by at
+        most one message or one buffer, and dropped messages take no memory.
+        """
+        limits, half = self.owner.limits, len(messages) // 2
         if self._outbox_bytes > limits.outbox_bytes or self._closed:
             return False
-        payload = encode_messages(messages)
-        if len(payload) > limits.frame_bytes:
-            half = len(messages) // 2
-            return half > 0 and self.send(messages[:half]) and self.send(messages[half:])
-        self._write(encode_frame(payload, limits.frame_bytes))
-        return True
+        if not half or _entry_bytes(messages) <= BUFFER_BYTES:
+            payload = encode_messages(messages)
+            if len(payload) <= limits.frame_bytes:
+                self._write(encode_frame(payload, limits.frame_bytes))
+                return True
+        return half > 0 and self.send(messages[:half]) and self.send(messages[half:])
 
     def _write(self, frame: bytes) -> None:
         if self._paused:
@@ -331,6 +337,11 @@ class PeerConnection(Protocol):
     def stopProducing(self) -> None:
         self._outbox.clear()
         self._outbox_bytes = 0
+
+
+def _entry_bytes(messages: Sequence[PeerMessage]) -> int:
+    """Return the size of the entries in ``messages``.  Other large messages are sent alone."""
+    return sum([data_size(each.entries) for each in messages if type(each) is Append])
 
 
 def _set_socket_options(transport: Any) -> None:

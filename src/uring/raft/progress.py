@@ -13,6 +13,9 @@ from attrs import Factory, define
 
 from uring.raft.invariants import violated
 
+PROBES_MAX = 2
+"""How often a probe is sent with its entries.  The first one is often lost with a connection."""
+
 
 class ProgressState(enum.Enum):
     """How the leader sends entries to a follower; the values are etcd's names."""
@@ -64,8 +67,9 @@ class Progress:
 
     ``match`` is the last index known to agree with the leader's log, ``next`` the index of the next
     entry to send; ``match < next`` always holds.  ``sent_commit`` is the last commit index that was
-    sent.  ``paused`` holds back Appends until the follower responds.  ``pending_snapshot`` is the
-    index of the snapshot that it has to install.
+    sent.  ``paused`` holds back Appends until the follower responds.  ``probes`` counts the
+    unanswered probes that had the entries from ``next`` on.  ``pending_snapshot`` is the index of
+    the snapshot that the follower has to install.
     """
 
     id: int
@@ -76,6 +80,7 @@ class Progress:
     pending_snapshot: int = 0
     recent_active: bool = False
     paused: bool = False
+    probes: int = 0
     is_learner: bool = False
     sent_commit: int = 0
 
@@ -90,7 +95,7 @@ class Progress:
     def reset_state(self, state: ProgressState) -> None:
         """Enter ``state`` with no Appends in flight."""
         self.paused = False
-        self.pending_snapshot = 0
+        self.probes = self.pending_snapshot = 0
         self.state = state
         self.inflights.clear()
 
@@ -123,6 +128,9 @@ class Progress:
             self.paused = self.inflights.is_full
         elif count:
             self.paused = True
+            self.probes += 1
+        elif self.probes:
+            self.paused = True
 
     def can_bump_commit(self, commit: int) -> bool:
         """True if sending ``commit`` could advance the follower's commit index."""
@@ -152,7 +160,13 @@ class Progress:
         self.next = max(min(rejected, hint + 1), self.match + 1)
         self.sent_commit = min(self.sent_commit, self.next - 1)
         self.paused = False
+        self.probes = 0
         return True
+
+    @property
+    def has_room(self) -> bool:
+        """True if the next Append can have entries."""
+        return self.probes < PROBES_MAX and not self.inflights.is_full
 
     @property
     def is_paused(self) -> bool:

@@ -78,11 +78,9 @@ def maybe_send_append(state: State, peer: Progress, send_if_empty: bool = True) 
     entries: Sequence[Entry] = ()
     try:
         prev_term = log.term(prev_index)
-        # While the window is full, only empty Appends are sent.  If all Appends in the window were
-        # lost, the response to an empty one clears it.
-        if prev_index < log.last_index and not (
-            peer.state is ProgressState.REPLICATE and peer.inflights.is_full
-        ):
+        # Without room, only empty Appends are sent: a follower that was suspended answers hundreds
+        # of heartbeats at once.  If the entries were lost, the response to an empty one shows it.
+        if prev_index < log.last_index and peer.has_room:
             entries = log.slice(peer.next, log.last_index + 1, state.settings.max_append_bytes)
     except (Compacted, Unavailable):
         return maybe_send_snapshot(state, peer)
@@ -180,7 +178,7 @@ def on_heartbeat_response(state: State, message: HeartbeatResponse) -> None:
         return
     peer.recent_active = True
     peer.paused = False
-    # An empty Append is sent even if the window is full, since all Appends in it may be lost.
+    # An empty Append is sent even without room, since all earlier Appends may be lost.
     if peer.match < state.log.last_index or peer.state is ProgressState.PROBE:
         maybe_send_append(state, peer)
     if message.context:
