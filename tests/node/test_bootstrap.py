@@ -75,6 +75,17 @@ class BootstrapTests(SynchronousTestCase):
         self.assertEqual((values(written), self.bench.clock.seconds()), ([None], 0.0))
         self.assertEqual(set(self.bench.mesh.renewed), self.bench.mesh.connected())
 
+    def test_waiting_for_all(self) -> None:
+        """A peer that does not run may have the only disk that is left of a cluster."""
+        self.bootstrap.waits_for_all = True
+        self.answer(a=NEW, b=REFUSED)
+        self.answer(b=CLOSED)
+        self.answer(a=REFUSED, b=NEW)
+        self.assertFalse(self.has_founded)
+        self.assertIn("mount its disk", self.node.context.faults["bootstrap"])
+        self.answer(a=NEW)
+        self.assertTrue(self.has_founded)
+
     def test_no_peers(self) -> None:
         """Without peers there is nobody to ask."""
         self.make()

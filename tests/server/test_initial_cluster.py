@@ -79,6 +79,7 @@ class OptionTests(SynchronousTestCase):
             ["--initial-cluster=1=0.0.0.0:1"],
             ["--initial-cluster=2=a:1"],
             ["--initial-cluster=1=a:1", "--bootstrap"],
+            ["--initial-wait-for-all"],
             ["--initial-token=0123456789abcdef.secret"],
         ):
             error = self.assertRaises(UsageError, Options().parseOptions, words)

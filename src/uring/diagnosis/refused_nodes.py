@@ -230,6 +230,8 @@ class RefusedNodes:
                 del advice[0]
         elif members := result.status.get("ask"):
             advice = [f"uring -e {members[0]} {add}"]
+        elif "bootstrap" in (result.status.get("fault_codes") or ()):
+            advice = [str(result.status.get("unavailable"))]
         elif result.problems:
             peer = result.problems[0].address
             advice = [f"is {peer} right? start it with --peer of a node that runs"]

@@ -2,6 +2,7 @@
 
 Both options stay in the configuration for good, so they must do nothing to a cluster that has
 formed: a removed member or token does not come back, and a lost disk starts no second cluster.
+With --initial-wait-for-all, neither do the lost disks of a majority.
 """
 
 from __future__ import annotations

@@ -71,6 +71,9 @@ class Settings:
     initial_cluster: str | None = _option(
         None, "Nodes that form a new cluster by themselves: 1=HOST:PORT,2=HOST:PORT,..."
     )
+    initial_wait_for_all: bool = _option(
+        False, "Form that cluster only when all its nodes have answered that they are empty"
+    )
     initial_token: str | None = _option(None, "First admin token of a new cluster, as ID:SHA256")
     ring_size: int | None = _number(
         None, 1, SIZE_MAX, "Vnodes of the ring, with --bootstrap", short="r"
@@ -343,6 +346,8 @@ class Options(usage.Options):
             if self["initial-cluster"] is not None:
                 others = initial_peers(self["initial-cluster"], self["id"], self["bootstrap"])
                 self["peers"] = list(dict.fromkeys([*self["peers"], *others]))
+            elif self["initial-wait-for-all"]:
+                raise ValueError("--initial-wait-for-all needs the nodes in --initial-cluster")
         except ValueError as problem:
             raise usage.UsageError(str(problem)) from None
 

@@ -115,7 +115,12 @@ class NodeService(ApiService):
         is_founder = settings.bootstrap or settings.node_id == min(members, default=0)
         if is_founder and not self._directory.identity.cluster_id:
             bootstrap = self._bootstrap = Bootstrap(
-                node.context, node.admission, founded, settings.peers, self._create_core
+                node.context,
+                node.admission,
+                founded,
+                settings.peers,
+                self._create_core,
+                waits_for_all=settings.initial_wait_for_all,
             )
             founder = initial_cluster.Founder(bootstrap, len(members)) if members else bootstrap
             mesh.on_answer = founder.answered

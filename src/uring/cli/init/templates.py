@@ -34,8 +34,9 @@ def forming(members: Mapping[int, Address], token_digest: str) -> str:
     """Return the options with which the first nodes form their cluster."""
     cluster = ",".join(f"{node_id}={address}" for node_id, address in members.items())
     return f"""\
-# These have no effect once the cluster has formed, and can stay.
+# These can stay: they found a cluster only when all its nodes answer that their disks are empty.
 initial-cluster = "{cluster}"
+initial-wait-for-all = true
 initial-token = "{token_digest}"
 """
 

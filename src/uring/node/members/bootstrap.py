@@ -75,6 +75,8 @@ class Bootstrap:
     peers: Sequence[str]
     core: Callable[[], RawNode]
     """Makes a Raft core from the data directory."""
+    waits_for_all: bool = False
+    """Whether it also waits for peers that refuse connections, whose disks may have a cluster."""
     log: Logger = field(factory=lambda: Logger(namespace="uring.bootstrap"))
     _free: set[str] = field(factory=set, init=False)
     """Addresses whose last answer allows this node to found a cluster."""
@@ -112,7 +114,7 @@ class Bootstrap:
         else:
             # A proxy closes connections for a process that does not run without a word.
             nobody = error.ConnectionRefusedError | error.ConnectionDone
-            is_free, final = isinstance(answer.value, nobody), ""
+            is_free, final = isinstance(answer.value, nobody) and not self.waits_for_all, ""
         if final:
             self._refuse(f"{address} {final}")
         (self._free.add if is_free else self._free.discard)(address)
@@ -137,10 +139,12 @@ class Bootstrap:
     def _reason(self) -> str:
         problems = {each["address"]: each["reason"] for each in self.node.mesh.problems()}
         missing = [f"{each} ({problems.get(each, 'no answer')})" for each in self._missing()]
+        remedy = "start them, or leave them out of --peer"
+        if self.waits_for_all:
+            remedy = "start them; if this node has had data, stop it, and mount its disk"
         return (
             f"node {self.node.id} waits before it founds a cluster, because these peers do not "
-            f"answer and may belong to one: {', '.join(missing)}; start them, or leave them out of "
-            "--peer"
+            f"answer and may belong to one: {', '.join(missing)}; {remedy}"
         )
 
     def _remind(self) -> None:
