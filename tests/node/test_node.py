@@ -22,6 +22,7 @@ from uring.node.members.membership import MembershipChanges
 from uring.node.node import ANSWER_SECONDS
 from uring.node.raft_loop import RaftLoop
 from uring.node.requests import queries
+from uring.node.runner import DISK_REMEDY
 from uring.peers.messages import Forward, ForwardRefused, Report
 from uring.raft.messages import Append, Heartbeat
 from uring.store.failures import StoreFailed
@@ -208,8 +209,8 @@ class DiskTests(NodeTestCase):
         self.patch(StateStore, "apply", full)
         answers = bench.submit(put("beep", "boop"))
         bench.settle()
-        self.assertEqual(len(self.flushLoggedErrors(StoreFailed)), 1)
-        self.assertEqual((answers, bench.stopped), ([], ["StoreFailed: no space left on device"]))
+        reason = f"the store has failed: no space left on device; {DISK_REMEDY}"
+        self.assertEqual((answers, bench.stopped), ([], [reason]))
 
     def test_store_that_failed_under_a_list_went_unnoticed(self) -> None:
         """A list writes what gathered; when that fails, an idle node stops as well."""
@@ -228,7 +229,6 @@ class DiskTests(NodeTestCase):
         self.assertIsInstance(answer, Unavailable)
         self.assertEqual(bench.stopped, [])
         bench.pass_time(2 * TICK)
-        self.assertEqual(len(self.flushLoggedErrors(StoreFailed)), 1)
         self.assertEqual(len(bench.stopped), 1)
         self.assertIn("no space left on device", bench.stopped[0])
 

@@ -122,8 +122,8 @@ class TransferTests(TransferTestCase):
         store = self.newcomer.directory.state.health
         store.fail(OSError("the disk fails"))
         self.pass_time(2)
-        self.assertEqual(len(self.newcomer.stopped), 1)
-        self.assertGreater(len(self.flushLoggedErrors()), 0)
+        (reason,) = self.newcomer.stopped
+        self.assertIn("the disk fails; check that the disk", reason)
 
     def test_disk_that_becomes_full(self) -> None:
         """A receiver without space removes what it has, and receives all of it later."""

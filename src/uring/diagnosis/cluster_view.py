@@ -97,6 +97,11 @@ class ProbeResult:
         return str(self.status.get("cluster") or "")
 
     @property
+    def has_diverged(self) -> bool:
+        """Whether the node has stopped serving, because its log does not fit the cluster's."""
+        return "diverged" in (self.status.get("fault_codes") or ())
+
+    @property
     def own(self) -> Mapping[str, Any]:
         """The node's entry for itself in GET /cluster."""
         return next((node for node in self.nodes if node.get("id") == self.id), {})
@@ -211,11 +216,13 @@ class Cluster:
 
     id: str
     results: list[ProbeResult]
-    """The nodes that answered, the most up-to-date first."""
+    """The nodes that answered, the most up-to-date first, and those that have diverged last."""
     members: dict[int, Member] = field(factory=dict, init=False)
 
     def __attrs_post_init__(self) -> None:
-        self.results.sort(key=lambda each: -int(each.status.get("applied_index", 0)))
+        self.results.sort(
+            key=lambda each: (each.has_diverged, -int(each.status.get("applied_index", 0)))
+        )
 
     @property
     def name(self) -> str:
@@ -231,7 +238,8 @@ class Cluster:
 
     @property
     def commit(self) -> int:
-        known = [member.latest.get("commit_index", 0) for member in self.members.values()]
+        members = [m for m in self.members.values() if not (m.answer and m.answer.has_diverged)]
+        known = [member.latest.get("commit_index", 0) for member in members]
         return max(map(int, known), default=0)
 
     @property

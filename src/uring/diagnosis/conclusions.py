@@ -13,6 +13,7 @@ from uring.diagnosis.findings import Finding, Kind, ordered, port_taken, start_a
 from uring.diagnosis.members import check_member, check_quorum
 from uring.diagnosis.refused_nodes import RefusedNodes
 from uring.diagnosis.unserved_work import check_work
+from uring.diagnosis.wrong_disks import check_disks, wrong_disk_without_token
 from uring.errors import TlsRequired
 
 CLOCK_SECONDS = 2.0
@@ -36,9 +37,12 @@ def diagnose(view: ClusterView) -> list[Finding]:
     found += check_etcd(view.results)
     for cluster in view.named:
         wiped = refused.wiped.get(cluster.id, set())
-        found.append(check_quorum(cluster, wiped))
+        diverged = check_disks(cluster)
+        found += diverged.values()
+        if not diverged:  # the advice for a lost quorum would choose a disk by its length alone
+            found.append(check_quorum(cluster, wiped))
         for member in cluster.members.values():
-            if member.id not in wiped:
+            if member.id not in wiped and (member.answer or member).address not in diverged:
                 found += check_member(view, cluster, member)
     return ordered(filter(None, [*found, *_check_clocks(view)]))
 
@@ -131,7 +135,11 @@ def _without_token(result: ProbeResult) -> Iterator[Finding]:
     if any("etcd" in line for line in result.checks):
         yield from check_etcd_without_token(failed)
         return
-    if "leader" in failed:
+    faults = failed.get("faults", "")  # such as "faults failed: disk, space: a write takes ..."
+    codes = faults.split(": ")[1].split(", ") if faults else []
+    if "diverged" in codes:
+        yield wrong_disk_without_token(result, faults)
+    elif "leader" in failed:
         yield Finding(
             Kind.NO_QUORUM,
             f"cluster {result.cluster[:8]}" if result.cluster else where,
@@ -139,8 +147,6 @@ def _without_token(result: ProbeResult) -> Iterator[Finding]:
             [f"{where}: {failed['leader']}"],
             [f"uring --token-file FILE -e {result.address} doctor"],
         )
-    faults = failed.get("faults", "")  # such as "faults failed: disk, space: a write takes ..."
-    codes = faults.split(": ")[1].split(", ") if faults else []
     if "disk" in failed:
         evidence = [failed["disk"]]
         yield Finding(Kind.DISK_FULL, where, "its disk is nearly full", evidence, ["df -h"])

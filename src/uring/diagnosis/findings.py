@@ -20,6 +20,7 @@ class Kind(StrEnum):
     DIRECTORY = "data directory"
     PORT_TAKEN = "port taken"
     WRONG_CLUSTER = "wrong cluster"
+    WRONG_DISK = "wrong disk"
     NO_QUORUM = "no quorum"
     NO_LEADER = "no leader"
     WIPED = "wiped member"

@@ -62,7 +62,8 @@ class Context:
     faults: dict[str, str] = field(factory=dict, init=False)
     """Descriptions of present faults by their codes.
 
-    "bootstrap": it waits for a peer before it founds a cluster; "disk" hangs; "space" is short.
+    "bootstrap": it waits for a peer before it founds a cluster; "disk" hangs; "space" is short;
+    "diverged": its log does not fit the cluster's, and it has stopped serving.
     """
 
     def __attrs_post_init__(self) -> None:

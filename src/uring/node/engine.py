@@ -96,7 +96,7 @@ class NodeEngine:
         leader = self.context.raft.leader_id
         problems: Sequence[UringError | None] = ()
         if self.is_stopping or not self.context.runner.is_running:
-            problems = [Unavailable(STOPPING)] * len(commands)
+            problems = [self._stopped()] * len(commands)
         elif not leader:
             problems = [self.node.serving.unavailable()] * len(commands)
         elif self.node.space.low:
@@ -163,7 +163,7 @@ class NodeEngine:
         """See Engine.  A stale read is linearizable, too, while the state here may be too old."""
         context = self.context
         if not context.runner.is_running:
-            done([Unavailable(STOPPING)] * len(queries))
+            done([self._stopped()] * len(queries))
         elif stale and self.node.serving.is_current():
             self.node.queries.run(queries, done, check)
         elif not context.raft.leader_id:
@@ -184,7 +184,7 @@ class NodeEngine:
 
     def compute(self, work: Callable[[], T]) -> Deferred[T]:
         if not self.context.runner.is_running:
-            return fail(Unavailable(STOPPING))
+            return fail(self._stopped())
         return self.node.queries.compute(work)
 
     def watch(self, watch: Watch, sink: Sink) -> Subscription:
@@ -210,9 +210,12 @@ class NodeEngine:
             raise self.node.serving.unavailable()
         return self.context.directory.state
 
+    def _stopped(self) -> Unavailable:
+        return Unavailable(self.context.faults.get("diverged", STOPPING))
+
     def _check_running(self) -> None:
         if not self.context.runner.is_running:
-            raise Unavailable(STOPPING)
+            raise self._stopped()
 
     # -- whether the node serves clients ---------------------------------------------------------
 
@@ -234,7 +237,7 @@ class NodeEngine:
 
     def catch_up(self) -> Deferred[None]:
         if not self.context.runner.is_running:
-            return fail(Unavailable(STOPPING))
+            return fail(self._stopped())
         return self.node.serving.catch_up()
 
     # -- members ---------------------------------------------------------------------------------
@@ -281,7 +284,8 @@ class NodeEngine:
         return {
             "id": context.id,
             "role": node.serving.role(),
-            "unavailable": str(node.serving.refusal() or "") or None,
+            "unavailable": str(context.faults.get("diverged") or node.serving.refusal() or "")
+            or None,
             "ask": node.admission.addresses_to_ask(),
             "term": raft.term,
             "leader": leader or None,
@@ -358,10 +362,10 @@ class NodeEngine:
 
     def lease_seconds_left(self, lease: int) -> Deferred[float | None]:
         if not self.context.runner.is_running:
-            return fail(Unavailable(STOPPING))
+            return fail(self._stopped())
         return self.node.lease_time.seconds_left(lease)
 
     def probe_disk(self) -> Deferred[dict[str, Any]]:
         if self.probe is None or not self.context.runner.is_running:
-            return fail(Unavailable(STOPPING))
+            return fail(self._stopped())
         return self.probe.ask()

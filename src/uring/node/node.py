@@ -104,6 +104,26 @@ class Node(Components):
         self.membership.fail_all()
         self.hub.stop()
 
+    def withdraw(self, evidence: str) -> None:
+        """Stop serving, because the log has diverged.  The caller closes the peers' connections.
+
+        The process continues, so that the doctor can ask it, and no service manager restarts it.
+        """
+        context = self.context
+        reason = context.faults["diverged"] = (
+            f"node {context.id} has stopped serving, and keeps its data: {evidence}; this member "
+            "or others run on an old or copied disk, so first compare the members with "
+            '"uring doctor", and delete nothing until you know which disks are right '
+            '(docs/EMERGENCIES.md, "When a disk is wrong")'
+        )
+        context.log.critical("{reason}", reason=reason)
+        self.raft.step_down()
+        self.raft.forget_leader()
+        self.reads.caught_up_at = float("-inf")
+        self.serving.update()
+        self.hub.end(Unavailable(reason), local=True)
+        self.stop()
+
     def release_caches(self) -> None:
         """Free memory after a load: drop the caches, and sync the state."""
         directory = self.context.directory

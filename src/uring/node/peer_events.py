@@ -106,7 +106,7 @@ class PeerEvents:
     @stops_node_on_error
     def on_up(self, peer: int) -> None:
         """Repeat to a newly connected node what it may have missed."""
-        self.node.health.send_soon()
+        self.node.health.greet(peer)
         if peer == self.context.raft.leader_id:
             self.node.proposer.propose_again()
             self.node.reads.ask_again()

@@ -307,7 +307,7 @@ class SnapshotTransfers:
                 return
             self._incoming, self._complete = None, incoming
             # The sender's term may have moved on since the first chunk.
-            self.context.raft.step(_header(chunk) or incoming.message)
+            self.context.runner.guard(self.context.raft.step, _header(chunk) or incoming.message)
             if not self.context.raft.installing_snapshot:
                 # The node has caught up through the log meanwhile.
                 self._complete = None

@@ -130,6 +130,7 @@ class Report(_Addressed, frozen=True, kw_only=True):
     and ``held`` the time since then, all in microseconds: each side can calculate the round trip.
     ``is_member`` is False if the sender is a member and the receiver is not, as of the applied
     index in ``body``.  ``has_watches`` tells the leader that the sender needs new entries at once.
+    ``seen_applied`` is the highest applied index that the receiver's data directory has reported.
     """
 
     stamp: int
@@ -138,6 +139,7 @@ class Report(_Addressed, frozen=True, kw_only=True):
     body: bytes
     is_member: bool = True
     has_watches: bool = True
+    seen_applied: int = 0
 
 
 class LeaseTimeRequest(_Addressed, frozen=True, kw_only=True):

@@ -27,6 +27,11 @@ def seal(term: int, index: int, kind: EntryKind, data: bytes) -> Entry:
     return Entry(term, index, kind, data, _HEAD.pack(term, index, kind, crc) + data)
 
 
+def checksum_of(entry: Entry) -> int:
+    """Return the CRC-32 in the record of ``entry``, or 0 if it has no record."""
+    return int.from_bytes(entry.record[_CHECKED.size : _HEAD.size])
+
+
 def decode_entry(record: bytes) -> Entry:
     """Return the entry of ``record``, including the record.  Raises :exc:`DecodeError`."""
     if len(record) < _HEAD.size:

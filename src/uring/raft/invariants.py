@@ -20,6 +20,11 @@ class InvariantViolation(Exception):
     def __init__(self, section: str, text: str) -> None:
         super().__init__(f"{text} (Raft paper, {section})")
         self.section = section
+        self.text = text
+
+
+class LogDiverged(InvariantViolation):
+    """A violation that a lost or copied disk explains; see :mod:`uring.raft.divergence`."""
 
 
 def violated(section: str, text: str) -> NoReturn:

@@ -20,18 +20,23 @@ class _Envelope(Struct, frozen=True, kw_only=True):
 
 
 class Append(_Envelope, frozen=True, kw_only=True):
-    """AppendEntries (figure 2); ``prev_index`` and ``prev_term`` precede the first entry."""
+    """AppendEntries (figure 2); ``prev_index`` and ``prev_term`` precede the first entry.
+
+    A probe has the checksum of the log up to there (see :mod:`uring.raft.divergence`).
+    """
 
     prev_index: int
     prev_term: int
     entries: tuple[Entry, ...] = ()
     commit: int = 0
+    prev_checksum: int = 0
 
 
 class AppendResponse(_Envelope, frozen=True, kw_only=True):
     """The result of an Append: ``index`` is the last matching index, or the rejected one.
 
-    A rejection has the last place where the logs may agree (``hint_index``, ``hint_term``).
+    A rejection has the last place where the logs may agree (``hint_index``, ``hint_term``).  An
+    acknowledgement of entries that the leader has not sent has their ``checksum``.
     """
 
     index: int
@@ -39,6 +44,7 @@ class AppendResponse(_Envelope, frozen=True, kw_only=True):
     hint_index: int = 0
     hint_term: int = 0
     commit: int = 0
+    checksum: int = 0
 
 
 class Vote(_Envelope, frozen=True, kw_only=True):
@@ -66,16 +72,21 @@ class VoteResponse(_Envelope, frozen=True, kw_only=True):
 
 
 class Heartbeat(_Envelope, frozen=True, kw_only=True):
-    """``commit`` never exceeds the receiver's matching index; ``context`` identifies a read."""
+    """``commit`` never exceeds the receiver's matching index; ``context`` identifies a read.
+
+    ``disputed`` is an entry that the receiver has committed, and that the leader does not have.
+    """
 
     commit: int = 0
     context: bytes = b""
+    disputed: int = 0
 
 
 class HeartbeatResponse(_Envelope, frozen=True, kw_only=True):
-    """The response to a Heartbeat, with its ``context``."""
+    """The response to a Heartbeat, with its ``context``, and the sender's commit index."""
 
     context: bytes = b""
+    committed: int = 0
 
 
 class InstallSnapshot(_Envelope, frozen=True, kw_only=True):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import enum
 from collections import deque
+from operator import attrgetter
 
 from attrs import Factory, define
 
@@ -69,7 +70,8 @@ class Progress:
     entry to send; ``match < next`` always holds.  ``sent_commit`` is the last commit index that was
     sent.  ``paused`` holds back Appends until the follower responds.  ``probes`` counts the
     unanswered probes that had the entries from ``next`` on.  ``pending_snapshot`` is the index of
-    the snapshot that the follower has to install.
+    the snapshot that the follower has to install.  ``offered`` is the highest index that it can
+    have committed: the end of the log before this term, or the last entry that was sent since.
     """
 
     id: int
@@ -83,12 +85,14 @@ class Progress:
     probes: int = 0
     is_learner: bool = False
     sent_commit: int = 0
+    offered: int = Factory(attrgetter("next"), takes_self=True)
 
     def reset(self, next_index: int, match: int) -> None:
         """Start again at the beginning of a term."""
         self.reset_state(ProgressState.PROBE)
         self.match = match
         self.next = next_index
+        self.offered = next_index - 1
         self.recent_active = False
         self.sent_commit = 0
 
@@ -117,9 +121,11 @@ class Progress:
         self.pending_snapshot = index
         self.next = index + 1
         self.sent_commit = index
+        self.offered = max(self.offered, index)
 
     def sent_entries(self, count: int, size: int) -> None:
         """Record an Append with ``count`` entries and ``size`` bytes of data."""
+        self.offered = max(self.offered, self.next - 1 + count)
         if self.state is ProgressState.REPLICATE:
             if count:
                 self.next += count

@@ -28,7 +28,11 @@ def on_heartbeat(state: State, message: Heartbeat) -> None:
     state.log.commit_to(message.commit)
     state.send(
         HeartbeatResponse(
-            to=message.from_, from_=state.id, term=state.term, context=message.context
+            to=message.from_,
+            from_=state.id,
+            term=state.term,
+            context=message.context,
+            committed=state.log.committed,
         )
     )
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from uring.raft import divergence
 from uring.raft.encoding import seal
 from uring.raft.errors import ProposalDropped
 from uring.raft.messages import Append, AppendResponse, HeartbeatResponse, TimeoutNow
@@ -87,6 +88,7 @@ def maybe_send_append(state: State, peer: Progress, send_if_empty: bool = True) 
     if not entries and not send_if_empty:
         return False
     committed = log.committed
+    is_probe = peer.state is ProgressState.PROBE
     state.messages.append(
         Append(
             to=peer.id,
@@ -96,6 +98,7 @@ def maybe_send_append(state: State, peer: Progress, send_if_empty: bool = True) 
             prev_term=prev_term,
             entries=tuple(entries),
             commit=committed,
+            prev_checksum=divergence.checksum(log, prev_index) if is_probe else 0,
         )
     )
     peer.sent_entries(len(entries), data_size(entries))
@@ -126,6 +129,8 @@ def on_append_response(state: State, message: AppendResponse) -> None:
     peer.recent_active = True
     if message.reject:
         _on_rejection(state, peer, message)
+    elif divergence.is_disputed(state.log, message):
+        divergence.dispute(state, peer, message.index)
     elif peer.maybe_update(message.index) or (
         # An outdated index can still be the result of a probe: it shows where the logs agree.
         peer.match == message.index and peer.state is ProgressState.PROBE
@@ -176,6 +181,10 @@ def on_heartbeat_response(state: State, message: HeartbeatResponse) -> None:
     peer = state.progress.get(message.from_)
     if peer is None:
         return
+    if message.committed > peer.offered:
+        # This needs no entries to compare, so it comes before a snapshot replaces its data.
+        divergence.dispute(state, peer, message.committed)
+        return
     peer.recent_active = True
     peer.paused = False
     # An empty Append is sent even without room, since all earlier Appends may be lost.
@@ -196,9 +205,12 @@ def send_timeout_now(state: State, target: int) -> None:
 def on_append(state: State, message: Append) -> None:
     """As a follower: append the leader's entries, or respond with the place to probe next."""
     log = state.log
+    is_next = message.prev_index == log.last_index and message.prev_term == log.last_term
+    if message.prev_checksum or not is_next:
+        divergence.check_append(log, message)
     if message.prev_index < log.committed:
         # Outdated: everything up to the commit index matches already.
-        _acknowledge(state, message.from_, log.committed)
+        _acknowledge(state, message.from_, log.committed, divergence.checksum(log, log.committed))
         return
     matched = log.maybe_append(
         message.prev_index, message.prev_term, message.entries, message.commit
@@ -222,5 +234,7 @@ def on_append(state: State, message: Append) -> None:
     )
 
 
-def _acknowledge(state: State, leader: int, index: int) -> None:
-    state.send_after_append(AppendResponse(to=leader, from_=state.id, term=state.term, index=index))
+def _acknowledge(state: State, leader: int, index: int, checksum: int = 0) -> None:
+    state.send_after_append(
+        AppendResponse(to=leader, from_=state.id, term=state.term, index=index, checksum=checksum)
+    )

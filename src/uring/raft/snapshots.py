@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from uring.raft import invariants
+from uring.raft import divergence, invariants
 from uring.raft.messages import AppendResponse, InstallSnapshot
 from uring.raft.progress import Progress, ProgressState
 from uring.raft.state import State
@@ -40,10 +40,17 @@ def report_snapshot(state: State, node: int, ok: bool) -> None:
 
 def on_install_snapshot(state: State, message: InstallSnapshot) -> None:
     """As a follower: restore the snapshot if it is newer than the log, and acknowledge it."""
-    restored = _restore(state, message.snapshot)
-    index = state.log.last_index if restored else state.log.committed
+    log, meta = state.log, message.snapshot.meta
+    divergence.check_position(log, meta.index, meta.term)
+    index = log.last_index if _restore(state, message.snapshot) else log.committed
     state.send_after_append(
-        AppendResponse(to=message.from_, from_=state.id, term=state.term, index=index)
+        AppendResponse(
+            to=message.from_,
+            from_=state.id,
+            term=state.term,
+            index=index,
+            checksum=divergence.checksum(log, index),
+        )
     )
 
 

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from uring.raft import election, membership, reads, replication, snapshots
+from uring.raft import divergence, election, membership, reads, replication, snapshots
 from uring.raft.errors import ProposalDropped
-from uring.raft.invariants import violated
+from uring.raft.invariants import LogDiverged, violated
 from uring.raft.messages import (
     AnyMessage,
     Append,
@@ -48,7 +48,10 @@ _FROM_LEADER: dict[type, Rule] = {
 def _on_leader_message(state: State, message: FromLeader) -> None:
     """Process a message that only the leader of this term sends; there is at most one (5.2)."""
     if state.leader not in (NOBODY, message.from_):
-        violated("5.2", f"{state.leader} and {message.from_} both lead term {state.term}")
+        # A voter has forgotten its vote.
+        raise LogDiverged(
+            "5.2", f"nodes {state.leader} and {message.from_} both lead term {state.term}"
+        )
     if state.role is Role.LEADER:
         return
     if state.role is not Role.FOLLOWER:
@@ -127,6 +130,8 @@ _RULES: dict[Role, dict[type, Rule]] = {
 
 def step(state: State, message: AnyMessage) -> None:
     term = message.term
+    if type(message) is Heartbeat and term >= state.term:
+        divergence.check_heartbeat(state, message)
     if not term:
         if not isinstance(message, _TERMLESS):
             return

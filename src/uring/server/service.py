@@ -187,8 +187,14 @@ class NodeService(ApiService):
         mesh.on_down = node.peers.on_down
         mesh.on_refused = node.leadership.on_refused
         mesh.on_replaced = node.serving.on_removed
+        context.runner.on_diverged = partial(self._withdraw, node, mesh)
         self.security.warn_of_tokens(self.settings, context.access)
         return node
+
+    def _withdraw(self, node: Node, mesh: Mesh, evidence: str) -> None:
+        """Leave the cluster alone: a clone would otherwise displace the original's connections."""
+        node.withdraw(evidence)
+        mesh.stop()
 
     def release_caches(self) -> None:
         self.node.release_caches()

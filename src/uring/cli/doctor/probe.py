@@ -54,7 +54,7 @@ async def probe_all(
         is_closed = each.outcome == Outcome.UNAUTHORIZED and not each.named
         if is_closed and settings.withholds_token([each.address]):
             continue  # nothing is wrong with it, and the other members report its state
-        node = each.cluster, each.id, each.status.get("instance")
+        node = each.cluster, each.id, each.status.get("instance"), each.has_diverged
         unique.setdefault(node if each.answered else plain(each.address), each)
     return list(unique.values())
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 import msgspec
-from attrs import define, field, frozen
+from attrs import Factory, define, field, frozen
 from msgspec import Struct
 
 from uring.node.context import Context
+from uring.node.members.older_copies import AppliedByPeers
 from uring.node.monitoring.timeline import Seen, Timeline
 from uring.node.requests.command_batches import Proposals
 from uring.node.requests.serving import ServingStatus
@@ -95,6 +96,16 @@ class HealthReports:
     _sent: float = field(default=float("-inf"), init=False)
     _faults: set[str] = field(factory=set, init=False)
     """The faults in the last report."""
+    _applied: AppliedByPeers = field(
+        default=Factory(lambda self: AppliedByPeers(self.context), takes_self=True), init=False
+    )
+
+    def greet(self, peer: int) -> None:
+        """Report to a node that has connected, before it can vote with an older copy of its log."""
+        if self._applied.highest(peer):
+            body = _ENCODER.encode(self.own())
+            self.context.mesh.send(peer, [self._report(peer, self.context.clock.seconds(), body)])
+        self.send_soon()
 
     def send_soon(self) -> None:
         self._sent = float("-inf")
@@ -127,11 +138,13 @@ class HealthReports:
             body=body,
             is_member=not self.serving.is_member or peer in self.context.members,
             has_watches=self.hub.count(b"") > 0,
+            seen_applied=self._applied.highest(peer),
         )
 
     def on_report(self, report: Report) -> None:
         """Record the report of another node; ignore it if it is invalid."""
         now = self.context.clock.seconds()
+        self._applied.check_own(report.seen_applied, report.from_)
         if len(report.body) > BODY_BYTES_MAX:
             return
         try:
@@ -142,6 +155,7 @@ class HealthReports:
         if report.echo:
             round_trip = max(0.0, now - (report.echo + report.held) / _MICROSECONDS)
         self._received[report.from_] = _Received(health, report.stamp, now, round_trip)
+        self._applied.record(report.from_, health.applied_index)
         self.space.reported(report.from_, "space" in health.fault_codes)
         applied = self.context.directory.state.applied_index
         if not report.is_member and health.applied_index > applied:

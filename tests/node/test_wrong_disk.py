@@ -1,0 +1,66 @@
+"""A member that returns with an older copy of its data directory."""
+
+from __future__ import annotations
+
+import shutil
+
+from tests.node.bench_cluster import BenchClusterTestCase
+from tests.support.commands import get, put
+from tests.support.node import make_bench
+from tests.support.watching import Recorder
+from uring.errors import Unavailable
+from uring.peers.hello import Hello
+from uring.raft.messages import Heartbeat
+from uring.watch import Watch
+
+
+class OlderCopyTests(BenchClusterTestCase):
+    def setUp(self):
+        self.leader, self.copy = self.found(2), self.mktemp()
+        shutil.copytree(self.benches[2].directory.path, self.copy)
+        self.leader.submit(put("beep", "boop"))
+        self.pass_time(1.5)
+
+    def restart(self, path):
+        """Start node 2 again; return what it gets from node 1 before any message of Raft."""
+        self.benches[2].close()
+        bench = self.benches[2] = make_bench(path, False, 2)
+        self.addCleanup(bench.close)
+        self.leader.mesh.sent.clear()
+        self.leader.node.peers.on_up(2)
+        bench.node.peers.receive(1, [message for _, message in self.leader.mesh.sent])
+        return bench
+
+    def test_noticed_when_it_connects(self):
+        """This needs no leader, so the copy cannot vote first."""
+        (reason,) = self.restart(self.copy).stopped
+        self.assertIn("has lost entries that it had acknowledged", reason)
+
+    def test_own_directory(self):
+        bench = self.restart(self.benches[2].directory.path)
+        self.pass_time(2)
+        self.assertEqual((bench.stopped, bench.node.engine.is_current()), ([], True))
+
+    def test_new_directory(self):
+        """What the lost directory had applied is not expected of its replacement."""
+        self.leader.node.context.hellos[2] = Hello(1, b"", 2, b"n" * 16, "host:2")
+        self.assertEqual(self.restart(self.mktemp()).stopped, [])
+
+    def test_stops_serving(self):
+        bench, sink = self.benches[2], Recorder()
+        node, term = bench.node, bench.node.raft.term
+        node.context.runner.on_diverged = node.withdraw
+        node.engine.watch(Watch(prefix=b"k"), sink)
+        self.assertEqual(node.hub.count(b""), 1)
+        node.peers.receive(1, [Heartbeat(to=2, from_=1, term=term, commit=99)])
+        bench.mesh.sent.clear()
+        answers = [*bench.query(get("beep"), stale=True), *bench.submit(put("a", "b"))]
+        self.assertEqual([type(each) for each in answers], [Unavailable] * 2)
+        status = node.engine.status()
+        self.assertEqual(status["fault_codes"], ["diverged"])
+        self.assertEqual({status["unavailable"], *map(str, answers)}, set(status["faults"]))
+        self.assertIn("first compare the members", status["unavailable"])
+        self.assertEqual((node.engine.is_current(), node.hub.count(b"")), (False, 0))
+        node.peers.receive(1, [Heartbeat(to=2, from_=1, term=term)])
+        bench.pass_time(5)
+        self.assertEqual((bench.mesh.sent, bench.stopped), ([], []))
