@@ -34,6 +34,7 @@ from uring.server.node_settings import node_settings, raft_settings
 from uring.server.options import Settings
 from uring.server.startup_checks import open_data
 from uring.store.disk import DiskThread
+from uring.store.permissions import is_exposed
 
 HAND_OVER_SECONDS = 1.0
 
@@ -200,12 +201,13 @@ class NodeService(ApiService):
         self.node.release_caches()
 
     def _process_facts(self) -> dict[str, float]:
-        """Return the disk space in bytes, the uptime in seconds, and the wall clock."""
+        """Return facts about the disk (in bytes), the uptime in seconds, and the wall clock."""
         disk = shutil.disk_usage(self._directory.path)
         uptime = self.reactor.seconds() - self._started_at
         return {
             "disk_free": disk.free,
             "disk_total": disk.total,
+            "data_exposed": is_exposed(self._directory.path),
             "uptime": uptime,
             "wall_time": time.time(),
         }
