@@ -3,7 +3,7 @@
 import { capital, counted } from "./formats.js";
 import { $, element, icon, update, write } from "./page.js";
 
-const URGENT = new Set(["no-quorum", "no-leader", "not-a-member", "wiped-member", "wrong-cluster", "id-taken", "unreachable"]);
+const URGENT = new Set(["no-quorum", "no-leader", "not-a-member", "wiped-member", "wrong-cluster", "wrong-disk", "id-taken", "unreachable"]);
 const SHOWN_MAX = 5;
 const made = new Map(); // by what is found: the element, so that it stays open and its text selected
 let current = [];
