@@ -70,7 +70,7 @@ class Runner:
         """
         if not isinstance(result, Failure):
             return self.is_running
-        if result.check(StoreFailed):
+        if isinstance(result.value, StoreFailed):
             self._stop(f"{what}: {result.getErrorMessage()}; {DISK_REMEDY}")
         else:
             self.log.failure(what, failure=result)
