@@ -1,4 +1,4 @@
-"""A real node that is started with an older copy of its data directory."""
+"""A real node that is started with an older copy of its data directory, or loses it."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ import shutil
 from tests.integration.base import CommandTestCase
 
 
-class OlderCopyTests(CommandTestCase):
-    async def test_follower(self):
+class WrongDiskTests(CommandTestCase):
+    async def test_older_copy(self):
         """It says one line, stays for the doctor, and serves again with its own directory."""
         cluster = await self.formed(3)
         server, client = cluster.servers[2], cluster.clients[2]
@@ -36,9 +36,17 @@ class OlderCopyTests(CommandTestCase):
         findings = (await self.json("doctor", code=8))["findings"]
         self.assertEqual(findings[0]["name"], "wrong-disk")
         await server.stop()
-        self.assertEqual(server.output().count("first compare the members"), 1)
+        said = [line for line in server.output().splitlines() if "compare the members" in line]
+        self.assertEqual(len(said), 1)
         self.assertNotIn("Traceback", server.output())
         shutil.move(path, copy)
         shutil.move(own, path)
         server.start()
         await self.until(serves)
+
+    async def test_directory_disappears(self):
+        (server,) = (await self.formed(1)).servers
+        shutil.move(server.data_dir, self.directory / "elsewhere")
+        self.assertEqual(await server.ended(), 1)
+        self.assertIn("is mounted", server.output())
+        self.assertNotIn("Traceback", server.output())

@@ -202,12 +202,16 @@ class NodeService(ApiService):
 
     def _process_facts(self) -> dict[str, float]:
         """Return facts about the disk (in bytes), the uptime in seconds, and the wall clock."""
-        disk = shutil.disk_usage(self._directory.path)
+        path = self._directory.path
+        try:
+            disk, exposed = shutil.disk_usage(path), is_exposed(path)
+        except OSError as error:  # the directory is gone
+            raise self._directory.state.health.fail(error) from error
         uptime = self.reactor.seconds() - self._started_at
         return {
             "disk_free": disk.free,
             "disk_total": disk.total,
-            "data_exposed": is_exposed(self._directory.path),
+            "data_exposed": exposed,
             "uptime": uptime,
             "wall_time": time.time(),
         }
