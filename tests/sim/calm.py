@@ -50,6 +50,7 @@ class Calm:
         self._rest(deadline)
         self._serve()
         self._fail_transfer()
+        world.effects.end()
         self._operate()
         self._rest(world.now + CALM_SECONDS)
         for life in self._replicas():
@@ -83,15 +84,20 @@ class Calm:
             call = life.node.engine.query if type(command) is Range else life.node.engine.submit
             call([command], single(answered))
 
-        for number, life in enumerate(self._replicas()):
+        installed = {life: life.directory.state.installed for life in self._replicas()}
+        for number, life in enumerate(installed):
             for command in (put("calm", f"{number}"), get("calm")):
                 what = f"{type(command).__name__} through {life.id}"
                 life.later(self.random.random() * 0.1, "", partial(ask, life, what, command))
         self.world.run_until(self.world.now + 0.1 + ANSWER_SECONDS)
         leader = self.world.leader()
-        if leader is not None and self.world.trailing == 0 and leader.node.transfers._outgoing:
+        nodes = [
+            life.id for life, was in installed.items() if life.directory.state.installed != was
+        ]
+        nodes += leader.node.transfers._outgoing if leader is not None else ()
+        if self.world.trailing == 0 and nodes:
             # The log keeps no applied entry, so a flush can leave any follower behind.
-            behind = tuple(f" through {each}" for each in leader.node.transfers._outgoing)
+            behind = tuple(f" through {each}" for each in nodes)
             self._rest(self.world.now + CALM_SECONDS)
             late = {what: why for what, why in late.items() if not what.endswith(behind)}
         if late:
@@ -170,7 +176,7 @@ class Calm:
     def _waiting(self, replicas: list[Life]) -> str | None:
         """Say who waits for an answer."""
         world = self.world
-        clients: list[Any] = [*world.clients, *world.contenders, *world.partition_workers]
+        clients: list[Any] = [*world.clients, *world.programs()]
         for client in clients:
             if not client.finished:
                 return f"{type(client).__name__.lower()} {client.id} is not answered"

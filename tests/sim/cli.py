@@ -18,9 +18,10 @@ from tests.sim.bugs import BUGS, find
 from tests.sim.faults import RATES
 from tests.sim.migrations import KIND as MIGRATION
 from tests.sim.scripts import SCRIPTS
+from tests.sim.sockets import KIND as LATE_COPY
 from tests.sim.world import Options, Outcome, simulate
 
-KINDS = (*SCRIPTS, *RATES, MIGRATION)
+KINDS = (*SCRIPTS, *RATES, LATE_COPY, MIGRATION)
 """The kinds of faults that can be switched off."""
 
 

@@ -21,9 +21,11 @@ from uring.keyspace.commands import (
     Once,
     Put,
     Refused,
+    Stamped,
     Txn,
     TxnResult,
 )
+from uring.keyspace.idempotency import STAMP_EXPIRED
 
 if TYPE_CHECKING:
     from tests.sim.process import Life
@@ -124,6 +126,9 @@ class Client:
     random: Any = field(init=False)
     speaks_json: bool = field(init=False)
     comes_back: bool = field(init=False)
+    has_stamps: bool = field(init=False)
+    _stamps: dict[int, int | None] = field(factory=dict, init=False)
+    """The stamp of each operation, by the step at which it was called."""
     _count: int = field(default=0, init=False)
     _finishing: bool = field(default=False, init=False)
     _finals: list[int] = field(factory=list, init=False)
@@ -139,6 +144,8 @@ class Client:
         self.random = self.world.random(f"client {self.id}")
         self.speaks_json = self.random.random() < 0.4
         self.comes_back = not self.speaks_json and self.random.random() < 0.5
+        # Without stamps, it depends on the cluster to remember its idempotency keys.
+        self.has_stamps = bool(self.world.remembered_calls) or self.random.random() < 0.5
 
     def begin(self) -> None:
         self._again(self.random.random() * 0.3)
@@ -209,10 +216,12 @@ class Client:
                 [get(operation.key)], single(lambda result: done(answer_of(operation, result)))
             )
         else:
-            node.engine.submit(
-                [self._command(operation)],
-                single(lambda result: done(answer_of(operation, result))),
-            )
+            try:
+                command = self._command(operation, node)
+            except Unavailable as error:  # the node has no stamp now
+                done(error)
+                return
+            node.engine.submit([command], single(lambda result: done(answer_of(operation, result))))
 
     def _talk(self, life: Life) -> JsonSession:
         """Return the session with a process, a new one if there is none."""
@@ -226,14 +235,18 @@ class Client:
             self._session[1].session.close()
             self._session = None
 
-    def _command(self, operation: Operation) -> Command:
+    def _command(self, operation: Operation, node: Any) -> Command:
         command: Put | DeleteRange | Txn = command_of(operation)
         if self.comes_back:
             if type(command) is Put and operation.called % 2:
                 # It must not be carried out again either after a comparison that has failed.
                 command = Txn((Compare(command.key, "create", "<", 0),), (), (command,))
             # The name of an operation is when it was called: a client does one at a time.
-            return Once(f"{self.id} {operation.called}", command)
+            key = f"{self.id} {operation.called}"
+            stamp = self.has_stamps and self._stamps.setdefault(
+                operation.called, node.engine.stamp()
+            )
+            return Stamped(key, command, stamp) if stamp else Once(key, command)
         return command
 
     def _answered(self, asked: Asked, answer: Any) -> None:
@@ -245,6 +258,8 @@ class Client:
             self.world.properties.read(asked.life, asked.committed, answer)
         if asked.hung_up:
             return
+        if answer == STAMP_EXPIRED:
+            answer = Unavailable(str(answer))  # this copy has had no effect
         if isinstance(answer, UringError):
             if answer.definite and asked.attempt == 1:
                 self._withdraw(operation)

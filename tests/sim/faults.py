@@ -70,10 +70,15 @@ class Faults:
             self._kinds = [kind for kind in self._kinds if kind not in OF_MEMBERS]
             if mood.random() < 0.6:
                 self._kinds.append("lose disk")
+        if "members" in world.subjects:  # each change of a member must be that of the caller
+            self._kinds = [kind for kind in self._kinds if kind not in OF_MEMBERS]
         self._calm = 10 ** mood.uniform(-0.5, 0.4) * world.options.amount
         if world.stage.is_open:
             # Little else goes wrong, or no script would ever come to its end.
             self._calm *= 0.1
+        if (world.subjects or world.contenders) and world.random("calls' mood").random() < 0.6:
+            # A late copy can only be seen if other calls succeed meanwhile.
+            self._calm *= 0.2
         # In some worlds leaders are deposed again and again, while members come and go.
         self._stormy = mood.random() < 0.25
 

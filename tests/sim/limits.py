@@ -64,9 +64,11 @@ LIMITS: tuple[tuple[str, tuple[ModuleType, ...], tuple[object, ...]], ...] = (
 
 
 @contextmanager
-def small_limits(random: Random) -> Iterator[None]:
-    """Let some limits be small while this lasts."""
+def small_limits(random: Random, remembered_calls: int) -> Iterator[None]:
+    """Let some limits be small while this lasts; 0 leaves ``remembered_calls`` as it is."""
     with ExitStack() as stack:
+        if remembered_calls:
+            stack.enter_context(patch.object(idempotency, "ONCE_KEPT_MAX", remembered_calls))
         for name, modules, values in LIMITS:
             if random.random() < SHARE:
                 value = random.choice(values)

@@ -1,27 +1,112 @@
-"""Clients that contend for a lock, by the real client: its requests and watches, without sockets.
+"""Clients that contend for a lock, by the real client: most by Lock and Unlock, some by REST.
 
 At most one at a time believes that it holds the lock, and what they write under it is in the order
-of their tokens, even by who tries although the lock is lost.
+of their tokens, even by who tries although the lock is lost.  A lock that has ended does not
+return, and Unlock does not overtake the writes of its connection.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from attrs import define, field
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError, Deferred, DeferredList
 from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
 from tests.sim.remote import Remote
+from tests.sim.sockets import Program
+from tests.sim.tokens import ADMIN, PREFIXED, text_of
 from uring.client import Lock, LockLost, put_op
 from uring.errors import UringError
+from uring.keyspace.changes import Change
+from uring.keyspace.records import CLIENT
 
 if TYPE_CHECKING:
     from tests.sim.process import Life
     from tests.sim.world import World
 
 NAME, FENCED = "lock", "fenced"
+
+
+def _violated(world: World, what: str) -> None:
+    """End the run.  An exception would only end the coroutine that calls this."""
+    world.schedule(0.0, "", partial(world.properties.violated, what))
+
+
+def check_only_holder(world: World, contender: Any) -> None:
+    """Check that nobody else holds the lock, which ``contender`` has just acquired."""
+    name = contender.held_key.rpartition("/")[0]
+    for other in world.contenders:
+        if name and other is not contender and other.held_key.rpartition("/")[0] == name:
+            _violated(world, f"{contender.id} and {other.id} both hold the lock")
+
+
+async def write_and_unlock(program: Program, lock: Lock) -> None:
+    """Send some writes and Unlock over one WebSocket, without waiting for their replies."""
+    store = f"{lock.token} ".ljust(300, ".")  # with small limits, such puts are postponed
+    with suppress(UringError):
+        session = await program.client.connect_websocket()
+        await session.select("KV")
+        asked: list[Any] = [
+            session.request("Put", key=f"{FENCED} by Unlock", store=store, returns="revision")
+            for _ in range(program.random.randrange(1, 6))
+        ]
+        asked.append(session.request("Unlock", name=lock.name, lease=lock.lease, token=lock.token))
+        answers = await DeferredList(asked, consumeErrors=True)
+        session.drop()
+        *puts, unlock = (reply if is_ok and reply.code < 300 else None for is_ok, reply in answers)
+        _check_order(program.world, lock.key, puts, unlock)
+
+
+def _check_order(world: World, key: str, puts: list[Any], unlock: Any) -> None:
+    """Check the replies to commands of one connection; those that have failed are None."""
+    if unlock is None or not unlock.data["held"]:
+        return
+    world.faults.counts["locks: Unlock after writes"] += 1
+    released = world.lock_history.deleted[key]
+    late = [put.data for put in puts if put is not None and put.data > released]
+    if late and not world.upgrade.is_mixed:
+        _violated(world, f"Unlock at {released} has overtaken the writes at {late}")
+
+
+class LockHistory:
+    """The keys of the lock, and the writes under it."""
+
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.deleted: dict[str, int] = {}
+        """The revision at which each key of the queue was deleted."""
+        self._writes: list[tuple[int, int]] = []
+        """Revisions of what was written under the lock, and by which token."""
+
+    def apply(self, changes: Sequence[Change]) -> None:
+        """Check the changes of the next revision."""
+        for change in changes:
+            if not change.name.startswith(CLIENT + f"{NAME}/".encode()):
+                continue
+            key = change.name[1:].decode()
+            if change.kv is None:
+                self.deleted.setdefault(key, change.revision)
+                if any(each.held_key == key for each in self.world.contenders):
+                    self.world.properties.violated(f"{key} is deleted while it holds the lock")
+            # Only the keys of the real client have a value.  Those of etcd's are used again.
+            elif key in self.deleted and change.kv.value and not self.world.upgrade.is_mixed:
+                self.world.properties.violated(
+                    f"the lock {key} ended at {self.deleted[key]}, and returns at {change.revision}"
+                )
+
+    def wrote(self, revision: int, token: int) -> None:
+        for other, by in self._writes:
+            if (other < revision and by > token) or (other > revision and by < token):
+                _violated(
+                    self.world, f"{token} wrote under the lock at {revision}, and {by} at {other}"
+                )
+        self._writes.append((revision, token))
+        self.world.faults.counts["locks: writes"] += 1
 
 
 @define(eq=False)
@@ -31,7 +116,7 @@ class Contender:
     world: World
     id: int
     random: Any = field(init=False)
-    remote: Remote = field(init=False)
+    remote: Remote | Program = field(init=False)
     clock: Any = field(init=False)
     lock: Lock | None = field(default=None, init=False)
     _working: Deferred[None] | None = field(default=None, init=False)
@@ -39,7 +124,11 @@ class Contender:
 
     def __attrs_post_init__(self) -> None:
         self.random = self.world.random(f"contender {self.id}")
-        self.remote = Remote(self.world, self.random)
+        if self.world.can_use_sockets and self.random.random() < 0.8:
+            token = self.random.choice((ADMIN, PREFIXED)) if self.world.has_tokens else None
+            self.remote = Program(self.world, self.random, token and text_of(token))
+        else:
+            self.remote = Remote(self.world, self.random)
         self.clock = self.remote.clock
 
     # -- the work --------------------------------------------------------------------------------
@@ -58,6 +147,11 @@ class Contender:
     def finished(self) -> bool:
         """Whether nothing is under way any more."""
         return self._over and self._working is not None and bool(self._working.called)
+
+    @property
+    def held_key(self) -> str:
+        """Its key while it believes that it holds the lock; otherwise empty."""
+        return self.lock.key if self.lock is not None and self.lock.is_held else ""
 
     def _broken(self, failure: Failure) -> None:
         """Nobody but the world can say what went wrong in a Deferred."""
@@ -83,9 +177,11 @@ class Contender:
 
     async def _hold(self, lock: Lock) -> None:
         self.world.faults.counts["locks held"] += 1
-        for other in self.world.contenders:
-            if other is not self and other.lock is not None and other.lock.is_held and lock.is_held:
-                self.world.properties.violated(f"{self.id} and {other.id} both hold the lock")
+        check_only_holder(self.world, self)
+        if isinstance(self.remote, Program) and self.random.random() < 0.4:
+            self.lock = None  # which would not notice that it is released
+            await write_and_unlock(self.remote, lock)
+            return
         token, fence = lock.token, lock.fence
         if self.random.random() < 0.25:
             seconds = lock.ttl * self.random.uniform(0.3, 2.0)
@@ -94,7 +190,7 @@ class Contender:
         for _ in range(self.random.randrange(4)):
             await deferLater(self.clock, self.random.choice((0.05, 0.05, 1.0)))
             try:
-                self._wrote(await lock.put(FENCED, f"{token}"), token)
+                self.world.lock_history.wrote(await lock.put(FENCED, f"{token}"), token)
             except LockLost:
                 self.world.faults.counts["locks lost"] += 1
                 break
@@ -107,7 +203,7 @@ class Contender:
             except UringError:
                 return
             if done.succeeded:
-                self._wrote(done.revision, token)
+                self.world.lock_history.wrote(done.revision, token)
             else:
                 self.world.faults.counts["locks: late writes refused"] += 1
 
@@ -125,16 +221,6 @@ class Contender:
             self.world.faults.counts["locks left behind"] += 1
         else:
             await lock.release()
-
-    def _wrote(self, revision: int, token: int) -> None:
-        writes = self.world.fenced
-        for other, by in writes:
-            if (other < revision and by > token) or (other > revision and by < token):
-                self.world.properties.violated(
-                    f"{token} wrote under the lock at {revision}, and {by} at {other}"
-                )
-        writes.append((revision, token))
-        self.world.faults.counts["locks: writes"] += 1
 
     def lost(self, life: Life) -> None:
         self.remote.lost(life)

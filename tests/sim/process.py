@@ -7,6 +7,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any
 
 from attrs import define, field
+from twisted.internet.defer import Deferred
 from twisted.logger import Logger, formatEvent
 from twisted.python.failure import Failure
 
@@ -59,16 +60,34 @@ class CrashingEngine:
     """The engine of a node for coroutines, which would take the end of the process for an error."""
 
     life: Life
-    chance: Random
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.life.node.engine, name)
 
-    def query(self, *arguments: Any) -> None:
+    def query(self, *arguments: Any, **options: Any) -> None:
         try:
-            self.life.node.engine.query(*arguments)
+            self.life.node.engine.query(*arguments, **options)
         except Crashed as crash:
-            self.life.later(0.0, "", Failure(crash).raiseException)
+            self._end(Failure(crash))
+
+    def add_member(self, *arguments: Any) -> Deferred[None]:
+        return self.life.node.engine.add_member(*arguments).addErrback(self._end)
+
+    def remove_member(self, *arguments: Any) -> Deferred[None]:
+        return self.life.node.engine.remove_member(*arguments).addErrback(self._end)
+
+    def _end(self, failure: Failure) -> Deferred[None]:
+        """End the process if it has crashed, and never answer."""
+        failure.trap(Crashed)
+        self.life.later(0.0, "", failure.raiseException)
+        return Deferred()
+
+
+@define(eq=False)
+class HesitantEngine(CrashingEngine):
+    """The engine of a keeper."""
+
+    chance: Random
 
     def submit(self, *arguments: Any) -> None:
         """Submit commands a little later, so that others have changed what they depend on."""
@@ -103,6 +122,8 @@ class Life:
     node: Any = field(default=None, init=False)
     directory: Any = field(default=None, init=False)
     mesh: SimMesh = field(init=False)
+    site: Any = field(default=None, init=False)
+    """Its HTTP server, once a client has connected."""
     failure: str = field(default="", init=False)
     """The exception logged last."""
 
@@ -159,7 +180,7 @@ class Life:
         self.node.start()
         if self.world.partition_workers:
             chance = self.world.random(f"keeper {self.id}.{self.number}")
-            engine: Any = CrashingEngine(self, chance)
+            engine: Any = HesitantEngine(self, chance)
             # Two nodes may believe for a moment that they lead; in most worlds, all keepers act.
             always = self.world.seed % 3 != 0
             Keeper(

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
-from attrs import define, field
+from attrs import Factory, define, field
 from twisted.internet import error
 from twisted.internet.defer import Deferred, fail
 from twisted.internet.task import deferLater
@@ -42,7 +42,7 @@ class WorldCall(Call):
 class WorldClock:
     """The part of ``IReactorTime`` that clients use, with the time of the simulated world."""
 
-    remote: Remote
+    remote: Process
 
     def seconds(self) -> float:
         return self.remote.world.now
@@ -66,26 +66,22 @@ class WorldClock:
 
 
 @define(eq=False)
-class Remote:
-    """A process on another machine, with a client that can use every node."""
+class Process:
+    """A process on another machine."""
 
     world: World
     random: Any
-    clock: Any = field(init=False)
-    client: Client = field(init=False)
+    clock: Any = field(default=Factory(WorldClock, takes_self=True), init=False)
     paused_until: float = field(default=0.0, init=False)
     has_ended: bool = field(default=False, init=False)
     """Whether it was killed.  Its coroutines go on, but reach no node, and are not checked."""
     _cut_off_until: float = field(default=0.0, init=False)
-    _sockets: list[tuple[Life, WebSocketSession]] = field(factory=list, init=False)
 
-    def __attrs_post_init__(self) -> None:
-        self.clock = WorldClock(self)
-        ids = list(self.world.hosts)
+    def endpoints(self, nodes: Iterable[int] | None = None) -> list[str]:
+        """Return the addresses of some nodes, by default of all, in a random order."""
+        ids = list(nodes or self.world.hosts)
         self.random.shuffle(ids)
-        endpoints = [f"node:{node_id}" for node_id in ids]
-        self.client = Client(*endpoints, reactor=self.clock, http=self, timeout=1.0)
-        self.client.connect_websocket = self.connect_websocket  # type: ignore[method-assign]
+        return [f"node:{node_id}" for node_id in ids]
 
     def schedule(self, delay: float, work: Callable[[], None]) -> None:
         """Do ``work`` in this process, which may be paused by then."""
@@ -101,23 +97,40 @@ class Remote:
     def cut_off(self, seconds: float) -> None:
         """Let no message arrive or leave for so long."""
         self._cut_off_until = self.world.now + seconds
-        for _, socket in self._sockets:
-            socket.connection_lost("cut off")
 
     def kill(self) -> None:
         self.has_ended = True
         self.cut_off(float("inf"))
 
-    def _life(self, address: str) -> Life | None:
+    def reach(self, address: str) -> Life | None:
+        """Return the node at ``address``, or None if a connection would fail."""
         life = (self.world.entrance or self.world.hosts[int(address.rpartition(":")[2])]).life
-        return life if life is not None and life.node is not None else None
+        is_there = life is not None and life.node is not None
+        return life if is_there and self.world.now >= self._cut_off_until else None
+
+
+@define(eq=False)
+class Remote(Process):
+    """A process whose client uses REST at every node, and needs no token."""
+
+    client: Client = field(init=False)
+    _sockets: list[tuple[Life, WebSocketSession]] = field(factory=list, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self.client = Client(*self.endpoints(), reactor=self.clock, http=self, timeout=1.0)
+        self.client.connect_websocket = self.connect_websocket  # type: ignore[method-assign]
+
+    def cut_off(self, seconds: float) -> None:
+        super().cut_off(seconds)
+        for _, socket in self._sockets:
+            socket.connection_lost("cut off")
 
     def request(self, method: str, url: bytes, **options: Any) -> Deferred[Any]:
         """See treq.client.HTTPClient."""
         name, fields = as_command(method, url.decode(), options.get("data"))
-        life = self._life(url.decode().split("/")[2])
+        life = self.reach(url.decode().split("/")[2])
         answer: Deferred[Any] = Deferred()
-        if life is None or self.world.now < self._cut_off_until:
+        if life is None:
             return fail(error.ConnectionRefusedError())
 
         def reply(text: bytes) -> None:
@@ -140,8 +153,8 @@ class Remote:
     async def connect_websocket(self) -> WebSocketSession:
         """Return a session with the real other side."""
         await deferLater(self.clock, DELAY)
-        life = self._life(self.client.address)
-        if life is None or self.world.now < self._cut_off_until:
+        life = self.reach(self.client.address)
+        if life is None:
             raise Unavailable("nobody there")
 
         def send(text: bytes) -> None:

@@ -119,6 +119,9 @@ class Replicas:
         name = (applied.proposer, applied.incarnation, applied.sequence)
         if applied.proposer and index not in self._outcomes:
             self._check_order(index, applied)
+            for lease in applied.leases:
+                if lease.alive and not lease.renewals:
+                    self.world.effects.happened(f"grant {lease.ttl_ms} ms")
         if self._outcomes.setdefault(index, (name, results)) != (name, results):
             self._violated(
                 f"node {life.id} applies {name} at {index} with {results}, others"
@@ -165,7 +168,10 @@ class Replicas:
         if first == entry.index:
             self._check_overlap(before.voters, conf.voters, entry.index)
             self.world.upgrade.changed(entry, (*conf.voters, *conf.learners))
+        members = self.members()
         self._confs[entry.index] = conf
+        for node in sorted(members ^ self.members()):
+            self.world.effects.happened(f"{'remove' if node in members else 'add'} member {node}")
 
     def _check_overlap(self, old: Iterable[int], new: Iterable[int], index: int) -> None:
         one, other = set(old), set(new)
@@ -194,6 +200,7 @@ class Replicas:
             if revision not in self.changes:
                 self.changes[revision] = found
                 self.rings.apply(revision, found)
+                self.world.applied(found)
             elif self.changes[revision] != found:
                 self._violated(f"node {life.id} has other changes at {revision} than others")
             for change in found:

@@ -56,6 +56,9 @@ class RingHistory:
         items = [self._items[name] for name in sorted(self._items)]
         before, after = self._rings[-1], load(DEFAULT, revision, items)
         self._rings.append(after)
+        old, new = ({node.name for node in each.definition.nodes} for each in (before, after))
+        for name in sorted(old ^ new):
+            self.world.effects.happened(f"{'add' if name in new else 'remove'} ring node {name}")
         if after.nodes:
             for vnode, slot in enumerate(after.owners):
                 if slot not in after.names:

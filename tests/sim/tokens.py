@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any
 
+import msgspec
 from attrs import define, field
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred
@@ -18,8 +19,9 @@ from uring.engine.callbacks import single
 from uring.engine.interface import Engine
 from uring.engine.requests import read, update
 from uring.errors import UringError
-from uring.keyspace.commands import PutResult
+from uring.keyspace.commands import Put, PutResult
 from uring.keyspace.encoding import Proposal, encode
+from uring.keyspace.keys import AUTH
 from uring.peers.messages import Forward
 
 if TYPE_CHECKING:
@@ -30,6 +32,21 @@ ROLES = ("admin", "admin", "write", "read")
 KEY = "guarded"
 STALE_SECONDS = 0.53
 """A node may know the tokens of so long ago: an election time-out by the slowest clock."""
+SECRET = "secret"
+ADMIN = Token("a" * 16, tokens.digest(SECRET), "admin")
+PREFIXED = Token("b" * 16, tokens.digest(SECRET), "write", ("lock/", "fenced"))
+"""Some clusters begin with these two tokens, which programs use, and which nobody removes."""
+
+
+def text_of(token: Token) -> str:
+    """Return what a client sends for one of these tokens."""
+    return f"{token.id}.{SECRET}"
+
+
+def first_tokens(version: int) -> bytes:
+    """Return the data of the entry that stores them."""
+    store = Put(AUTH, msgspec.msgpack.encode((ADMIN, PREFIXED)))
+    return encode(Proposal(99, 1, 1, 1, [store], 0, version))
 
 
 @define(eq=False)
@@ -101,7 +118,7 @@ class Registrar:
         (found,) = await read(engine, tokens.QUERY)
         present = tokens.load(found)
         if present and not self._root:
-            self._tokens |= {token.id: token for token in present}
+            self._tokens |= {token.id: token for token in present if token != PREFIXED}
             self._root = next(token.id for token in present if token.role == "admin")
             self._learned_at = self.world.now
 

@@ -6,20 +6,24 @@ import gc
 import heapq
 import traceback
 from collections import Counter, deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from random import Random
 from typing import Any
+from unittest.mock import patch
 
 from attrs import frozen
 
+from tests.sim.callers import SUBJECTS, Caller, effects_of
 from tests.sim.calm import Calm
 from tests.sim.clients import Client
 from tests.sim.clock import TIMER, TURN_SECONDS
+from tests.sim.effects import Effects
+from tests.sim.etcd_locks import EtcdContender
 from tests.sim.faults import Faults
 from tests.sim.leases import Deadlines, Holder
 from tests.sim.limits import small_limits
 from tests.sim.linearizable import Operation
-from tests.sim.locks import Contender
+from tests.sim.locks import Contender, LockHistory
 from tests.sim.migrations import KIND as MIGRATION
 from tests.sim.migrations import Migrations
 from tests.sim.network import Network
@@ -30,11 +34,13 @@ from tests.sim.properties import Properties, Violation
 from tests.sim.replicas import Replicas
 from tests.sim.ring import Balancer
 from tests.sim.scripts import SCRIPTS
+from tests.sim.sockets import LateCopies
 from tests.sim.stage import Stage
 from tests.sim.stores import Crashed, Files, open_files, simulated_files
-from tests.sim.tokens import Registrar
+from tests.sim.tokens import Registrar, first_tokens
 from tests.sim.versions import Upgrade
 from tests.sim.watchers import Watcher
+from uring.keyspace.changes import Change
 from uring.node.members.member import Member, encode_member
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change
@@ -117,9 +123,10 @@ class World:
         self.replicas = Replicas(self)
         self.deadlines = Deadlines(self)
         self.network = Network(self, self.random("network"))
-        self.faults = Faults(self)
-        self.operators = Operators(self)
         self.upgrade = Upgrade(self)
+        self._choose_calls(self.random("calls"))
+        self.late_copies = LateCopies(self)
+        self.effects = Effects(self)
         ids = range(1, self.size + SPARES + 1)
         sizes = (1 << 24,) if self.stage.is_open else (1 << 16, 1 << 18, 1 << 20)
         size = self.random("journal").choice(sizes)
@@ -133,10 +140,14 @@ class World:
         holders = self.random("holders")
         self.holders = [Holder(self, i) for i in range(holders.choice((0, 0, 0, 2)))]
         contenders = self.random("contenders")
-        count = contenders.choice((2, 4)) if contenders.random() < 0.2 else 0
-        self.contenders = [Contender(self, i) for i in range(count)]
-        self.fenced: list[tuple[int, int]] = []
-        """Revisions of what was written under the lock, and by which token."""
+        count = contenders.choice((2, 4)) if contenders.random() < 0.25 else 0
+        self.contenders: list[Any] = [Contender(self, i) for i in range(count)]
+        if count and contenders.random() < 0.7:
+            self.contenders.append(EtcdContender(self, count))
+        self.faults = Faults(self)
+        self.operators = Operators(self)
+        self.lock_history = LockHistory(self)
+        self.callers = [Caller(self, subject) for subject in self.subjects]
         sharing = self.random("partitions")
         count = sharing.choice((2, 3, 4)) if sharing.random() < 0.2 else 0
         self.partition_workers = [PartitionWorker(self, i) for i in range(count)]
@@ -148,12 +159,27 @@ class World:
         self.entrance: Host | None = None
         """The host to which all addresses lead, once a migration has replaced the cluster."""
         self.balancers = [Balancer(self)] if holders.random() < 0.25 else []
-        self.registrars = [Registrar(self)] if self.random("registrars").random() < 0.5 else []
+        self.registrars = [Registrar(self)] if self._has_registrar else []
         self.clients = [Client(self, i) for i in range(choices.choice((2, 3, 5)))]
         self.history_entries = choices.choice((8, 40, 100_000))
         self.cache_bytes = self.random("cache").choice((1, 2000, CACHE_BYTES))
         self.gather_bytes = self.random("gather").choice((1, 1000, 10_000, PENDING_BYTES))
         self.watchers = [Watcher(self, i) for i in range(choices.choice((1, 2, 3)))]
+
+    def _choose_calls(self, random: Random) -> None:
+        """Choose the subjects of callers, and what their calls depend on."""
+        self._has_registrar = self.random("registrars").random() < 0.5
+        has_programs = random.random() < 0.4
+        self.has_tokens = has_programs and (self._has_registrar or random.random() < 0.5)
+        """Whether the cluster begins with the tokens of :mod:`tests.sim.tokens`."""
+        self.can_use_sockets = self.has_tokens or not self._has_registrar
+        """False if programs would lose their access with the first token."""
+        impossible = {"members": self.stage.is_open, "tokens": not self.has_tokens}
+        possible = [each for each in SUBJECTS if not impossible.get(each)]
+        self.subjects = random.sample(possible, 3) if has_programs else []
+        forgets = has_programs and not self.upgrade.is_mixed
+        self.remembered_calls = random.choice((0, 2, 10)) if forgets else 0
+        """A small limit of the idempotency keys that the cluster remembers, or 0."""
 
     def random(self, name: str) -> Random:
         """Return a source of chance of its own: what one part does changes no other's."""
@@ -178,13 +204,22 @@ class World:
         leaders = [life for life in self.lives() if life.node.raft.is_leader]
         return max(leaders, key=lambda life: life.node.raft.term) if leaders else None
 
+    def programs(self) -> list[Any]:
+        """Return the users that run in processes of their own."""
+        return [*self.contenders, *self.callers, *self.partition_workers]
+
+    def applied(self, changes: Sequence[Change]) -> None:
+        """Check the changes of a revision, which the first node has just applied."""
+        self.lock_history.apply(changes)
+        for effect in effects_of(changes):
+            self.effects.happened(effect)
+
     def users(self) -> list[Any]:
         """Return everybody who uses the cluster."""
         return [
             *self.clients,
             *self.holders,
-            *self.contenders,
-            *self.partition_workers,
+            *self.programs(),
             *self.balancers,
             *self.registrars,
             *self.watchers,
@@ -280,10 +315,8 @@ class World:
             client.lost(life)
         for watcher in self.watchers:
             watcher.lost(life)
-        for contender in self.contenders:
-            contender.lost(life)
-        for worker in self.partition_workers:
-            worker.lost(life)
+        for program in self.programs():
+            program.lost(life)
         for remote in self.remotes:
             remote.lost(life)
         self.faults.ended(host)
@@ -292,7 +325,14 @@ class World:
 
     def run(self) -> Outcome:
         """Run to the end, or to the first problem."""
-        with simulated_files(self.random("os")), small_limits(self.random("limits")):
+        secrets = self.random("secrets")
+        with (
+            simulated_files(self.random("os")),
+            small_limits(self.random("limits"), self.remembered_calls),
+            # Clients choose the IDs of leases and their idempotency keys, and nodes the tokens.
+            patch("os.urandom", secrets.randbytes),
+            patch("random._urandom", secrets.randbytes),
+        ):
             try:
                 self._form()
                 self._live()
@@ -319,8 +359,8 @@ class World:
             trace=list(self.trace),
         )
 
-    def bootstrap(self, disks: dict[int, Files], version: int) -> list[Entry]:
-        """Write the first entries of a cluster, which add its members, and return them."""
+    def bootstrap(self, disks: dict[int, Files], version: int, *batches: bytes) -> list[Entry]:
+        """Write and return the first entries of a cluster: its members, and then ``batches``."""
         directories = {node: open_files(files, node) for node, files in disks.items()}
         entries = []
         for node, directory in directories.items():
@@ -330,6 +370,8 @@ class World:
                 context=encode_member(node, member, version),
             )
             entries.append(seal(1, node, EntryKind.CONF_CHANGE_V2, encode_conf_change(change)))
+        for data in batches:
+            entries.append(seal(1, len(entries) + 1, EntryKind.NORMAL, data))
         for directory in directories.values():
             batch = directory.log.prepare(HardState(term=1, commit=len(entries)), entries)
             batch.write()
@@ -340,9 +382,10 @@ class World:
     def _form(self) -> None:
         """Begin with a cluster."""
         disks = {node: self.hosts[node].files for node in range(1, self.size + 1)}
-        entries = self.bootstrap(disks, self.upgrade.first_versions(self.hosts, self.size))
-        self.properties.formed(entries)
-        self.replicas.formed(len(entries))
+        version = self.upgrade.first_versions(self.hosts, self.size)
+        batches = [first_tokens(version)] if self.has_tokens else []
+        self.properties.formed(self.bootstrap(disks, version, *batches))
+        self.replicas.formed(self.size)
         for host in self.hosts.values():
             host.is_on = host.id <= self.size
             self.begin(host)
