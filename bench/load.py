@@ -21,8 +21,8 @@ from itertools import cycle
 from bench.protocols import PROTOCOLS
 from uring.cli.load.connection import Connection, Request
 from uring.cli.load.generator import Load
-from uring.client.runtime import threaded
 from uring.errors import UringError
+from uring.runtime import threaded
 
 PREPARED_BYTES = 64 << 20
 """Limit of the values in prepared requests, so that they fit into memory."""

@@ -27,12 +27,12 @@ _ROW = re.compile(r"\| `([a-z_]+)` \| ([0-9]{3}) \| `([A-Za-z]+)` \| (no|perhaps
 WITHOUT_CODES = {
     "api/schema/decode.py": "msgspec",
     "cli/json_input.py": "msgspec",
-    "client/blocking.py": "OpenSSL",
-    "client/errors.py": "OpenSSL",
-    "client/tls.py": "OpenSSL",
+    "cli/short_client.py": "OpenSSL",
+    "client/transport/treq_client.py": "OpenSSL",
     "etcd_engine/grpc/connection.py": "OpenSSL",
     "etcd_engine/health.py": "etcd",
     "peers/tls.py": "OpenSSL",
+    "runtime/errors.py": "OpenSSL",
     "store/directory.py": "LevelDB",
     "store/failures.py": "LevelDB",
 }

@@ -25,6 +25,7 @@ PACKAGES: dict[str, str] = {
     "etcd_protocol": "",
     "diagnosis": "errors",
     "net": "",
+    "runtime": "errors inputs",
     "store": "errors raft",
     "peers": "errors inputs net raft",
     "watch": "errors keyspace",
@@ -37,14 +38,14 @@ PACKAGES: dict[str, str] = {
     "format1": "auth keyspace node.backup node.members.member placement raft ring store",
     "api": """auth diagnosis engine errors etcd_protocol keyspace net partitions placement recipes
         ring watch""",
-    "client": "errors inputs recipes.locks",
-    "etcd_engine": """api auth client engine errors etcd_protocol inputs keyspace net partitions
-        recipes ring watch""",
+    "etcd_engine": """api auth engine errors etcd_protocol inputs keyspace net partitions recipes
+        ring runtime watch""",
+    "client": "errors inputs recipes.locks runtime",
     "server": """api auth diagnosis engine errors etcd_engine format1 inputs keyspace net node
         partitions peers raft recipes ring store""",
     "cli": """auth.tokens client diagnosis errors etcd_engine.address etcd_engine.grpc etcd_protocol
         inputs keyspace.limits node.backup node.monitoring.disk_probe peers.address
-        peers.certificate_names recipes server store""",
+        peers.certificate_names recipes runtime server store""",
     "testing": "engine errors server",
     "pytest_plugin": "client errors testing",
     "service": "server",
@@ -54,10 +55,13 @@ PACKAGES: dict[str, str] = {
 }
 """Packages and modules of ``uring``, from the lowest up, each with its permitted imports."""
 
-EXCEPTION = (("uring.client.etcd",), ("uring.etcd_engine",))
-"""The only import from a higher layer: a client loads the engine for an ``etcd://`` address.
+ETCD_CLIENT = (
+    ("uring.client.etcd",),
+    ("uring.api", "uring.engine", "uring.etcd_engine", "uring.keyspace"),
+)
+"""The part of the client for ``etcd://`` addresses, and the lower packages that only it imports.
 
-It does so by name and when it is needed, because the small wheel does not have that package.
+The small wheel does not have these packages.
 """
 
 FILES = ("uring.service",)
@@ -163,8 +167,8 @@ def below(name: str, packages: Iterable[str]) -> bool:
     return any(name == package or name.startswith(package + ".") for package in packages)
 
 
-def is_exception(module: str, target: str) -> bool:
-    return module in EXCEPTION[0] and below(target, EXCEPTION[1])
+def is_for_etcd(module: str, target: str) -> bool:
+    return below(module, ETCD_CLIENT[0]) and below(target, ETCD_CLIENT[1])
 
 
 def may_import(module: str, target: str) -> bool:
@@ -216,7 +220,7 @@ class LayeringTests(SynchronousTestCase):
             f"{module} imports {target}"
             for module in self.modules
             for target in sorted(self.imported(module) & self.known)
-            if not may_import(module, target) and not is_exception(module, target)
+            if not may_import(module, target) and not is_for_etcd(module, target)
         ]
         self.assertEqual(wrong, [])
 
@@ -231,12 +235,8 @@ class LayeringTests(SynchronousTestCase):
 
     def test_no_cycles(self) -> None:
         """No module imports itself by way of others, not even within a package."""
-        edges = {
-            module: {target for target in targets if not is_exception(module, target)}
-            for module, targets in graph().items()
-        }
         try:
-            TopologicalSorter(edges).prepare()
+            TopologicalSorter(graph()).prepare()
         except CycleError as error:
             self.fail(" is imported by ".join(error.args[1]))
 
@@ -253,7 +253,11 @@ class LayeringTests(SynchronousTestCase):
     def test_one_json_library(self) -> None:
         """JSON is the job of msgspec, apart from three modules that say why they cannot use it."""
         found = [module for module in self.modules if self.imported(module) & {"json", "orjson"}]
-        allowed = ["uring.client.json_text", "uring.client.witness_program", "uring.server.logs"]
+        allowed = [
+            "uring.client.transport.json_text",
+            "uring.client.witness.program",
+            "uring.server.logs",
+        ]
         self.assertEqual(found, allowed)
 
     def test_private_parts(self) -> None:

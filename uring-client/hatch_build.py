@@ -15,6 +15,7 @@ FILES = (
     "uring/inputs",
     "uring/recipes/__init__.py",
     "uring/recipes/locks.py",
+    "uring/runtime",
     "uring/client",
 )
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from uring.cli.load.connection import Connection, Kind, Request, Sample
 from uring.client.errors import ProtocolError
-from uring.client.runtime.base import Runtime
+from uring.runtime.base import Runtime
 
 
 class Http(Connection):

@@ -18,10 +18,9 @@ from uring.cli.backups import by_progress
 from uring.cli.main import main
 from uring.cli.ring import ranges
 from uring.cli.settings import Settings, Stop
+from uring.cli.short_client import BlockingTransport, RestClient
 from uring.client import discovery
-from uring.client.blocking import BlockingTransport
 from uring.client.errors import ProtocolError
-from uring.client.rest import RestClient
 from uring.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.errors import (
     BadRequest,

@@ -146,8 +146,8 @@ class LeaseTests(TestCase):
         """Keys with many different TTLs need few requests, also when they exist already."""
         records = [Record(f"k{n:03}", "", 600.0 + n if n % 3 else None) for n in range(256)]
         requests = []
-        ask = self.client._transport.ask
-        self.patch(self.client._transport, "ask", lambda *a: requests.append(a) or ask(*a))
+        ask = self.client._context.transport.ask
+        self.patch(self.client._context.transport, "ask", lambda *a: requests.append(a) or ask(*a))
         await Import(self.client).run(records)
         await Import(self.client).run(records)
         self.assertEqual(await self.exported(), records)

@@ -21,8 +21,8 @@ from uring.cli.load.latencies import Latencies
 from uring.cli.load.websocket import WebSocketConnection
 from uring.client import Item, Page, Reply
 from uring.client.errors import ProtocolError
-from uring.client.runtime.twisted import TwistedRuntime
 from uring.errors import BadRequest, Unavailable
+from uring.runtime.twisted import TwistedRuntime
 
 
 class FakeConnection(Connection):

@@ -17,10 +17,10 @@ from uring.cli.init.certificates import new_authority
 from uring.cli.main import main
 from uring.cli.progress import progress_bar
 from uring.cli.settings import OPTIONS, Settings
+from uring.cli.short_client import RestClient
 from uring.client import discovery
 from uring.client.configuration import configure
-from uring.client.keyspace import Item
-from uring.client.rest import RestClient
+from uring.client.results import Item
 from uring.errors import Unauthorized
 from uring.inputs.names import VARIABLES, unknown_variables
 from uring.keyspace.limits import VALUE_BYTES_MAX

@@ -19,12 +19,12 @@ import uring.client
 TARGET = Path(uring.client.__file__).parent / "sync" / "generated.py"
 
 CLASSES = (
-    "uring.client.watch.Watch",
-    "uring.client.locks.Lock",
-    "uring.client.elections.Leadership",
-    "uring.client.elections.Election",
+    "uring.client.watches.watch.Watch",
+    "uring.client.locks.lock.Lock",
+    "uring.client.locks.elections.Leadership",
+    "uring.client.locks.elections.Election",
     "uring.client.partitions.partition.Partition",
-    "uring.client.partitions.shared.Partitions",
+    "uring.client.partitions.partitions.Partitions",
     "uring.client.groups.Member",
     "uring.client.groups.Group",
     "uring.client.schedules.schedule.Run",
@@ -39,8 +39,8 @@ LEFT_OUT = {
     "FencedKey.to_thread",
     "FencedKey.when_lost",
     "Partition.run",
-    "CoreClient.connect_websocket",
-    "CoreClient.witness",  # these are internal
+    "BaseClient.connect_websocket",
+    "BaseClient.witness",  # these are internal
     "Partition.release_op",
     "Partition.stop",
 }
@@ -135,6 +135,8 @@ def members(owner, variables) -> Iterator[tuple[str, str]]:
     for node, following in zip(body, [*body[1:], None], strict=True):
         name = node.target.id if isinstance(node, ast.AnnAssign) else getattr(node, "name", "_")
         if f"{owner.__name__}.{name}" in LEFT_OUT or (name[0] == "_" and name not in SPECIAL):
+            continue
+        if any(ast.unparse(it).endswith(".setter") for it in getattr(node, "decorator_list", ())):
             continue
         if isinstance(node, ast.AnnAssign):
             doc = following.value.value if isinstance(following, ast.Expr) else None

@@ -12,11 +12,12 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.certificates import Authority
-from uring.client.blocking import BlockingTransport, authorities, run
+from uring.cli.short_client import BlockingTransport, RestClient, run
 from uring.client.errors import TlsFailed
-from uring.client.rest import RestClient
-from uring.client.transport import Limits, Request
+from uring.client.transport.failover import Limits
+from uring.client.transport.requests import Request
 from uring.errors import OutcomeUnknown, Unavailable
+from uring.runtime.certificates import authorities
 
 SECONDS = 30.0
 Answer = Callable[[bytes], bytes]

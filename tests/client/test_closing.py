@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.client.test_partitions import PartitionsTestCase
 from uring.client import Partition
-from uring.client.client import TIMEOUT_SECONDS
+from uring.client.configuration import TIMEOUT_SECONDS
 
 
 class ClosingTests(PartitionsTestCase):
@@ -13,7 +13,7 @@ class ClosingTests(PartitionsTestCase):
         self.begin("a")
         jobs, running = self.running["a"]
         ending = self.end_slowly(5)
-        closing = self.start(jobs._client.close())
+        closing = self.start(jobs._context.close())
         self.pass_time(5.0)
         self.assertEqual(self.owners(), {"a": [5]})
         self.assertNoResult(closing)
@@ -28,7 +28,7 @@ class ClosingTests(PartitionsTestCase):
         closed: list[Partition] = []
 
         async def work(part: Partition) -> None:
-            await jobs._client.close()
+            await jobs._context.close()
             closed.append(part)
 
         jobs = self.jobs(1)
@@ -41,7 +41,7 @@ class ClosingTests(PartitionsTestCase):
         """Closing the client does not wait for ever."""
         self.begin("a")
         ending = self.end_slowly(5)
-        closing = self.start(self.running["a"][0]._client.close())
+        closing = self.start(self.running["a"][0]._context.close())
         self.pass_time(TIMEOUT_SECONDS + 0.1)
         self.successResultOf(closing)
         ending.callback(None)

@@ -6,7 +6,7 @@ from typing import Any
 
 from tests.client.test_locks import TTL, NearbyTestCase
 from uring.client import Leader, Leadership, LockLost
-from uring.client.keyspace import put_op
+from uring.client.transactions import put_op
 
 
 class ElectionTests(NearbyTestCase):

@@ -10,8 +10,8 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from tests.client.test_websocket import Refusing
 from uring.client import Client
-from uring.client.endpoints import endpoint
 from uring.errors import Unauthorized
+from uring.runtime.endpoints import endpoint
 
 
 class SpellingTests(SynchronousTestCase):

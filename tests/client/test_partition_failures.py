@@ -12,9 +12,9 @@ from twisted.logger import LogLevel, capturedLogs, formatEvent
 
 from tests.client.test_partitions import TTL, PartitionsTestCase
 from uring.client import Partition, TxnResult
-from uring.client.keyspace import delete_op
-from uring.client.partitions.shared import HURRY_SECONDS
-from uring.client.rest import RestClient
+from uring.client.key_calls import KeyCalls
+from uring.client.partitions.partitions import HURRY_SECONDS
+from uring.client.transactions import delete_op
 from uring.errors import OutcomeUnknown
 
 
@@ -100,7 +100,7 @@ class LossTests(PartitionsTestCase):
 
     def test_cannot_join(self) -> None:
         """A worker whose request to join got no answer gets no partitions."""
-        txn = RestClient.txn
+        txn = KeyCalls.txn
 
         async def unanswered(*arguments: Any, **options: Any) -> TxnResult:
             result = await txn(*arguments, **options)
@@ -108,7 +108,7 @@ class LossTests(PartitionsTestCase):
                 raise OutcomeUnknown("no answer")
             return result
 
-        with patch.object(RestClient, "txn", unanswered):
+        with patch.object(KeyCalls, "txn", unanswered):
             self.failureResultOf(self.start(self.jobs().__aenter__()), OutcomeUnknown)
         self.begin("b")
         self.assertEqual(self.loads(), {"b": 8})
@@ -131,10 +131,10 @@ class LossTests(PartitionsTestCase):
         self.pass_time(TTL)
         renewals: list[int] = []
 
-        async def keep_alive(client: RestClient, lease: int) -> None:
+        async def keep_alive(client: KeyCalls, lease: int) -> None:
             renewals.append(lease)
 
-        self.patch(RestClient, "keep_alive", keep_alive)
+        self.patch(KeyCalls, "keep_alive", keep_alive)
         self.kill("a")
         self.cluster.away = False
         self.pass_time(3 * TTL)

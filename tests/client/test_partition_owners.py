@@ -9,13 +9,14 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.client.test_partitions import TTL, PartitionsTestCase
-from uring.client import Client, followed_keys
+from uring.client import Client
 from uring.client.partitions.counting import key_of, partition_number
 from uring.client.partitions.owners import OwnerMap
-from uring.client.runtime.base import Condition
-from uring.client.watch import News, Snapshot
-from uring.client.websocket import Subscription
+from uring.client.watches import followed_keys
+from uring.client.watches.subscription import Subscription
+from uring.client.watches.watch import News, Snapshot
 from uring.errors import NotFound
+from uring.runtime.base import Condition
 
 
 class OwnerTests(PartitionsTestCase):
@@ -70,9 +71,9 @@ class SnapshotTests(SynchronousTestCase):
     def test_read_again(self) -> None:
         """An owner is known while all keys are read again, in several pieces."""
         client = Client("a:1", reactor=Clock())
-        watch = FakeWatch(Condition(client._runtime), "kv")
+        watch = FakeWatch(Condition(client._context.runtime), "kv")
         self.patch(followed_keys, "watch", lambda *arguments, **options: watch)
-        owners = OwnerMap(client, "jobs")
+        owners = OwnerMap(client._context, "jobs")
         self.addCleanup(lambda: Deferred.fromCoroutine(client.close()))
 
         def add(begins: bool, ends: bool, *parts: str, value: str) -> None:

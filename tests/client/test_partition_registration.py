@@ -8,8 +8,8 @@ from twisted.internet.defer import Deferred
 
 from tests.client.test_partitions import TTL, PartitionsTestCase
 from uring.client import Partition
-from uring.client.keyspace import delete_op, put_op
-from uring.client.partitions.shared import PAUSE_SECONDS_MAX
+from uring.client.partitions.partitions import PAUSE_SECONDS_MAX
+from uring.client.transactions import delete_op, put_op
 
 
 class RegistrationTestCase(PartitionsTestCase):

@@ -10,7 +10,7 @@ from twisted.internet.task import deferLater
 
 from tests.client.test_locks import NearbyTestCase
 from uring.client import LockLost, Partition, Partitions, TxnResult
-from uring.client.rest import RestClient
+from uring.client.key_calls import KeyCalls
 from uring.errors import BadRequest, NotFound
 from uring.partitions.keeper import SETTLE_SECONDS, Keeper
 
@@ -102,7 +102,7 @@ class SharingTests(PartitionsTestCase):
 
     def test_stored_twice(self) -> None:
         """A worker also gets what it was assigned before its first request was repeated."""
-        txn = RestClient.txn
+        txn = KeyCalls.txn
 
         async def repeated(*arguments: Any, **options: Any) -> TxnResult:
             if "workers/" in str(options.get("then")):  # the first answer is lost
@@ -110,7 +110,7 @@ class SharingTests(PartitionsTestCase):
                 await deferLater(self.clock, 2 * SETTLE_SECONDS)
             return await txn(*arguments, **options)
 
-        self.patch(RestClient, "txn", repeated)
+        self.patch(KeyCalls, "txn", repeated)
         self.begin("a", settle=4 * SETTLE_SECONDS)
         self.assertEqual(self.owners(), {"a": list(range(8))})
 

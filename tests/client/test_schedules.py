@@ -5,7 +5,7 @@ from collections import Counter
 
 from tests.client.test_locks import TTL, NearbyTestCase
 from uring.client import compare, put_op
-from uring.client.keyspace import Item
+from uring.client.results import Item
 from uring.client.schedules.state import STATE, State, encode
 from uring.client.schedules.timetable import make_timetable
 from uring.client.schedules.turns import Offer, Turns, digest, encode_offers
@@ -113,12 +113,12 @@ class ScheduleTests(SchedulesTestCase):
 class WriterTests(SchedulesTestCase):
     def write_all(self, *keys):
         """Create each key, all in the same turn of the loop."""
-        writer, started = Writer(self.client, self.client._runtime), []
+        writer, started = Writer(self.client, self.client._context.runtime), []
 
         async def begin():
             for key in keys:
                 write = writer.write(key, [compare(key, "created", 0)], [put_op(key, "new")])
-                started.append(self.client._runtime.start(write))
+                started.append(self.client._context.runtime.start(write))
 
         self.done(begin())
         return started

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.integration.base import ProcessTestCase
 from tests.selection import slow
 from uring.client.errors import InvalidType
-from uring.client.json_text import decode, encode
+from uring.client.transport.json_text import decode, encode
 
 PROGRAM = """
 import asyncio, sys

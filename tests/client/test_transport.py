@@ -17,9 +17,12 @@ from twisted.web.http_headers import Headers
 
 from uring.client import Client
 from uring.client.errors import TlsNotSpoken, Unreachable
-from uring.client.http import TwistedTransport
-from uring.client.transport import Answer, Limits, Request, Transport
+from uring.client.transport.failover import Limits, Transport
+from uring.client.transport.nodes import NodeTransport
+from uring.client.transport.requests import Answer, Request
+from uring.client.transport.treq_client import TreqClient
 from uring.errors import NoLeader, OutcomeUnknown, Unavailable
+from uring.runtime.twisted import TwistedRuntime
 
 Behaviour = Callable[[], Deferred[Any]]
 
@@ -60,12 +63,10 @@ class TransportTestCase(SynchronousTestCase):
         self.asked.append(host)
         return self.behaviours[host]()
 
-    def transport(
-        self, *endpoints: str, timeout: float = 10.0, **options: bool
-    ) -> TwistedTransport:
-        http: Any = self
+    def transport(self, *endpoints: str, timeout: float = 10.0, **options: bool) -> Transport:
         limits = Limits(timeout, timeout / 2, **{"retry": False, "wait_for_ready": True, **options})
-        return TwistedTransport(endpoints, self.clock, limits, http)
+        runtime, http = TwistedRuntime(self.clock), TreqClient(self.clock, self)
+        return NodeTransport(runtime, runtime.network(None), endpoints, limits, http=http)
 
     def ask(self, transport: Transport, request: Request) -> Deferred[Answer]:
         return Deferred.fromCoroutine(transport.ask(request))
@@ -238,7 +239,7 @@ class FetchTests(TransportTestCase):
         response.length = 100
         self.behaviours = {"a:1": lambda: succeed(response)}
         client = Client("a:1", reactor=self.clock, http=self, attempt_timeout=5.0)
-        fetching = Deferred.fromCoroutine(client._transport.fetch("/backup", take))
+        fetching = Deferred.fromCoroutine(client._context.transport.fetch("/backup", take))
         return fetching, response.protocol
 
     def test_silence(self) -> None:

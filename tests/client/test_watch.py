@@ -10,10 +10,10 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from uring.client import Client
-from uring.client import watch as watching
-from uring.client.runtime.twisted import DeferredFuture
-from uring.client.watch import Change, News, Snapshot, Watch
+from uring.client.watches import watch as watching
+from uring.client.watches.watch import Change, News, Snapshot, Watch
 from uring.errors import BadRequest, Forbidden, InternalError, Unauthorized, Unavailable
+from uring.runtime.twisted import DeferredFuture
 
 
 class FakeSocket:
@@ -52,7 +52,7 @@ class WatchTests(SynchronousTestCase):
         self.away = False
         self.problem: Exception | None = None
         self.client = Client("a:1", "b:1", reactor=self.clock, http=self)
-        self.client.connect_websocket = self.connect_websocket
+        self.client._context.connect_websocket = self.connect_websocket
         self.news: list[News] = []
 
     async def connect_websocket(self) -> Any:
@@ -65,7 +65,7 @@ class WatchTests(SynchronousTestCase):
 
     @property
     def moves(self) -> int:
-        return self.client._transport.moves
+        return self.client._context.transport.moves
 
     def watch(self, **options: Any) -> Watch:
         watch = self.client.watch(**options)

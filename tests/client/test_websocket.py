@@ -14,7 +14,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from uring.client import Client, WebSocketSession
-from uring.client import subscription as subscription_module
+from uring.client.watches import subscription as subscription_module
 from uring.errors import Conflict, OutcomeUnknown, Overloaded, Unauthorized, Unavailable, WrongHost
 
 

@@ -18,12 +18,13 @@ from twisted.web.resource import Resource
 from twisted.web.server import Site
 
 from contrib.certificates import Authority
-from uring.client import Client, witness_program
+from uring.client import Client
 from uring.client.arguments import TTL_SECONDS_MAX
-from uring.client.lease import HeldLease
-from uring.client.runtime.twisted import TwistedRuntime
-from uring.client.witness_program import BY_WORKER, MEMORY_BYTES, LeaseWatcher, seconds
+from uring.client.leases import HeldLease
+from uring.client.witness import program as witness_program
+from uring.client.witness.program import BY_WORKER, MEMORY_BYTES, LeaseWatcher, seconds
 from uring.errors import Unavailable
+from uring.runtime.twisted import TwistedRuntime
 
 TTL = 1.0
 

@@ -87,7 +87,8 @@ class WheelTests(TestCase):
         """Therefore, it does no harm to install both."""
         small, whole = files(PROJECT), files(ROOT)
         self.assertEqual([name for name in small if small[name] != whole.get(name)], [])
-        beside = {name for name in small if not name.startswith(("uring/client/", "uring/inputs/"))}
+        packages = ("uring/client/", "uring/inputs/", "uring/runtime/")
+        beside = {name for name in small if not name.startswith(packages)}
         shared = ("__init__.py", "errors.py", "py.typed", "recipes/__init__.py", "recipes/locks.py")
         self.assertEqual(beside, {f"uring/{name}" for name in shared})
 

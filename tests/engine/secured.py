@@ -13,7 +13,6 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from tests.etcd_clients.servers import HOST, Server, find, until
 from tests.integration.base import free_ports
-from uring.client.runtime import threaded
 from uring.errors import UringError
 from uring.etcd_engine.address import parse
 from uring.etcd_engine.grpc import methods
@@ -21,6 +20,7 @@ from uring.etcd_engine.grpc.channel import Channel
 from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.grpc.methods import Method
 from uring.etcd_protocol import messages as m
+from uring.runtime import threaded
 
 COMPACT = Method("KV/Compact", m.Response)
 ALARM = Method("Maintenance/Alarm", m.AlarmResponse, has_header=False)

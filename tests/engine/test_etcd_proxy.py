@@ -8,7 +8,7 @@ from tests.engine.test_engines import EtcdTestCase
 from tests.etcd_clients.servers import HOST, find, until
 from tests.integration.base import free_ports
 from tests.selection import slow
-from uring.client.witness_etcd import EtcdLease
+from uring.client.witness.etcd import EtcdLease
 from uring.engine.requests import write
 from uring.keyspace.commands import Grant, KeepAlive
 

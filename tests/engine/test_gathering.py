@@ -5,8 +5,8 @@ from types import SimpleNamespace
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.client.runtime.twisted import TwistedRuntime
-from uring.etcd_engine.direct import GATHER_SECONDS, _Conversation
+from uring.client.etcd.transport import GATHER_SECONDS, _Conversation
+from uring.runtime.twisted import TwistedRuntime
 
 
 class Session:

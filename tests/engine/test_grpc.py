@@ -5,7 +5,6 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.client.runtime.twisted import TwistedRuntime
 from uring.errors import OutcomeUnknown, TooLarge
 from uring.etcd_engine.address import parse
 from uring.etcd_engine.grpc import methods
@@ -14,6 +13,7 @@ from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_protocol import http2_frames as h2
 from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.encoding import encode
+from uring.runtime.twisted import TwistedRuntime
 
 HEADER = m.ResponseHeader(revision=5)
 

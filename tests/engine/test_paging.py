@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.client.blocking import run
+from uring.cli.short_client import run
 from uring.etcd_engine.paging import FIRST_KEYS, PAGE_BYTES, PAGE_KEYS, read
 from uring.keyspace.commands import Range, RangeResult
 from uring.keyspace.records import KeyValue, make_record

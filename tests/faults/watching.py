@@ -13,7 +13,7 @@ from tests.faults.history import now
 from tests.faults.values import short
 from tests.sim.linearizable import Operation
 from uring.client import Client
-from uring.client.watch import Change, Snapshot
+from uring.client.watches.watch import Change, Snapshot
 from uring.errors import UringError
 
 

@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 from contrib import SOURCE
 from tests.integration.base import CommandTestCase, Running, free_ports
 from uring.client import Client
-from uring.client.keyspace import to_json
+from uring.client.values import to_json
 from uring.errors import Unauthorized
 
 

@@ -174,7 +174,7 @@ class ServingTests(ProcessTestCase):
         intruder = found[-1]
         await intruder.clients["socket"].until(lambda received: b"Subscribed" in received)
         endpoints = [f"127.0.0.1:{each.port}" for each in (server, *cluster.servers)]
-        token = client._token
+        token = client._context.configuration.token
         others = Client(*endpoints, reactor=self.reactor, token=token)
         self.clients.append(others)  # type: ignore[arg-type]
         watch = others.watch("kv", start=1)

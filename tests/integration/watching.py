@@ -102,7 +102,7 @@ class Trial:
             while not watch.is_connected:
                 await deferLater(self.reactor, 0.002)
             self.dropped += 1
-            transport = watch._client._transport
+            transport = watch._context.transport
             for connection in list(transport._connections):
                 connection.socket.abort()
             for _ in range(self.chance.randrange(3)):

@@ -21,8 +21,8 @@ from tests.partitions.store import Store
 from tests.partitions.worker import Options
 from tests.partitions.workers import NotSettled, Workers
 from uring.client import Client
-from uring.client.followed_keys import FollowedKeys
 from uring.client.partitions import steering
+from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import UringError
 
 WORKERS, PARTITIONS = 20, 60

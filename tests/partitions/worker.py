@@ -22,7 +22,8 @@ from twisted.internet.task import deferLater
 
 from tests.partitions.journal import JournalWriter, now
 from tests.partitions.store import Store
-from uring.client import Client, LockLost, Partition, blocking, sync
+from uring.cli import short_client as blocking
+from uring.client import Client, LockLost, Partition, sync
 from uring.client import asyncio as for_asyncio
 from uring.client.partitions import loads, reports
 from uring.errors import UringError

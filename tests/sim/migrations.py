@@ -29,7 +29,7 @@ from uring.cli.import_export import Export
 from uring.cli.importing import Import
 from uring.cli.records import read_records
 from uring.cli.settings import Stop
-from uring.client.keyspace import delete_op
+from uring.client.transactions import delete_op
 from uring.engine.callbacks import single
 from uring.errors import UringError
 from uring.keyspace import history, keys, leases

@@ -16,7 +16,7 @@ from tests.support.rest import as_command, as_message, as_response
 from uring.api.client_limits import Limits
 from uring.api.websocket.session import Session
 from uring.client import Client
-from uring.client.websocket import WebSocketSession
+from uring.client.websocket_session import WebSocketSession
 from uring.errors import Unavailable
 
 if TYPE_CHECKING:
@@ -118,7 +118,7 @@ class Remote(Process):
 
     def __attrs_post_init__(self) -> None:
         self.client = Client(*self.endpoints(), reactor=self.clock, http=self, timeout=1.0)
-        self.client.connect_websocket = self.connect_websocket  # type: ignore[method-assign]
+        self.client._context.connect_websocket = self.connect_websocket  # type: ignore[method-assign]
 
     def cut_off(self, seconds: float) -> None:
         super().cut_off(seconds)

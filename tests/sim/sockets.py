@@ -22,9 +22,8 @@ from tests.sim.remote import DELAY, Process
 from uring.api.client_limits import Limits
 from uring.api.site import make_site
 from uring.client import Client
-from uring.client.errors import unreachable
-from uring.client.http_pool import HttpPool
-from uring.client.network import Network, Receiver
+from uring.runtime.errors import unreachable
+from uring.runtime.network import Receiver
 
 if TYPE_CHECKING:
     from tests.sim.process import Life
@@ -122,7 +121,7 @@ class _NodeEnd(StringTransport):
 
 @define(eq=False)
 class Socket:
-    """One connection, in which nothing overtakes.  See :class:`uring.client.network.Stream`."""
+    """One connection, in which nothing overtakes.  See :class:`uring.runtime.network.Stream`."""
 
     program: Program
     life: Life
@@ -170,7 +169,7 @@ class Socket:
     abort = close
 
 
-class _Network(Network):
+class _Network:
     def __init__(self, program: Program) -> None:
         self._program = program
 
@@ -183,11 +182,8 @@ class _Network(Network):
         program.sockets.append(socket := Socket(program, life, receiver))
         return socket
 
-    def tls_failure(self, endpoint: str, error: BaseException | None) -> None:
-        return None
-
-    def _open_http(self) -> HttpPool:
-        return HttpPool(self._program.client._runtime, self)
+    def rotate(self) -> None:
+        """Each name has one address."""
 
 
 @define(eq=False)
@@ -208,7 +204,7 @@ class Program(Process):
             attempt_timeout=0.4,
             token=self.token,
         )
-        self.client._runtime.network = lambda *_: _Network(self)  # type: ignore[method-assign]
+        self.client._context.runtime.network = lambda *_: _Network(self)  # type: ignore[method-assign]
 
     def cut_off(self, seconds: float) -> None:
         super().cut_off(seconds)

@@ -19,7 +19,7 @@ from tests.support.rest import as_command, as_message, as_response
 from uring.api.client_limits import Limits
 from uring.api.websocket.session import Session
 from uring.client import Client
-from uring.client.websocket import WebSocketSession
+from uring.client.websocket_session import WebSocketSession
 from uring.errors import Unavailable
 from uring.keyspace import leases
 from uring.keyspace.commands import Lease
@@ -74,7 +74,7 @@ class Nearby:
     def client(self, **options: Any) -> Client:
         """Return a client that reaches this cluster."""
         client = Client(ADDRESS, reactor=self.clock, http=self, **options)
-        client.connect_websocket = self.connect_websocket  # type: ignore[method-assign]
+        client._context.connect_websocket = self.connect_websocket  # type: ignore[method-assign]
         return client
 
     def leave(self) -> None:

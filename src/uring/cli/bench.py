@@ -20,11 +20,11 @@ from uring.cli.load.websocket import WebSocketConnection
 from uring.cli.parameters import Duration, Size
 from uring.cli.progress import progress_bar
 from uring.cli.run import Settings, Stop, show_json, show_table, with_blocking_client
-from uring.client.rest import RestClient
-from uring.client.runtime import threaded
-from uring.client.runtime.base import Runtime
-from uring.client.transport import authorization
+from uring.cli.short_client import RestClient
+from uring.client.transport.requests import authorization
 from uring.errors import UringError
+from uring.runtime import threaded
+from uring.runtime.base import Runtime
 
 PREFIX = "uring-bench/"
 

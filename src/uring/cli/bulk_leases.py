@@ -8,7 +8,7 @@ from typing import Any
 
 from attrs import define, field
 
-from uring.client.rest import RestClient
+from uring.cli.short_client import RestClient
 from uring.errors import NotFound, UringError
 
 _REMEMBERED_MAX = 10_000

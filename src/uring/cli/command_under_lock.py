@@ -19,7 +19,7 @@ from uring.cli.process_tree import ProcessTree
 from uring.cli.run import Settings, Stop, show
 from uring.client import Lock, LockLost
 from uring.client.fencing import FencedKey
-from uring.client.witness_program import is_from_terminal
+from uring.client.witness.program import is_from_terminal
 
 GRACE_SECONDS = 10.0
 """The time from SIGTERM to SIGKILL for a command whose lock was lost."""

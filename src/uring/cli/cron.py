@@ -84,7 +84,7 @@ async def cron(
         if code:
             raise CommandFailed(f"{command[0]} has ended with exit code {code}")
 
-    running = client._runtime.start(schedule.run(job))
+    running = client._context.runtime.start(schedule.run(job))
     try:
         await running.finish()
     except CancelledError:  # the reactor is stopping, and has stopped the schedule

@@ -15,8 +15,6 @@ from msgspec.structs import replace
 
 from uring.cli import exit_codes
 from uring.cli.run import Settings, Stop
-from uring.client.endpoints import SECURE
-from uring.client.runtime import threaded
 from uring.errors import Unauthorized, UringError
 from uring.etcd_engine.address import SCHEMES, EtcdAddress, Login, parse
 from uring.etcd_engine.grpc import methods
@@ -25,6 +23,8 @@ from uring.etcd_engine.grpc.errors import LoginFailed, Refusal
 from uring.etcd_engine.grpc.methods import Method, R
 from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.encoding import Message
+from uring.runtime import threaded
+from uring.runtime.endpoints import SECURE
 
 PAGE_KEYS = 100
 """The number of keys that are read together, fewer than the operations of a transaction."""

@@ -19,7 +19,7 @@ from uring.cli.parameters import UserFile, name_of
 from uring.cli.progress import progress_bar, warn
 from uring.cli.records import Record, read_records
 from uring.cli.run import Settings, show, show_json, with_blocking_client
-from uring.client.rest import RestClient
+from uring.cli.short_client import RestClient
 from uring.client.values import key_bytes
 from uring.recipes import running_keys
 

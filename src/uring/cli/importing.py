@@ -10,8 +10,9 @@ from uring.cli import exit_codes
 from uring.cli.bulk_leases import BulkLeases
 from uring.cli.records import Record
 from uring.cli.settings import Stop
-from uring.client.keyspace import Item, compare, get_op, put_op
-from uring.client.rest import RestClient
+from uring.cli.short_client import RestClient
+from uring.client.results import Item
+from uring.client.transactions import compare, get_op, put_op
 from uring.client.values import key_bytes, key_to_json
 from uring.errors import BadRequest, Conflict, Forbidden, NotFound, UringError
 from uring.inputs.files import InputError

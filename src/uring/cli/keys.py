@@ -19,10 +19,11 @@ from uring.cli.run import (
     show_text,
     with_blocking_client,
 )
+from uring.cli.short_client import RestClient
 from uring.client.arguments import TTL_SECONDS_MAX, TTL_SECONDS_MIN
-from uring.client.keyspace import Item, delete_op, to_json
-from uring.client.rest import RestClient
-from uring.client.values import key_to_json
+from uring.client.results import Item
+from uring.client.transactions import delete_op
+from uring.client.values import key_to_json, to_json
 from uring.errors import BadRequest, UringError
 from uring.inputs.files import InputError, read_limited
 from uring.inputs.names import quoted, suggestion

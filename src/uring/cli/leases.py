@@ -8,7 +8,7 @@ import click
 
 from uring.cli.parameters import Duration
 from uring.cli.run import Settings, show, show_json, show_table, with_blocking_client
-from uring.client.rest import RestClient
+from uring.cli.short_client import RestClient
 
 _lease_id = click.argument("lease_id", metavar="ID", type=click.IntRange(1, 2**63 - 1))
 

@@ -10,7 +10,7 @@ import click
 from uring.cli import exit_codes
 from uring.cli.leases import age, key_text
 from uring.cli.run import Settings, Stop, one_line, show_json, show_table, with_blocking_client
-from uring.client.rest import RestClient
+from uring.cli.short_client import RestClient
 from uring.client.values import key_bytes, key_from_json
 from uring.recipes.locks import is_lock_key
 

@@ -13,7 +13,7 @@ from uring.cli.parameters import Duration
 from uring.cli.run import Settings, Stop, show, with_client
 from uring.cli.settings import Parsed
 from uring.client import Client, Leader
-from uring.client.locks import check_name
+from uring.client.locks.queue import check_name
 
 TTL = click.option(
     "--ttl",

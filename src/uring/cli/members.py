@@ -15,8 +15,8 @@ from uring.cli.run import (
     with_blocking_client,
     with_client,
 )
+from uring.cli.short_client import RestClient
 from uring.client import Client
-from uring.client.rest import RestClient
 from uring.diagnosis.cluster_view import Cluster, ClusterView, Outcome
 from uring.inputs.addresses import without_scheme
 

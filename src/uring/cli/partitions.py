@@ -21,8 +21,8 @@ from uring.cli.run import (
     show_table,
     with_blocking_client,
 )
+from uring.cli.short_client import RestClient
 from uring.client.partitions import counting, steering
-from uring.client.rest import RestClient
 from uring.diagnosis.unserved_work import as_text, describe_aside, describe_heavy
 
 POLL_SECONDS = 0.25

@@ -23,8 +23,8 @@ from uring.cli.run import (
     with_blocking_client,
 )
 from uring.cli.settings import Parsed
+from uring.cli.short_client import RestClient
 from uring.client import RingNode
-from uring.client.rest import RestClient
 from uring.errors import NotFound
 from uring.inputs.files import InputError
 

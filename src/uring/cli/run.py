@@ -15,11 +15,11 @@ import click
 import msgspec
 
 from uring.cli import exit_codes
+from uring.cli import short_client as blocking
 from uring.cli.progress import progress_bar as progress_bar
 from uring.cli.settings import Settings as Settings
 from uring.cli.settings import Stop as Stop
 from uring.cli.settings import short_errors
-from uring.client import blocking
 from uring.errors import Unauthorized, UringError
 from uring.inputs import escaping
 

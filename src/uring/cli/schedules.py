@@ -10,7 +10,7 @@ import click
 from attrs import asdict
 
 from uring.cli.run import Settings, show, show_json, show_table, with_blocking_client
-from uring.client.rest import RestClient
+from uring.cli.short_client import RestClient
 from uring.client.schedules import control
 
 _name = click.argument("name")

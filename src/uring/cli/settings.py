@@ -21,15 +21,15 @@ from uring.cli import exit_codes
 from uring.cli.parameters import Duration
 from uring.cli.settings_file import Default
 from uring.cli.token_scope import TokenScope
-from uring.client.endpoints import endpoint
 from uring.inputs.addresses import split_list
 from uring.inputs.escaping import printable
 from uring.inputs.files import InputError, read_secret
+from uring.runtime.endpoints import endpoint
 
 if TYPE_CHECKING:
+    from uring.cli.short_client import RestClient
     from uring.client import Client
     from uring.client.discovery import LocalCluster
-    from uring.client.rest import RestClient
 
 NO_CLUSTER = """\
 no cluster was found on this machine.
@@ -191,7 +191,7 @@ class Settings:
         The message does not contain the value, which may be the token itself.
         """
         from uring.client.configuration import token_in_environment
-        from uring.client.transport import authorization
+        from uring.client.transport.requests import authorization
 
         if self.withholds_token(nodes):
             return None
@@ -210,7 +210,7 @@ class Settings:
         """The files of the client's certificate and its key.  Raises click.BadParameter."""
         if self.cert_file is None and self.key_file is None:
             return None
-        from uring.client.authorities import own_certificate
+        from uring.runtime.certificates import own_certificate
 
         try:
             return own_certificate(self.cert_file, self.key_file)
@@ -246,10 +246,9 @@ class Settings:
 
     def blocking_client(self, *nodes: str) -> RestClient:
         """Return a client without Twisted, for all nodes, or for these without retries."""
-        from uring.client.blocking import BlockingTransport
+        from uring.cli.short_client import BlockingTransport, RestClient
         from uring.client.configuration import patient_limits
-        from uring.client.rest import RestClient
-        from uring.client.transport import Limits
+        from uring.client.transport.failover import Limits
 
         retry, nodes = not nodes, nodes or self.nodes
         limits = Limits(self.timeout, None, retry, wait_for_ready=False)
@@ -278,7 +277,7 @@ def _endpoints(given: str) -> tuple[str, ...]:
 
 
 def _authorities(file: str) -> str:
-    from uring.client.blocking import authorities
+    from uring.runtime.certificates import authorities
 
     authorities(file)
     return file

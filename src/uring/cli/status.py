@@ -8,7 +8,7 @@ import click
 
 from uring.cli import exit_codes
 from uring.cli.run import Settings, Stop, show_json, show_table, with_blocking_client
-from uring.client.rest import RestClient
+from uring.cli.short_client import RestClient
 from uring.errors import UringError
 
 _FIELDS = (

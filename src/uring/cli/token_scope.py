@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from uring.client.endpoints import SECURE
 from uring.inputs.files import InputError, read_pem
+from uring.runtime.endpoints import SECURE
 
 
 class TokenScope(NamedTuple):

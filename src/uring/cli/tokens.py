@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from uring.cli.run import Settings, show, show_json, show_table, with_blocking_client
-from uring.client.rest import RestClient
+from uring.cli.short_client import RestClient
 
 
 @click.group()

@@ -27,11 +27,11 @@ from uring.cli.local.server import NodeStopped, UringServer
 from uring.cli.parameters import UserPath
 from uring.cli.run import Stop, in_reactor
 from uring.cli.settings import Settings
-from uring.client.authorities import authorities
 from uring.client.discovery import Access, announced, lock_ports, running
-from uring.client.endpoints import SECURE
 from uring.errors import UringError
 from uring.inputs.files import read_text
+from uring.runtime.certificates import authorities
+from uring.runtime.endpoints import SECURE
 
 FAILED = 1
 HOST = "127.0.0.1"

@@ -8,7 +8,7 @@ import sys
 import click
 
 from uring.cli.executable import require_executable
-from uring.client import witness_program
+from uring.client.witness import program as witness_program
 
 
 @click.command()

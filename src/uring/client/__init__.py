@@ -18,31 +18,22 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from uring.client.client import Client
-    from uring.client.elections import Election, Leader, Leadership
     from uring.client.fencing import LockLost
     from uring.client.groups import Group, Member
-    from uring.client.keyspace import (
-        Item,
-        Page,
-        Swap,
-        TxnResult,
-        compare,
-        delete_op,
-        get_op,
-        put_op,
-    )
-    from uring.client.locks import Lock, LockTimeout
+    from uring.client.locks.elections import Election, Leader, Leadership
+    from uring.client.locks.lock import Lock, LockTimeout
     from uring.client.partitions.owners import Owner
     from uring.client.partitions.partition import Partition
-    from uring.client.partitions.shared import Partitions
-    from uring.client.replies import Reply, RingNode
+    from uring.client.partitions.partitions import Partitions
+    from uring.client.results import Item, Page, Reply, RingNode, Swap, TxnResult
     from uring.client.schedules.control import PastRun
     from uring.client.schedules.schedule import Run, Schedule
     from uring.client.settings import Settings
-    from uring.client.subscription import Subscription
-    from uring.client.watch import Change, Snapshot, Watch
-    from uring.client.websocket import WebSocketSession
+    from uring.client.transactions import compare, delete_op, get_op, put_op
+    from uring.client.twisted import Client
+    from uring.client.watches.subscription import Subscription
+    from uring.client.watches.watch import Change, Snapshot, Watch
+    from uring.client.websocket_session import WebSocketSession
 
 __all__ = [
     "Change",
@@ -79,22 +70,22 @@ __all__ = [
 ]
 
 _MODULES = {
-    "client": ("Client",),
-    "elections": ("Election", "Leader", "Leadership"),
     "fencing": ("LockLost",),
     "groups": ("Group", "Member"),
-    "keyspace": ("Item", "Page", "Swap", "TxnResult", "compare", "delete_op", "get_op", "put_op"),
-    "locks": ("Lock", "LockTimeout"),
+    "locks.elections": ("Election", "Leader", "Leadership"),
+    "locks.lock": ("Lock", "LockTimeout"),
     "partitions.owners": ("Owner",),
     "partitions.partition": ("Partition",),
-    "partitions.shared": ("Partitions",),
-    "replies": ("Reply", "RingNode"),
+    "partitions.partitions": ("Partitions",),
+    "results": ("Item", "Page", "Reply", "RingNode", "Swap", "TxnResult"),
     "schedules.control": ("PastRun",),
     "schedules.schedule": ("Run", "Schedule"),
     "settings": ("Settings",),
-    "subscription": ("Subscription",),
-    "watch": ("Change", "Snapshot", "Watch"),
-    "websocket": ("WebSocketSession",),
+    "transactions": ("compare", "delete_op", "get_op", "put_op"),
+    "twisted": ("Client",),
+    "watches.subscription": ("Subscription",),
+    "watches.watch": ("Change", "Snapshot", "Watch"),
+    "websocket_session": ("WebSocketSession",),
 }
 
 if not TYPE_CHECKING:  # which would take every name for a valid one

@@ -3,8 +3,7 @@
 import warnings
 
 from uring.client.errors import ProtocolError
-from uring.client.keyspace import Swap
-from uring.client.replies import Reply, RingNode
+from uring.client.results import Reply, RingNode, Swap
 
 __all__ = ["ProtocolError", "Reply", "RingNode", "Swap"]
 

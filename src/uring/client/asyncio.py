@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING
 import uring.client
 from uring.client.base import BaseClient
 from uring.client.configuration import configure
-from uring.client.runtime.asyncio import AsyncioRuntime
+from uring.client.context import Context
+from uring.runtime.asyncio import AsyncioRuntime
 
 if TYPE_CHECKING:
     from uring.client import (
@@ -133,4 +134,4 @@ class Client(BaseClient):
             cert,
             key,
         )
-        super().__init__(AsyncioRuntime(), given)
+        super().__init__(Context(AsyncioRuntime(), given))

@@ -1,4 +1,4 @@
-"""The client, without the choice of a runtime: calls, watches, locks, elections and partitions.
+"""The methods that the clients for blocking code, asyncio and Twisted share.
 
 Each recipe is imported when it is first used, so that short programs start quickly.
 """
@@ -7,32 +7,94 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, BinaryIO, Literal
+from typing import TYPE_CHECKING, Any, BinaryIO, Literal, Self
 
 from uring.client.arguments import TTL_SECONDS, check_flag, check_number, check_text
-from uring.client.core import CoreClient
-from uring.client.recipes import process_name
+from uring.client.cluster_calls import ClusterCalls
+from uring.client.context import Context, process_name
+from uring.client.key_calls import KeyCalls
 from uring.client.values import Value
 
 if TYPE_CHECKING:
     from datetime import timedelta
     from zoneinfo import ZoneInfo
 
-    from uring.client.elections import Election
     from uring.client.groups import Group
-    from uring.client.locks import Lock
-    from uring.client.partitions.shared import Partitions
+    from uring.client.locks.elections import Election
+    from uring.client.locks.lock import Lock
+    from uring.client.partitions.partitions import Partitions
     from uring.client.schedules.schedule import Schedule
     from uring.client.settings import Settings
-    from uring.client.watch import Watch
+    from uring.client.transport.failover import Transport
+    from uring.client.watches.watch import Watch
+    from uring.client.websocket_session import WebSocketSession
+    from uring.client.witness.launcher import Witness
 
 
-class BaseClient(CoreClient):
+class BaseClient(KeyCalls, ClusterCalls):
     """A client of a cluster, which uses any node that can serve.
 
     Calls are repeated, at other nodes too, until ``timeout`` is over.  Then they raise UringError:
     Unavailable if the call had no effect, OutcomeUnknown if a write may have taken effect.
     """
+
+    def __init__(self, context: Context) -> None:
+        self._context, self._limits = context, context.configuration.limits
+
+    @property
+    def _transport(self) -> Transport:  # type: ignore[override]
+        return self._context.state.transport
+
+    @property
+    def timeout(self) -> float:
+        """The seconds that a call may take."""
+        return self._context.timeout
+
+    @timeout.setter
+    def timeout(self, seconds: float) -> None:
+        self._context.timeout = seconds
+
+    @property
+    def address(self) -> str:
+        """The node that is asked next, as host:port."""
+        return self._transport.endpoint
+
+    @property
+    def witness(self) -> Witness | None:
+        """Starts with the first lease that uses it; None if time is only simulated.
+
+        Set it to None to do without a witness.
+        """
+        return self._context.witness
+
+    @witness.setter
+    def witness(self, witness: None) -> None:
+        self._context.uses_witness = witness is not None
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, kind: Any, *raised: object) -> None:
+        if kind is not GeneratorExit:  # after which nothing can be awaited
+            await self.close()
+
+    async def close(self) -> None:
+        """Stop partitions, schedules and elections, and end all watches and connections.
+
+        This waits until other workers can get the partitions, but at most for the time-out.
+
+        The holders of locks get LockLost.  Others get these locks when the holders have released
+        them, or when the leases have ended.
+        """
+        await self._context.close()
+
+    def move_on(self) -> None:
+        """Ask the next endpoint from now on."""
+        self._transport.move_on()
+
+    async def connect_websocket(self) -> WebSocketSession:
+        """Open another WebSocket to the same node; raises Unavailable if that fails."""
+        return await self._context.connect_websocket()
 
     async def backup(self, file: BinaryIO, progress: Callable[[int], None] | None = None) -> None:
         """Write a backup of the cluster's state to ``file``; ``progress`` gets sizes in bytes.
@@ -61,11 +123,11 @@ class BaseClient(CoreClient):
         the next one if None.  With ``snapshot``, the present keys come first.  The watch continues
         at the next endpoint when a connection is lost.
         """
-        from uring.client.watch import watch
+        from uring.client.watches.watch import watch
 
         channel, prefix = check_text("channel", channel), check_text("prefix", prefix)
         start = None if start is None else check_number("start", start)
-        return watch(self, channel, prefix, start, check_flag("snapshot", snapshot))
+        return watch(self._context, channel, prefix, start, check_flag("snapshot", snapshot))
 
     def lock(
         self,
@@ -89,13 +151,13 @@ class BaseClient(CoreClient):
         With ``limit``, up to so many can hold the lock.  With ``shared``, any number of readers
         can, but none beside a holder without it.  Turns always go in the order of arrival.
         """
-        from uring.client.locks import Lock
+        from uring.client.locks.lock import Lock
 
         most = math.inf if check_flag("shared", shared) else 1
         if limit is not None:
             most = check_number("limit", limit, 1)
         value = process_name() if value is None else value
-        return Lock(self, name, ttl, wait, value, check_flag("witness", witness), most)
+        return Lock(self._context, name, ttl, wait, value, check_flag("witness", witness), most)
 
     def election(
         self, name: str, ttl: float = TTL_SECONDS, *, witness: bool | None = None
@@ -104,10 +166,10 @@ class BaseClient(CoreClient):
 
         By default, :meth:`Election.run` uses the witness, and :meth:`Election.campaign` does not.
         """
-        from uring.client.elections import Election
+        from uring.client.locks.elections import Election
 
         check_flag("witness", witness)
-        return Election(self, name, ttl, witness)
+        return Election(self._context, name, ttl, witness)
 
     def schedule(
         self,
@@ -129,20 +191,20 @@ class BaseClient(CoreClient):
         """
         from uring.client.schedules.schedule import Schedule
 
-        return Schedule(self, name, cron, every, zone, missed, retries, ttl)
+        return Schedule(self._context, name, cron, every, zone, missed, retries, ttl)
 
     async def run_schedules(self) -> None:
         """Do as :meth:`Schedule.run` does, for all schedules that :meth:`Schedule.start` began."""
         from uring.client.schedules.schedule import Schedule, until_stopped
 
-        schedules = [each for each in self._state.workers if isinstance(each, Schedule)]
+        schedules = [each for each in self._context.state.workers if isinstance(each, Schedule)]
 
         def stop() -> None:
             for each in schedules:
                 each.stop()
 
-        with self._runtime.stopped_by_sigterm(stop):
-            await until_stopped(self._runtime, schedules)
+        with self._context.runtime.stopped_by_sigterm(stop):
+            await until_stopped(self._context.runtime, schedules)
 
     def settings(self, prefix: str, *, decode: Callable[[Any], Any] | None = None) -> Settings:
         """Return the keys with ``prefix`` as a mapping: ``async with client.settings("config/")``.
@@ -152,13 +214,13 @@ class BaseClient(CoreClient):
         """
         from uring.client.settings import Settings
 
-        return Settings(self, prefix, decode)
+        return Settings(self._context, prefix, decode)
 
     def group(self, name: str, ttl: float = TTL_SECONDS, *, witness: bool = True) -> Group:
         """Return the group ``name``, for service discovery.  The options are those of a lock."""
         from uring.client.groups import Group
 
-        return Group(self, name, ttl, witness)
+        return Group(self._context, name, ttl, witness)
 
     def partitions(
         self,
@@ -187,8 +249,10 @@ class BaseClient(CoreClient):
         ``keep_on``, work continues while no node can be reached.  docs/PARTITIONS.md describes
         ``silent_for`` and ``on_stuck``.  Raises ValueError or TypeError for an invalid argument.
         """
-        from uring.client.partitions.shared import Partitions
-        from uring.client.partitions.worker import Worker
+        from uring.client.partitions.options import Worker
+        from uring.client.partitions.partitions import Partitions
 
         worker = Worker(name or "", weight, zone, value, ttl, silent_for, on_stuck, balance)
-        return Partitions(self, partitions, count, worker, grace, check_flag("keep_on", keep_on))
+        return Partitions(
+            self._context, partitions, count, worker, grace, check_flag("keep_on", keep_on)
+        )

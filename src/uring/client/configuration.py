@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import os
 import warnings
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
 from uring.client.arguments import check_flag, check_seconds
-from uring.client.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
-from uring.client.transport import Limits, authorization
+from uring.client.transport.failover import Limits
+from uring.client.transport.requests import authorization
 from uring.inputs.addresses import split_list
 from uring.inputs.files import BYTE_ORDER_MARK, read_secret
 from uring.inputs.units import parse_duration
+from uring.runtime.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
 
 TIMEOUT_SECONDS = 10.0
 """Longer than the election of a leader, and than the time-outs of a node."""
@@ -29,6 +30,8 @@ class Configuration(NamedTuple):
     token: str | None
     certificate: tuple[str, str] | None = None
     """The files of the client's own certificate and its key."""
+    on_wait: Callable[[], None] | None = None
+    """Called once, when no node can answer, before all of them are tried again."""
 
 
 def configure(
@@ -61,7 +64,7 @@ def configure(
         limits = patient_limits(timeout, patience or 0.0, bool(repeat), len(nodes))
     ca = os.fspath(ca) if ca is not None else os.environ.get("URING_CA") or local_ca
     if ca is not None:
-        from uring.client.authorities import authorities
+        from uring.runtime.certificates import authorities
 
         authorities(ca)
         ca = os.path.abspath(ca)  # it is read again for connections, perhaps after a chdir
@@ -78,7 +81,7 @@ def _certificate(cert: Any, key: Any) -> tuple[str, str] | None:
         key = key or (cert and os.environ.get("URING_KEY"))
     if not cert and not key:
         return None
-    from uring.client.authorities import own_certificate
+    from uring.runtime.certificates import own_certificate
 
     return own_certificate(cert and os.fspath(cert), key and os.fspath(key))
 

@@ -15,8 +15,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from uring.client.endpoints import DEFAULT_ENDPOINT
-from uring.client.json_text import decode, encode
+from uring.client.transport.json_text import decode, encode
+from uring.runtime.endpoints import DEFAULT_ENDPOINT
 
 DIRECTORY = Path(os.environ.get("URING_UP_DIR") or f"/tmp/uring-{os.getuid()}")
 

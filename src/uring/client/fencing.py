@@ -9,10 +9,12 @@ from typing import Any, ParamSpec, TypeVar
 from attrs import define, field
 
 from uring.client.arguments import check_timeout
-from uring.client.key_calls import KeyCalls, as_list
-from uring.client.keyspace import TxnResult, Value, compare, get_op, put_op
-from uring.client.runtime.base import Condition, Future, Runtime, resolve
+from uring.client.key_calls import KeyCalls
+from uring.client.results import TxnResult
+from uring.client.transactions import as_list, compare, get_op, put_op
+from uring.client.values import Value
 from uring.errors import Conflict
+from uring.runtime.base import Condition, Future, Runtime, resolve
 
 P = ParamSpec("P")
 T = TypeVar("T")

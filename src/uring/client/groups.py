@@ -11,19 +11,19 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Self
 
 from uring.client.arguments import check_flag, check_length, check_text, check_ttl
-from uring.client.followed_keys import FollowedKeys
-from uring.client.followed_queue import FollowedQueue
-from uring.client.keyspace import Value, check_value
-from uring.client.lease import HeldLease
-from uring.client.lock_queue import check_name, read_queue
-from uring.client.locks import RELEASE_SECONDS
-from uring.client.recipes import RETRY_SECONDS, is_transient
-from uring.client.runtime.base import Cancellable
+from uring.client.errors import RETRY_SECONDS, is_transient
+from uring.client.leases import HeldLease
+from uring.client.locks.followed_queue import FollowedQueue
+from uring.client.locks.lock import RELEASE_SECONDS
+from uring.client.locks.queue import check_name, read_queue
+from uring.client.values import Value, check_value
+from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import UringError
 from uring.recipes.locks import SUFFIX_LENGTH, lock_key
+from uring.runtime.base import Cancellable
 
 if TYPE_CHECKING:
-    from uring.client.core import CoreClient
+    from uring.client.context import Context
 
 
 class Member:
@@ -33,9 +33,9 @@ class Member:
     """
 
     def __init__(
-        self, client: CoreClient, folder: str, value: Value, ttl: float, witness: bool
+        self, context: Context, folder: str, value: Value, ttl: float, witness: bool
     ) -> None:
-        self._client, self._runtime, self._folder = client, client._runtime, folder
+        self._context, self._runtime, self._folder = context, context.runtime, folder
         self._value, self._ttl, self._uses_witness = check_value(value), ttl, witness
         self._lease: HeldLease | None = None
         self._joined_at = 0
@@ -63,7 +63,7 @@ class Member:
         """Join the group, until :meth:`close`.  Raises UringError."""
         if self._lease is not None:
             raise RuntimeError("this member is in the group already; call join() again")
-        self._client._state.resources[self] = None
+        self._context.state.resources[self] = None
         try:
             await self._join()
         except (Exception, self._runtime.Cancelled):
@@ -83,8 +83,8 @@ class Member:
         await self.close()
 
     async def _join(self) -> None:
-        calls = self._client._lease_calls(self._ttl)
-        witness = self._client.witness if self._uses_witness else None
+        calls = self._context.lease_calls(self._ttl)
+        witness = self._context.witness if self._uses_witness else None
         lease = self._lease = HeldLease(calls, self._runtime, self._ttl, self._lost, witness)
         await lease.begin()
         self._joined_at = await calls.put(self.key, self._value, lease=lease.id)
@@ -114,7 +114,7 @@ class Member:
                 await self._runtime.sleep(RETRY_SECONDS)
 
     async def _until_gone(self) -> None:
-        self._following = FollowedKeys(self._client, self.key, self._joined_at)
+        self._following = FollowedKeys(self._context, self.key, self._joined_at)
         async with self._following as changes:
             async for keys, _ in changes:
                 if self.key not in keys:
@@ -126,27 +126,27 @@ class Group:
 
     name: str
 
-    def __init__(self, client: CoreClient, name: str, ttl: float, witness: bool) -> None:
+    def __init__(self, context: Context, name: str, ttl: float, witness: bool) -> None:
         check_length(
             "the name of a group", check_text("the name", name), len("groups/") + SUFFIX_LENGTH
         )
-        self._client, self.name = client, check_name(name)
+        self._context, self.name = context, check_name(name)
         self._ttl, self._uses_witness = check_ttl(ttl), check_flag("witness", witness)
         self._folder = f"groups/{name}"
 
     def join(self, value: Value) -> Member:
         """Return a membership: ``async with group.join("10.0.0.7:9000")``."""
-        return Member(self._client, self._folder, value, self._ttl, self._uses_witness)
+        return Member(self._context, self._folder, value, self._ttl, self._uses_witness)
 
     async def members(self) -> list[Value]:
         """Return the values of the members, in the order in which they have joined."""
-        queue, _ = await read_queue(self._client, self._folder)
+        queue, _ = await read_queue(self._context.calls, self._folder)
         return [item.value for item in queue]
 
     async def observe(self) -> AsyncIterator[list[Value]]:
         """Iterate over the results of :meth:`members`: the present one, and each new one."""
         last = None
-        async with FollowedQueue(self._client, self._folder) as queues:
+        async with FollowedQueue(self._context, self._folder) as queues:
             async for queue in queues:
                 if (members := [item.value for item in queue]) != last:
                     last = members

@@ -9,20 +9,22 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal, overload
 
 from uring.client.arguments import check_flag, check_number, check_text, check_ttl
-from uring.client.commands import Command
-from uring.client.errors import InvalidType, InvalidValue, field, parsing
-from uring.client.transport import Answer, Limits, Transport
+from uring.client.errors import InvalidValue, field, parsing
+from uring.client.transactions import as_list
+from uring.client.transport.commands import Command
+from uring.client.transport.failover import Limits, Transport
+from uring.client.transport.requests import Answer
 from uring.client.values import Value, from_json, key_from_json, to_json
 from uring.errors import NotFound, NotSupported
 
 if TYPE_CHECKING:
-    from uring.client.keyspace import Item, Page, Swap, TxnResult
+    from uring.client.results import Item, Page, Swap, TxnResult
 
 _READ_STAMP = Command("Stamp", {})
 
 
 class KeyCalls:
-    """The calls that go over the shared WebSocket, if the transport has one.
+    """Turns each call into a command for the transport.  ``limits`` replace the transport's own.
 
     With ``retry``, every write of keys carries an idempotency key, so that it can be sent again, to
     another node if need be, when its outcome is unknown.
@@ -64,7 +66,7 @@ class KeyCalls:
             return None
         if not detail:
             return from_json(answer.data)
-        from uring.client.keyspace import parse_item
+        from uring.client.results import parse_item
 
         return parse_item(answer.data)
 
@@ -108,7 +110,7 @@ class KeyCalls:
 
     async def cas(self, key: str, check: Value | None, store: Value) -> Swap:
         """Store ``store`` if ``key`` has the value ``check`` (None: if it does not exist)."""
-        from uring.client.keyspace import Swap
+        from uring.client.results import Swap
 
         expected = None if check is None else to_json(check)
         fields = {"key": check_text("key", key), "check": expected, "store": to_json(store)}
@@ -144,7 +146,7 @@ class KeyCalls:
 
         With ``revision``, they are those of that revision.
         """
-        from uring.client.keyspace import Page, parse_item
+        from uring.client.results import Page, parse_item
 
         fields: dict[str, Any] = {"prefix": check_text("prefix", prefix), "limit": limit}
         if cursor:
@@ -181,7 +183,7 @@ class KeyCalls:
         A transaction is ``repeatable`` if it does no harm when it is carried out twice.  This
         matters only if the data is in etcd, which has no room for a marker beside large ones.
         """
-        from uring.client.keyspace import TxnResult, parse_item
+        from uring.client.results import TxnResult, parse_item
 
         fields = {
             "compare": as_list("compare", compare),
@@ -247,10 +249,3 @@ class KeyCalls:
                 return answer
             del fields["idempotency_key"]  # etcd has no room for its marker
         return await self._run(Command(name, fields, repeatable))
-
-
-def as_list(name: str, elements: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
-    """Return the comparisons or operations of a transaction.  Raises InvalidType."""
-    if isinstance(elements, dict | str):
-        raise InvalidType(f"{name} must be a list; write {name}=[...] also for one element")
-    return list(elements)

@@ -18,13 +18,13 @@ from typing import TYPE_CHECKING, Any, Self
 
 from uring.client.arguments import check_length, check_text
 from uring.client.errors import InvalidType
-from uring.client.followed_keys import FollowedKeys
-from uring.client.keyspace import Item
-from uring.client.runtime.base import Condition, Task
+from uring.client.results import Item
+from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import Unavailable, UringError
+from uring.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
-    from uring.client.core import CoreClient
+    from uring.client.context import Context
 
 _MISSING: Any = object()
 
@@ -37,12 +37,10 @@ class Settings(Mapping[str, Any]):
 
     _can_fork = True
 
-    def __init__(
-        self, client: CoreClient, prefix: str, decode: Callable[[Any], Any] | None
-    ) -> None:
+    def __init__(self, context: Context, prefix: str, decode: Callable[[Any], Any] | None) -> None:
         if decode is not None and not callable(decode):
             raise InvalidType(f"decode must be a function such as json.loads, not {decode!r}")
-        self._client, self._runtime = client, client._runtime
+        self._context, self._runtime = context, context.runtime
         self._prefix, self._decode = check_length("prefix", check_text("prefix", prefix), 0), decode
         self._values: dict[str, Any] = {}
         """Replaced at each change, so that no reader sees a part of a transaction."""
@@ -135,7 +133,7 @@ class Settings(Mapping[str, Any]):
             raise RuntimeError("this object is in use; call client.settings() again")
         following = self._begin()
         try:
-            timeout = self._client.timeout
+            timeout = self._context.timeout
             if not await self._changed.until(self._has_begun, timeout):
                 raise Unavailable(f"no node has sent the keys {self._prefix!r} in {timeout:g} s")
             if following.is_done:
@@ -160,7 +158,7 @@ class Settings(Mapping[str, Any]):
 
     def _begin(self) -> Task[None]:
         self._loop, self._changed = self._runtime.current_loop(), Condition(self._runtime)
-        keys = self._keys = FollowedKeys(self._client, self._prefix)
+        keys = self._keys = FollowedKeys(self._context, self._prefix)
         self._following = self._runtime.start(self._follow(keys), self._changed.notify)
         return self._following
 

@@ -2,5 +2,5 @@
 
 Start with ``engine.py``, which passes requests to ``reads.py``, ``writes.py``, ``leases.py`` and
 ``watches.py``; these call etcd through ``grpc/``.  ``keepers.py`` adds the keeper, so that any
-number of processes can serve the same data side by side.  ``direct.py`` serves the client alone.
+number of processes can serve the same data side by side.
 """

@@ -10,8 +10,6 @@ from twisted.python.failure import Failure
 
 import uring
 from uring.auth.permissions import Permission
-from uring.client.runtime.base import Cancellable, Task
-from uring.client.runtime.twisted import TwistedRuntime
 from uring.engine.callbacks import Check, Done, call_back
 from uring.engine.interface import Position
 from uring.engine.metrics import Measures
@@ -58,6 +56,8 @@ from uring.keyspace.commands import (
 )
 from uring.keyspace.leases import other_keys
 from uring.keyspace.validation import only_reads
+from uring.runtime.base import Cancellable, Task
+from uring.runtime.twisted import TwistedRuntime
 from uring.watch import Sink, Subscription, Watch
 
 T = TypeVar("T")

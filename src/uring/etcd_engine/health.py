@@ -8,13 +8,13 @@ from typing import Any
 
 from attrs import asdict, define, field
 
-from uring.client.runtime.base import Runtime
 from uring.errors import UringError
 from uring.etcd_engine.grpc import errors, methods
 from uring.etcd_engine.grpc.channel import Channel
 from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.grpc.metrics import read_metrics
 from uring.etcd_protocol import messages as m
+from uring.runtime.base import Runtime
 
 NEARLY_FULL = 0.8
 """The share of the quota from which a database is reported."""

@@ -13,11 +13,11 @@ from typing import Any, TypeVar
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from uring.client.errors import unreachable
-from uring.client.network import Receiver, Stream
-from uring.client.runtime.base import Cancellable, Runtime, resolve
-from uring.client.runtime.twisted import TwistedRuntime
 from uring.errors import UringError
+from uring.runtime.base import Cancellable, Runtime, resolve
+from uring.runtime.errors import unreachable
+from uring.runtime.network import Receiver, Stream
+from uring.runtime.twisted import TwistedRuntime
 
 T = TypeVar("T")
 

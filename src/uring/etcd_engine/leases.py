@@ -6,10 +6,11 @@ outside our prefix do not exist for our clients.
 
 from __future__ import annotations
 
+import os
+
 from attrs import define, field
 from twisted.internet.defer import Deferred, FirstError, gatherResults
 
-from uring.client.lock_queue import new_lease_id
 from uring.errors import Unavailable, UringError
 from uring.etcd_engine.cluster import Cluster, Permit
 from uring.etcd_engine.grpc import errors, methods
@@ -23,6 +24,7 @@ from uring.keyspace.commands import GetLeases, Grant, Lease, LeaseHolder, LeaseH
 from uring.keyspace.keys import after
 from uring.keyspace.limits import LEASE_KEYS_SHOWN
 from uring.keyspace.records import CLIENT, SYSTEM
+from uring.recipes.locks import new_lease_id
 
 LEASES_READ_MAX = 127 // LEASE_KEYS_SHOWN
 """Leases in one answer.  Their keys are read in one transaction."""
@@ -45,7 +47,7 @@ class Leases:
 
     async def grant(self, command: Grant) -> Lease:
         # etcd's own IDs have 63 bits, which JavaScript rounds.
-        lease, seconds = command.id or new_lease_id(), -(-command.ttl_ms // 1000)
+        lease, seconds = command.id or new_lease_id(os.urandom), -(-command.ttl_ms // 1000)
         request = m.LeaseGrantRequest(seconds, signed(lease))
         health = self._reads.health
         if health.is_full:

@@ -14,7 +14,6 @@ import os
 import msgspec
 from attrs import define, field, frozen
 
-from uring.client.runtime.base import Runtime, Task
 from uring.errors import OutcomeUnknown, Unavailable
 from uring.etcd_engine.grpc import errors, methods
 from uring.etcd_engine.grpc.channel import Channel
@@ -22,6 +21,7 @@ from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.translation import Translation
 from uring.etcd_protocol import messages as m
 from uring.keyspace.commands import Once
+from uring.runtime.base import Runtime, Task
 
 KEEP_SECONDS = 60.0
 """A marker lasts for at least this time, and for at most twice as long."""

@@ -10,7 +10,6 @@ from attrs import define, field
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.python.failure import Failure
 
-from uring.client.runtime.base import Cancellable, Condition, Runtime, resolve
 from uring.errors import InternalError, Overloaded, Unavailable, UringError
 from uring.etcd_engine.cluster import Cluster
 from uring.etcd_engine.grpc import errors, methods
@@ -24,6 +23,7 @@ from uring.keyspace.changes import Change
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
 from uring.recipes.locks import resembles_lock_key
+from uring.runtime.base import Cancellable, Condition, Runtime, resolve
 from uring.watch import Sink, Subscription, Watch
 from uring.watch.history import notifications
 from uring.watch.hub import WAIT_SECONDS

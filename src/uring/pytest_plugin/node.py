@@ -10,8 +10,8 @@ from typing import Self
 
 from attrs import frozen
 
-from uring.client.lock_holders import holders_of
-from uring.client.lock_queue import queue_of
+from uring.client.locks.holders import holders_of
+from uring.client.locks.queue import queue_of
 from uring.client.sync import Client
 from uring.errors import NotFound
 

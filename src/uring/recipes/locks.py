@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import AnyStr
 
 DIGITS = 16
@@ -32,6 +32,11 @@ _LIMIT = re.compile(rb"uring:(?:shared|limit=([1-9][0-9]{0,18})) ")
 def is_valid_name(name: str) -> bool:
     """Tell whether ``name`` obeys :data:`NAME_RULE`.  etcd's API accepts other names, too."""
     return bool(name) and name.isprintable() and not name.endswith("/")
+
+
+def new_lease_id(random_bytes: Callable[[int], bytes]) -> int:
+    """Return a random ID, far from those that nodes assign, and exact in JavaScript."""
+    return 1 << 52 | int.from_bytes(random_bytes(7)) >> 4
 
 
 def lock_key(name: AnyStr, lease: int) -> AnyStr:

@@ -14,9 +14,9 @@ from tests.client.all_classes.flavours import FLAVOURS
 from tests.integration.base import free_ports
 from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
-from uring.client.authorities import authorities
 from uring.client.errors import CertificateRefused, WrongCertificate
 from uring.errors import Conflict, Forbidden, Unauthorized
+from uring.runtime.certificates import authorities
 
 
 class CertificateTestCase(BlockingTestCase):

@@ -3,7 +3,7 @@
 from tests.client.all_classes.base import for_all_classes
 from tests.support.patience import WAIT_SECONDS
 from uring.client import Snapshot, put_op
-from uring.client import watch as watching
+from uring.client.watches import watch as watching
 from uring.errors import BadRequest
 
 

@@ -15,10 +15,10 @@ from twisted.internet.defer import CancelledError, Deferred, gatherResults
 from uring import errors
 from uring.cli.run import Settings
 from uring.client import Client
-from uring.client.endpoints import endpoint
 from uring.client.errors import ProtocolError, TlsFailed
 from uring.diagnosis.cluster_view import SECURE, Outcome, ProbeResult, plain
 from uring.errors import UringError
+from uring.runtime.endpoints import endpoint
 
 T = TypeVar("T")
 

@@ -13,8 +13,8 @@ from attrs import define, field
 
 from uring.cli.load.connection import Connection, Kind, Request, Sample
 from uring.cli.load.latencies import Latencies
-from uring.client.runtime.base import Condition, Runtime
 from uring.errors import OutcomeUnknown, UringError
+from uring.runtime.base import Condition, Runtime
 
 PAUSE_SECONDS = 0.1
 """The pause after an error, or after the loss of a connection."""

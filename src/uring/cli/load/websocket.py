@@ -10,9 +10,9 @@ import msgspec
 
 from uring.cli.load.connection import Connection, Kind, Request, Sample, SendTimes
 from uring.client.errors import ProtocolError, error_from
-from uring.client.framing import NoWebSocket, WebSocket, frame
-from uring.client.network import Network
-from uring.client.runtime.base import Runtime
+from uring.client.transport.websocket import NoWebSocket, WebSocket, frame
+from uring.runtime.base import Runtime
+from uring.runtime.network import Network
 
 _READ, _WRITE = 1, 2
 """The ``rid`` of all reads and of all writes: each kind is answered in its order."""

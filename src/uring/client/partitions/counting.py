@@ -6,7 +6,7 @@ import hashlib
 
 from uring.client.arguments import check_number
 from uring.client.key_calls import KeyCalls
-from uring.client.keyspace import compare, get_op, put_op
+from uring.client.transactions import compare, get_op, put_op
 from uring.errors import BadRequest, Conflict, NotFound
 
 COUNT_MAX = 1 << 14

@@ -11,20 +11,21 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from attrs import define, field
 
-from uring.client.followed_keys import FollowedKeys
 from uring.client.key_calls import KeyCalls
-from uring.client.keyspace import Item, compare, delete_op, put_op
-from uring.client.lease import RENEWALS, HeldLease
+from uring.client.leases import RENEWALS, HeldLease
 from uring.client.partitions.counting import key_of
 from uring.client.partitions.loads import LoadMeter
+from uring.client.partitions.options import State, Worker
 from uring.client.partitions.partition import Partition
 from uring.client.partitions.reports import Report
-from uring.client.partitions.worker import State, Worker
-from uring.client.runtime.base import Cancellable, Condition, Runtime
+from uring.client.results import Item
+from uring.client.transactions import compare, delete_op, put_op
+from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import NotFound, UringError
+from uring.runtime.base import Cancellable, Condition, Runtime
 
 if TYPE_CHECKING:
-    from uring.client.core import CoreClient
+    from uring.client.context import Context
 
 RETRY_SECONDS = 0.2
 RELEASES_MAX = 100
@@ -33,7 +34,7 @@ RELEASES_MAX = 100
 
 @define(eq=False)
 class Membership:
-    _client: CoreClient
+    _context: Context
     _calls: KeyCalls
     _partitions: str
     """The name of the partitions."""
@@ -68,14 +69,14 @@ class Membership:
     """The partitions that this worker got again before their former work had ended."""
 
     def __attrs_post_init__(self) -> None:
-        self._runtime, worker = self._client._runtime, self._worker
+        self._runtime, worker = self._context.runtime, self._worker
         self._changed = Condition(self._runtime)
         self._lease = HeldLease(
             self._calls,
             self._runtime,
             worker.ttl,
             self._lease_lost,
-            self._client.witness,
+            self._context.witness,
             worker.silent_for,
             worker.on_stuck,
         )
@@ -279,7 +280,7 @@ class Membership:
 
     async def _follow(self, joined: int) -> None:
         prefix = self._key("owners", self._lease.id, "")
-        async with FollowedKeys(self._client, prefix, joined + 1) as changes:
+        async with FollowedKeys(self._context, prefix, joined + 1) as changes:
             async for keys, changed in changes:
                 for key in changed:
                     item = keys.get(key)
@@ -290,7 +291,7 @@ class Membership:
     async def _follow_own_key(self, joined: int) -> None:
         """Finish when the key of the worker is gone: without it, the worker gets no partitions."""
         key = self._key("workers", self._lease.id)
-        async with FollowedKeys(self._client, key, joined) as changes:
+        async with FollowedKeys(self._context, key, joined) as changes:
             async for keys, _ in changes:
                 if key not in keys or keys[key].created != joined:
                     break

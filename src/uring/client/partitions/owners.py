@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 import msgspec
 from attrs import define, field, frozen
 
-from uring.client.followed_keys import FollowedKeys
-from uring.client.keyspace import Item
 from uring.client.partitions.counting import key_of, partition_number
-from uring.client.runtime.base import Condition, Task
+from uring.client.results import Item
+from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import NotFound
+from uring.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
-    from uring.client.core import CoreClient
+    from uring.client.context import Context
 
 
 @frozen
@@ -34,7 +34,7 @@ class Owner:
 class OwnerMap:
     """The owners of all partitions with one name, kept up to date by a watch."""
 
-    _client: CoreClient
+    _context: Context
     name: str
     _keys: dict[str, Item] | None = field(default=None, init=False)
     """All keys of these partitions; None before they are known."""
@@ -46,8 +46,8 @@ class OwnerMap:
     _changed: Condition = field(init=False)
 
     def __attrs_post_init__(self) -> None:
-        self._changed = Condition(self._client._runtime)
-        self._client._state.resources[self] = None
+        self._changed = Condition(self._context.runtime)
+        self._context.state.resources[self] = None
 
     async def owner(self, key: str) -> Owner | None:
         """Return the owner of the partition of ``key``, None while it has none."""
@@ -63,7 +63,7 @@ class OwnerMap:
         """Return the number of partitions.  Raises NotFound if no worker has created them."""
         while self._keys is None:
             if self._following is None or self._following.is_done:
-                self._following = self._client._runtime.start(self._follow(), self._ended)
+                self._following = self._context.runtime.start(self._follow(), self._ended)
             following = self._following
             await self._changed.until(lambda task=following: self._keys is not None or task.is_done)  # type: ignore[misc]
             if following.is_done:
@@ -90,7 +90,7 @@ class OwnerMap:
         return Owner(number, about["value"], self._keys[key].created, about["name"], about["zone"])
 
     async def _follow(self) -> None:
-        async with FollowedKeys(self._client, key_of(self.name, "")) as changes:
+        async with FollowedKeys(self._context, key_of(self.name, "")) as changes:
             async for keys, changed in changes:
                 self._keys = keys
                 for key in changed:

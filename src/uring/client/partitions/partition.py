@@ -12,9 +12,9 @@ from attrs import define, field
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.fencing import FencedKey
 from uring.client.key_calls import KeyCalls
-from uring.client.keyspace import put_op
 from uring.client.partitions.loads import LoadMeter
-from uring.client.runtime.base import Condition, Runtime
+from uring.client.transactions import put_op
+from uring.runtime.base import Condition, Runtime
 
 T = TypeVar("T")
 LOAD_MAX = 1e100

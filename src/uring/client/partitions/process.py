@@ -11,7 +11,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from uring.client.runtime.base import monotonic
+from uring.runtime.base import monotonic
 
 
 def describe_process() -> dict[str, Any]:

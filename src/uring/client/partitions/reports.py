@@ -10,10 +10,10 @@ import msgspec
 from attrs import define, field
 
 from uring.client.key_calls import KeyCalls
-from uring.client.keyspace import put_op
 from uring.client.partitions.loads import SAMPLE_SECONDS, LoadMeter
-from uring.client.runtime.base import Cancellable, Runtime
+from uring.client.transactions import put_op
 from uring.errors import UringError
+from uring.runtime.base import Cancellable, Runtime
 
 DELAY_SECONDS = 1.0
 """Changes within this time are stored together, after the work on new partitions has begun."""

@@ -6,11 +6,11 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import quote
 
-from uring.client.rest import RestClient
+from uring.client.cluster_calls import ClusterCalls
 from uring.errors import Forbidden, NotFound
 
 
-async def act(client: RestClient, name: str, action: str, body: dict[str, Any]) -> dict[str, Any]:
+async def act(client: ClusterCalls, name: str, action: str, body: dict[str, Any]) -> dict[str, Any]:
     """Carry out an action, and return the partitions ``name`` as they are then."""
     try:
         return await client._do("POST", f"{_path(name)}/{action}", body)
@@ -20,7 +20,7 @@ async def act(client: RestClient, name: str, action: str, body: dict[str, Any]) 
         raise
 
 
-async def look(client: RestClient, name: str) -> dict[str, Any]:
+async def look(client: ClusterCalls, name: str) -> dict[str, Any]:
     """Return the partitions ``name``, also from a node of an older release.  Raises NotFound."""
     with suppress(NotFound):
         return await client._do("GET", _path(name))

@@ -23,7 +23,7 @@ from twisted.logger import Logger
 from twisted.protocols.basic import Int32StringReceiver
 from twisted.python.failure import Failure
 
-from uring.client.json_text import json_or_text
+from uring.client.transport.json_text import json_or_text
 from uring.errors import Unavailable
 
 CHUNK_BYTES_MAX = 1024 * 1024

@@ -13,12 +13,12 @@ from twisted.internet.endpoints import TCP4ServerEndpoint
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from uring.client.client import Client
-from uring.client.reactor import monotonic_clock
 from uring.client.ring.handoff import Receiver, Vnodes, factory, send_vnode
 from uring.client.tls import Trust
-from uring.client.websocket import WebSocketSession
+from uring.client.twisted import Client
+from uring.client.websocket_session import WebSocketSession
 from uring.errors import BadRequest, NotFound, OutcomeUnknown, Overloaded, Unavailable, UringError
+from uring.runtime.twisted import monotonic_clock
 
 _PAGE = 1000
 _RETRY_SECONDS = 0.2
@@ -96,7 +96,7 @@ class RingMember:
 
     @property
     def endpoints(self) -> Sequence[str]:
-        return self._client._configuration.endpoints
+        return self._client._context.configuration.endpoints
 
     @property
     def timeout(self) -> float:
@@ -104,12 +104,12 @@ class RingMember:
 
     @property
     def trust(self) -> Trust | None:
-        given = self._client._configuration
+        given = self._client._context.configuration
         return Trust(given.ca, given.certificate) if given.ca or given.certificate else None
 
     @property
     def token(self) -> str | None:
-        return self._client._configuration.token
+        return self._client._context.configuration.token
 
     @property
     def waiting(self) -> int:

@@ -8,7 +8,7 @@ from datetime import datetime
 from attrs import evolve, frozen
 
 from uring.client.key_calls import KeyCalls
-from uring.client.keyspace import Item, compare, delete_op, get_op, put_op
+from uring.client.results import Item
 from uring.client.schedules.state import (
     HISTORY_LENGTH,
     RUN,
@@ -18,6 +18,7 @@ from uring.client.schedules.state import (
     encode,
     history_key,
 )
+from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.errors import Conflict, NotFound
 
 

@@ -12,14 +12,13 @@ from zoneinfo import ZoneInfo
 from attrs import define, evolve, field
 
 from uring.client.arguments import check_length, check_number, check_text, check_ttl
-from uring.client.errors import InvalidValue
+from uring.client.context import process_name
+from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
 from uring.client.fencing import FencedKey
 from uring.client.key_calls import KeyCalls
-from uring.client.keyspace import Item, compare, delete_op, put_op
-from uring.client.lease import HeldLease
-from uring.client.lock_queue import check_name
-from uring.client.recipes import RETRY_SECONDS, is_transient, process_name
-from uring.client.runtime.base import Condition, Runtime, Task
+from uring.client.leases import HeldLease
+from uring.client.locks.queue import check_name
+from uring.client.results import Item
 from uring.client.schedules import control
 from uring.client.schedules.control import PastRun
 from uring.client.schedules.scheduler import Scheduler
@@ -27,10 +26,12 @@ from uring.client.schedules.state import RUN, STATE, Attempt, Missed, State, enc
 from uring.client.schedules.timetable import make_timetable
 from uring.client.schedules.turns import Offer, Order, digest
 from uring.client.schedules.writes import Outcome
+from uring.client.transactions import compare, delete_op, put_op
 from uring.errors import UringError
+from uring.runtime.base import Condition, Runtime, Task
 
 if TYPE_CHECKING:
-    from uring.client.core import CoreClient
+    from uring.client.context import Context
 
 LOOK_SECONDS = 30.0
 """The longest wait without a look at the clock, which may have been set."""
@@ -96,7 +97,7 @@ class Schedule:
 
     def __init__(
         self,
-        client: CoreClient,
+        context: Context,
         name: str,
         cron: str | None,
         every: float | timedelta | None,
@@ -105,7 +106,7 @@ class Schedule:
         retries: int,
         ttl: float,
     ) -> None:
-        self._client, self._runtime = client, client._runtime
+        self._context, self._runtime = context, context.runtime
         added = len(history_key("", 0))  # as long as the key of the state
         check_length("the name of a schedule", check_text("the name", name), added)
         self.name = check_name(name)
@@ -160,10 +161,10 @@ class Schedule:
         self._runtime.check_work(job)
         if self._serving is not None:
             raise RuntimeError("this object was started before; call client.schedule() again")
-        state = self._client._state
+        state = self._context.state
         schedulers = state.shared(Scheduler)  # by the TTL of their lease
         if self._ttl not in schedulers:
-            schedulers[self._ttl] = Scheduler(self._client, self._ttl)
+            schedulers[self._ttl] = Scheduler(self._context, self._ttl)
         self._scheduler, state.workers[self] = schedulers[self._ttl], None
         self._offer = Offer(digest(repr(self._timetable)), self._now())
         self._scheduler.add(self)
@@ -182,19 +183,19 @@ class Schedule:
 
     async def history(self) -> list[PastRun]:
         """Return the last 20 attempts that have ended, the newest first.  Raises NotFound."""
-        return await control.history(self._client, self.name)
+        return await control.history(self._context.calls, self.name)
 
     async def pause(self) -> None:
         """Let no process start a run until :meth:`resume`.  Raises NotFound."""
-        await control.pause(self._client, self.name)
+        await control.pause(self._context.calls, self.name)
 
     async def resume(self) -> None:
         """End a pause, whose due times are skipped.  Raises NotFound."""
-        await control.resume(self._client, self.name, self._now())
+        await control.resume(self._context.calls, self.name, self._now())
 
     async def trigger(self) -> None:
         """Let one of the processes start an additional run, also in a pause.  Raises NotFound."""
-        await control.trigger(self._client, self.name, self._now())
+        await control.trigger(self._context.calls, self.name, self._now())
 
     # -- waiting for a due time ------------------------------------------------------------------
 

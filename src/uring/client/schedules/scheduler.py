@@ -6,20 +6,21 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol
 
-from uring.client.followed_keys import FollowedKeys
-from uring.client.keyspace import Item, put_op
-from uring.client.lease import HeldLease
-from uring.client.locks import RELEASE_SECONDS
-from uring.client.recipes import RETRY_SECONDS, is_transient
-from uring.client.runtime.base import Condition, Task
+from uring.client.errors import RETRY_SECONDS, is_transient
+from uring.client.leases import HeldLease
+from uring.client.locks.lock import RELEASE_SECONDS
+from uring.client.results import Item
 from uring.client.schedules.state import LIVE, RUN, STATE, WORKER
 from uring.client.schedules.turns import Offer, Order, Turns, encode_offers
 from uring.client.schedules.writes import Writer
+from uring.client.transactions import put_op
+from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import Conflict, UringError
 from uring.recipes.locks import lock_key
+from uring.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
-    from uring.client.core import CoreClient
+    from uring.client.context import Context
 
 SLICE = 50
 """The number of schedules that are looked at without a break, in which the lease is renewed."""
@@ -41,17 +42,17 @@ class Participant(Protocol):
 class Scheduler:
     """Runs from :meth:`add` of the first schedule to :meth:`remove` of the last one."""
 
-    def __init__(self, client: CoreClient, ttl: float) -> None:
-        self.calls = client._lease_calls(ttl)
-        self.writer = Writer(self.calls, client._runtime)
+    def __init__(self, context: Context, ttl: float) -> None:
+        self.calls = context.lease_calls(ttl)
+        self.writer = Writer(self.calls, context.runtime)
         self.keys: dict[str, Item] = {}
         self.revision = 0
         """The revision of ``keys``."""
         self.lease: HeldLease | None = None
         self.error: BaseException | None = None
         """Why no schedule can continue."""
-        self._client, self._runtime, self._ttl = client, client._runtime, ttl
-        self._state = client._state
+        self._context, self._runtime, self._ttl = context, context.runtime, ttl
+        self._state = context.state
         self._participants: dict[str, dict[Participant, bool]] = {}
         """By name, each with whether it still offers to run."""
         self._turns = Turns()
@@ -148,7 +149,7 @@ class Scheduler:
     # -- the watch -------------------------------------------------------------------------------
 
     async def _follow(self) -> None:
-        async with FollowedKeys(self._client, LIVE) as changes:
+        async with FollowedKeys(self._context, LIVE) as changes:
             async for self.keys, changed in changes:
                 self.revision = changes.revision
                 self._apply(changed)
@@ -197,7 +198,7 @@ class Scheduler:
     async def _publish(self) -> None:
         lease = self.lease
         if lease is None:
-            witness = self._client.witness
+            witness = self._context.witness
             lease = HeldLease(self.calls, self._runtime, self._ttl, self._lose_lease, witness)
             await lease.begin()
             self.lease = lease

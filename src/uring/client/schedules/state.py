@@ -8,8 +8,8 @@ import msgspec
 from attrs import evolve, frozen
 
 from uring.client.errors import InvalidValue
-from uring.client.keyspace import Value
 from uring.client.schedules.timetable import Timetable
+from uring.client.values import Value
 
 LIVE = "schedules/live/"
 """The keys that all processes watch."""

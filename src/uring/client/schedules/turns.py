@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from uring.client.keyspace import Item
-from uring.client.recipes import process_name
+from uring.client.context import process_name
+from uring.client.results import Item
 
 TURN_SECONDS = 1.0
 """The time that each process has for starting a run, before the next one tries as well."""

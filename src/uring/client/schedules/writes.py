@@ -8,11 +8,12 @@ from typing import Any, NamedTuple
 
 from attrs import define
 
+from uring.client.errors import is_transient
 from uring.client.key_calls import KeyCalls
-from uring.client.keyspace import Item, get_op
-from uring.client.recipes import is_transient
-from uring.client.runtime.base import Condition, Runtime, Task
+from uring.client.results import Item
+from uring.client.transactions import get_op
 from uring.errors import Unavailable, UringError
+from uring.runtime.base import Condition, Runtime, Task
 
 OPERATIONS_MAX = 128
 """The comparisons, and the changes, that a transaction can have at our nodes and in etcd."""

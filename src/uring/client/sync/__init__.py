@@ -10,12 +10,12 @@ Start with ``facade.py``: the classes in ``generated.py`` use it to pass their c
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Self
 
 import uring.client
 from uring.client import base
-from uring.client.configuration import configure
-from uring.client.runtime.threaded import ThreadedRuntime
+from uring.client.configuration import Configuration, configure
+from uring.client.context import Context
 from uring.client.sync.facade import Facade, present
 from uring.client.sync.generated import (
     BaseClient,
@@ -31,6 +31,7 @@ from uring.client.sync.generated import (
     Settings,
     Watch,
 )
+from uring.runtime.threaded import ThreadedRuntime
 
 if TYPE_CHECKING:
     from uring.client import (
@@ -140,6 +141,15 @@ class Client(BaseClient):
             cert=cert,
             key=key,
         )
-        runtime = ThreadedRuntime(present)
-        self._core = base.BaseClient(runtime, given)
+        self._configure(given)
+
+    @classmethod
+    def _configured(cls, configuration: Configuration) -> Self:
+        """Return a client that ignores the environment, for the command line."""
+        client = cls.__new__(cls)
+        client._configure(configuration)
+        return client
+
+    def _configure(self, configuration: Configuration) -> None:
+        self._core = base.BaseClient(Context(ThreadedRuntime(present), configuration))
         Facade._instances[id(self._core)] = self

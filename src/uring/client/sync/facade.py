@@ -7,9 +7,9 @@ from inspect import CORO_CREATED, getcoroutinestate
 from typing import Any, ClassVar
 from weakref import WeakValueDictionary
 
-from uring.client.runtime import sigterm
-from uring.client.runtime.selector_loop import SelectorLoop
-from uring.client.runtime.threaded import process_loop, run, start
+from uring.runtime import sigterm
+from uring.runtime.selector_loop import SelectorLoop
+from uring.runtime.threaded import process_loop, run, start
 
 _ACQUIRING = frozenset({"acquire", "__aenter__"})
 _RELEASING = frozenset({"release", "resign", "__aexit__"})

@@ -13,15 +13,15 @@ if TYPE_CHECKING:
     from datetime import datetime, timedelta
     from zoneinfo import ZoneInfo
 
-    from uring.client.elections import Leader
-    from uring.client.keyspace import Item, Page, Swap, TxnResult, Value
+    from uring.client.locks.elections import Leader
     from uring.client.partitions.owners import Owner
-    from uring.client.replies import Reply, RingNode
+    from uring.client.results import Item, Page, Reply, RingNode, Swap, TxnResult
     from uring.client.schedules.control import PastRun
-    from uring.client.watch import News
+    from uring.client.values import Value
+    from uring.client.watches.watch import News
 
 
-class Watch(Facade, core="uring.client.watch.Watch"):
+class Watch(Facade, core="uring.client.watches.watch.Watch"):
     """An iterator over changes and snapshots, by :meth:`Client.watch`."""
 
     @property
@@ -68,7 +68,7 @@ class Watch(Facade, core="uring.client.watch.Watch"):
         self._wait("close")
 
 
-class Lock(Facade, core="uring.client.locks.Lock"):
+class Lock(Facade, core="uring.client.locks.lock.Lock"):
     """One turn at the lock ``name``, by :meth:`Client.lock`; use each only once.
 
     ``with`` acquires and releases it; its end raises LockLost if the lock was lost meanwhile.
@@ -176,7 +176,7 @@ class Lock(Facade, core="uring.client.locks.Lock"):
         self._wait("release")
 
 
-class Leadership(Lock, core="uring.client.elections.Leadership"):
+class Leadership(Lock, core="uring.client.locks.elections.Leadership"):
     """One candidacy: a :class:`uring.client.Lock` that can proclaim values."""
 
     def proclaim(self, value: Value) -> int:
@@ -188,7 +188,7 @@ class Leadership(Lock, core="uring.client.elections.Leadership"):
         self._wait("resign")
 
 
-class Election(Facade, core="uring.client.elections.Election"):
+class Election(Facade, core="uring.client.locks.elections.Election"):
     """The election ``name``, made by :meth:`Client.election`.
 
     ``ttl`` and ``witness`` are those of a lock.
@@ -322,7 +322,7 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
         self._call("give_up")
 
 
-class Partitions(Facade, core="uring.client.partitions.shared.Partitions"):
+class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
     """The partitions ``name``, made by :meth:`Client.partitions`.
 
     ``with`` joins the workers that share them.  ``for`` then yields each partition that
@@ -652,134 +652,6 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     Unavailable if the call had no effect, OutcomeUnknown if a write may have taken effect.
     """
 
-    @overload
-    def get(
-        self, key: str, *, stale: bool = False, revision: int = 0, detail: Literal[False] = False
-    ) -> Value | None: ...
-
-    @overload
-    def get(
-        self, key: str, *, stale: bool = False, revision: int = 0, detail: Literal[True]
-    ) -> Item | None: ...
-
-    def get(
-        self, key: str, *, stale: bool = False, revision: int = 0, detail: bool = False
-    ) -> Value | Item | None:
-        """Return the value of ``key``, None if there is none; bytes if the value is not UTF-8.
-
-        With ``detail``, return an :class:`Item`, which also has the revisions and the lease.  With
-        ``stale``, the node answers at once with the newest value that it knows.  With
-        ``revision``, this is the value at that revision; raises Compacted if it is too old.
-        """
-        return self._wait("get", key, stale=stale, revision=revision, detail=detail)
-
-    def put(
-        self,
-        key: str,
-        value: Value,
-        *,
-        revision: int | None = None,
-        absent: bool = False,
-        lease: int = 0,
-    ) -> int:
-        """Store ``value``, a text or bytes, and return its revision.
-
-        Raises PreconditionFailed if the key is not at ``revision``, or exists although it should be
-        ``absent``.  The end of ``lease`` deletes the key.
-        """
-        return self._wait("put", key, value, revision=revision, absent=absent, lease=lease)
-
-    def delete(self, key: str, *, revision: int | None = None) -> Value | None:
-        """Delete ``key``; return the value that it had, None if there was none.
-
-        Raises PreconditionFailed if the key is not at ``revision``.
-        """
-        return self._wait("delete", key, revision=revision)
-
-    def cas(self, key: str, check: Value | None, store: Value) -> Swap:
-        """Store ``store`` if ``key`` has the value ``check`` (None: if it does not exist)."""
-        return self._wait("cas", key, check, store)
-
-    def look(self, key: str, *, stale: bool = False, revision: int = 0) -> Item | None:
-        """Another name for :meth:`get` with ``detail=True``."""
-        return self._wait("look", key, stale=stale, revision=revision)
-
-    def store(
-        self,
-        key: str,
-        value: Value,
-        *,
-        revision: int | None = None,
-        absent: bool = False,
-        lease: int = 0,
-    ) -> int:
-        """Another name for :meth:`put`."""
-        return self._wait("store", key, value, revision=revision, absent=absent, lease=lease)
-
-    def remove(self, key: str, *, revision: int | None = None) -> Value | None:
-        """Another name for :meth:`delete`."""
-        return self._wait("remove", key, revision=revision)
-
-    def page(
-        self, prefix: str = "", cursor: str | None = None, limit: int = 100, revision: int = 0
-    ) -> Page:
-        """Return up to ``limit`` (1 to 1000) keys that begin with ``prefix``, in order.
-
-        With ``revision``, they are those of that revision.
-        """
-        return self._wait("page", prefix, cursor, limit, revision)
-
-    def keys(self, prefix: str = "", *, revision: int = 0) -> Iterator[Item]:
-        """Iterate over all keys that begin with ``prefix``, in order, page by page.
-
-        With ``revision``, all pages show the same state.
-        """
-        return self._iterate("keys", prefix, revision=revision)
-
-    def txn(
-        self,
-        compare: Sequence[Mapping[str, Any]] = (),
-        then: Sequence[Mapping[str, Any]] = (),
-        otherwise: Sequence[Mapping[str, Any]] = (),
-        *,
-        repeatable: bool | None = None,
-    ) -> TxnResult:
-        """Run ``then`` if every comparison holds, else ``otherwise``: see :func:`compare`.
-
-        A transaction is ``repeatable`` if it does no harm when it is carried out twice.  This
-        matters only if the data is in etcd, which has no room for a marker beside large ones.
-        """
-        return self._wait("txn", compare, then, otherwise, repeatable=repeatable)
-
-    def grant(self, ttl: float) -> int:
-        """Create a lease of ``ttl`` seconds (from 1) and return its ID."""
-        return self._wait("grant", ttl)
-
-    def keep_alive(self, lease: int) -> float:
-        """Renew ``lease``, and return its TTL in seconds; raises NotFound if it has ended."""
-        return self._wait("keep_alive", lease)
-
-    def revoke(self, lease: int) -> None:
-        """End ``lease`` and delete its keys; raises NotFound if it has ended already."""
-        self._wait("revoke", lease)
-
-    def lease_keys(self, lease: int) -> list[str]:
-        """Return the keys attached to ``lease``; raises NotFound if it has ended."""
-        return self._wait("lease_keys", lease)
-
-    def lease_ttl(self, lease: int) -> float:
-        """Return the TTL of ``lease`` in seconds; raises NotFound if it has ended."""
-        return self._wait("lease_ttl", lease)
-
-    def close(self) -> None:
-        """Stop partitions, schedules and elections, and end all watches and connections.
-
-        This waits until other workers can get the partitions, but at most for the time-out.
-        The holders of locks get LockLost.  Others get these locks when the holders have released
-        them, or when the leases have ended.
-        """
-        self._wait("close")
-
     def batch(
         self, commands: Sequence[tuple[str, Mapping[str, Any]]], *, stale: bool = False
     ) -> list[Reply]:
@@ -942,6 +814,125 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """Return all partitions by name, with their workers and the unserved ones."""
         return self._wait("all_partitions", stale)
 
+    @overload
+    def get(
+        self, key: str, *, stale: bool = False, revision: int = 0, detail: Literal[False] = False
+    ) -> Value | None: ...
+
+    @overload
+    def get(
+        self, key: str, *, stale: bool = False, revision: int = 0, detail: Literal[True]
+    ) -> Item | None: ...
+
+    def get(
+        self, key: str, *, stale: bool = False, revision: int = 0, detail: bool = False
+    ) -> Value | Item | None:
+        """Return the value of ``key``, None if there is none; bytes if the value is not UTF-8.
+
+        With ``detail``, return an :class:`Item`, which also has the revisions and the lease.  With
+        ``stale``, the node answers at once with the newest value that it knows.  With
+        ``revision``, this is the value at that revision; raises Compacted if it is too old.
+        """
+        return self._wait("get", key, stale=stale, revision=revision, detail=detail)
+
+    def put(
+        self,
+        key: str,
+        value: Value,
+        *,
+        revision: int | None = None,
+        absent: bool = False,
+        lease: int = 0,
+    ) -> int:
+        """Store ``value``, a text or bytes, and return its revision.
+
+        Raises PreconditionFailed if the key is not at ``revision``, or exists although it should be
+        ``absent``.  The end of ``lease`` deletes the key.
+        """
+        return self._wait("put", key, value, revision=revision, absent=absent, lease=lease)
+
+    def delete(self, key: str, *, revision: int | None = None) -> Value | None:
+        """Delete ``key``; return the value that it had, None if there was none.
+
+        Raises PreconditionFailed if the key is not at ``revision``.
+        """
+        return self._wait("delete", key, revision=revision)
+
+    def cas(self, key: str, check: Value | None, store: Value) -> Swap:
+        """Store ``store`` if ``key`` has the value ``check`` (None: if it does not exist)."""
+        return self._wait("cas", key, check, store)
+
+    def look(self, key: str, *, stale: bool = False, revision: int = 0) -> Item | None:
+        """Another name for :meth:`get` with ``detail=True``."""
+        return self._wait("look", key, stale=stale, revision=revision)
+
+    def store(
+        self,
+        key: str,
+        value: Value,
+        *,
+        revision: int | None = None,
+        absent: bool = False,
+        lease: int = 0,
+    ) -> int:
+        """Another name for :meth:`put`."""
+        return self._wait("store", key, value, revision=revision, absent=absent, lease=lease)
+
+    def remove(self, key: str, *, revision: int | None = None) -> Value | None:
+        """Another name for :meth:`delete`."""
+        return self._wait("remove", key, revision=revision)
+
+    def page(
+        self, prefix: str = "", cursor: str | None = None, limit: int = 100, revision: int = 0
+    ) -> Page:
+        """Return up to ``limit`` (1 to 1000) keys that begin with ``prefix``, in order.
+
+        With ``revision``, they are those of that revision.
+        """
+        return self._wait("page", prefix, cursor, limit, revision)
+
+    def keys(self, prefix: str = "", *, revision: int = 0) -> Iterator[Item]:
+        """Iterate over all keys that begin with ``prefix``, in order, page by page.
+
+        With ``revision``, all pages show the same state.
+        """
+        return self._iterate("keys", prefix, revision=revision)
+
+    def txn(
+        self,
+        compare: Sequence[Mapping[str, Any]] = (),
+        then: Sequence[Mapping[str, Any]] = (),
+        otherwise: Sequence[Mapping[str, Any]] = (),
+        *,
+        repeatable: bool | None = None,
+    ) -> TxnResult:
+        """Run ``then`` if every comparison holds, else ``otherwise``: see :func:`compare`.
+
+        A transaction is ``repeatable`` if it does no harm when it is carried out twice.  This
+        matters only if the data is in etcd, which has no room for a marker beside large ones.
+        """
+        return self._wait("txn", compare, then, otherwise, repeatable=repeatable)
+
+    def grant(self, ttl: float) -> int:
+        """Create a lease of ``ttl`` seconds (from 1) and return its ID."""
+        return self._wait("grant", ttl)
+
+    def keep_alive(self, lease: int) -> float:
+        """Renew ``lease``, and return its TTL in seconds; raises NotFound if it has ended."""
+        return self._wait("keep_alive", lease)
+
+    def revoke(self, lease: int) -> None:
+        """End ``lease`` and delete its keys; raises NotFound if it has ended already."""
+        self._wait("revoke", lease)
+
+    def lease_keys(self, lease: int) -> list[str]:
+        """Return the keys attached to ``lease``; raises NotFound if it has ended."""
+        return self._wait("lease_keys", lease)
+
+    def lease_ttl(self, lease: int) -> float:
+        """Return the TTL of ``lease`` in seconds; raises NotFound if it has ended."""
+        return self._wait("lease_ttl", lease)
+
     @property
     def timeout(self) -> float:
         """The seconds that a call may take."""
@@ -957,6 +948,16 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
 
     def __exit__(self, kind: Any, *raised: object) -> None:
         self._wait("__aexit__", kind, *raised)
+
+    def close(self) -> None:
+        """Stop partitions, schedules and elections, and end all watches and connections.
+
+        This waits until other workers can get the partitions, but at most for the time-out.
+
+        The holders of locks get LockLost.  Others get these locks when the holders have released
+        them, or when the leases have ended.
+        """
+        self._wait("close")
 
     def move_on(self) -> None:
         """Ask the next endpoint from now on."""

@@ -7,21 +7,21 @@ from copy import copy
 from functools import partial
 from typing import Any
 
-from uring.client.errors import TlsFailed, Unreachable, etcd_unreachable, is_about_etcd
-from uring.client.runtime.base import Runtime, Task, resolve
-from uring.client.transport import PAUSE_SECONDS
 from uring.errors import OutcomeUnknown, Unavailable, UringError
 from uring.etcd_engine.address import EtcdAddress
 from uring.etcd_engine.grpc import errors
 from uring.etcd_engine.grpc.connection import Call, Connection
-from uring.etcd_engine.grpc.dialer import Dialer, PlainNetwork
+from uring.etcd_engine.grpc.dialer import Dialer
 from uring.etcd_engine.grpc.errors import CallFailed, Kind, LoginFailed, Refusal
 from uring.etcd_engine.grpc.methods import AUTHENTICATE, Method, R
 from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.encoding import DecodingError, Message, decode, encode
+from uring.runtime.base import Runtime, Task, resolve
+from uring.runtime.errors import TlsFailed, Unreachable, etcd_unreachable, is_about_etcd
+from uring.runtime.network import Network
 
 TIMEOUT_SECONDS, ATTEMPT_SECONDS = 5.0, 2.0
-PAUSE_SECONDS_MAX = 0.4
+PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 0.4
 LOGINS_MAX = 3
 """The logins for one attempt.  A member that is behind may refuse even a new token."""
 REFUSED_LOGIN_SECONDS = 1.0
@@ -41,7 +41,7 @@ class Channel:
         self,
         address: EtcdAddress,
         runtime: Runtime,
-        network: PlainNetwork,
+        network: Network,
         timeout: float = TIMEOUT_SECONDS,
         wait_for_ready: bool = True,
     ) -> None:

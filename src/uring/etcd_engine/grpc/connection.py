@@ -10,14 +10,14 @@ from urllib.parse import unquote
 
 import hpack
 
-from uring.client.endpoints import SECURE
-from uring.client.errors import TlsFailed, Unreachable, standard_tls_failure
-from uring.client.network import Stream
-from uring.client.runtime.base import Cancellable, Condition, Runtime
 from uring.etcd_engine.grpc.dialer import Dialer
 from uring.etcd_engine.grpc.errors import CallFailed, Kind
 from uring.etcd_protocol import http2_frames as h2
 from uring.etcd_protocol.http2_frames import NUMBER, frame
+from uring.runtime.base import Cancellable, Condition, Runtime
+from uring.runtime.endpoints import SECURE
+from uring.runtime.errors import TlsFailed, Unreachable, standard_tls_failure
+from uring.runtime.network import Stream
 
 CHECK_SECONDS = 0.1
 """The interval in which deadlines are checked: a timer for each call would take too long."""
@@ -79,7 +79,7 @@ class Call:
 
 
 class Connection:
-    """A :class:`uring.client.network.Receiver`."""
+    """A :class:`uring.runtime.network.Receiver`."""
 
     _stream: Stream
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 
-from uring.client.endpoints import SECURE
-from uring.client.runtime.base import Condition, Runtime
 from uring.etcd_engine.grpc.dialer import Dialer
+from uring.runtime.base import Condition, Runtime
+from uring.runtime.endpoints import SECURE
 
 TIMEOUT_SECONDS = 2.0
 BYTES_MAX = 8 << 20

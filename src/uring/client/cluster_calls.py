@@ -1,0 +1,276 @@
+"""Calls for the cluster, its members and tokens, the ring, and the lists of recipes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+
+from uring.client.arguments import check_text
+from uring.client.errors import field, parsing
+from uring.client.transport.commands import JSON, path, query
+from uring.client.transport.failover import Limits, Transport
+from uring.client.transport.json_text import encode
+from uring.client.transport.requests import Answer, Request
+from uring.errors import Conflict, NotFound, OutcomeUnknown
+
+if TYPE_CHECKING:
+    from uring.client.results import Reply, RingNode
+
+_READ_STAMP = Request("GET", "/stamp", accepts=NotFound.status)
+
+
+class ClusterCalls:
+    """Turns each call into a request of the REST API, for the transport."""
+
+    _transport: Transport
+    _limits: Limits
+
+    async def batch(
+        self, commands: Sequence[tuple[str, Mapping[str, Any]]], *, stale: bool = False
+    ) -> list[Reply]:
+        """Send up to 1024 commands of keys and values in one request.
+
+        ``commands`` are (name, fields), such as ("Put", {"key": "k", "store": "v"}); names are Get,
+        Put, Delete, Cas.  Returns their replies in the same order; each may be a refusal.  They are
+        no transaction, and are not sent again if their outcome is unknown, unless all are Get.
+        """
+        from uring.client.results import Reply
+
+        body = [{name: dict(fields)} for name, fields in commands]
+        are_reads = all(name == "Get" for name, _ in commands)
+        found = await self._do(
+            "POST", "/kv" + query(stale), body, repeatable=are_reads, changes=False
+        )
+        with parsing(found, "a list of replies"):
+            return [
+                Reply(None, int(each["code"]), each["data"], each.get("error"))
+                for each, _ in zip(found, commands, strict=True)
+            ]
+
+    async def status(self) -> dict[str, Any]:
+        """Return the status of the node: id, role, term, leader, members ..."""
+        return await self._do("GET", "/status")
+
+    async def timeline(self, last: int = 86_400) -> dict[str, Any]:
+        """Return the events that the node has seen in the last seconds."""
+        return await self._do("GET", f"/cluster/timeline?last={last}")
+
+    async def warnings(self, last: int = 86_400) -> dict[str, Any]:
+        """Return the warnings that the node has logged in the last seconds."""
+        return await self._do("GET", f"/warnings?last={last}")
+
+    async def findings(self) -> dict[str, Any]:
+        """Return the problems of the cluster that the node knows of."""
+        return await self._do("GET", "/cluster/findings")
+
+    async def cluster(self) -> list[dict[str, Any]]:
+        """Return every member with its status, which is about a second old."""
+        return await self._do("GET", "/cluster")
+
+    async def checks(self) -> str:
+        """Return the result of each check of /readyz, one a line; needs no token."""
+        return str((await self._ask("GET", "/readyz?verbose", accepts=503)).expect(200, 503).data)
+
+    async def probe_disk(self) -> list[float]:
+        """Return how long some synced writes to the node's disk take now, in milliseconds."""
+        found = await self._do("POST", "/disk/probe", changes=False)
+        return [float(each) for each in field(found, "writes_ms")]
+
+    async def version(self) -> str:
+        return str(await self._do("GET", "/version"))
+
+    async def members(self) -> dict[int, str]:
+        """Return id -> address of every member, as far as this node knows."""
+        found = (await self.status()).get("members") or ()
+        with parsing(found, "a list of members"):
+            return {int(each["id"]): str(each["address"]) for each in found}
+
+    async def is_member(self, node_id: int) -> bool:
+        return (await self._ask("GET", f"/node/{int(node_id)}")).expect(200, 404).code == 200
+
+    async def add_member(self, node_id: int, address: str | None = None) -> None:
+        """Add a member, and wait until it votes.
+
+        ``address`` is needed if the new node has not connected to the cluster yet.  After
+        StillLearning, the member becomes a voter by itself once it has caught up.
+        """
+        body = None if address is None else {"address": address}
+        answer = await self._ask("POST", f"/node/{int(node_id)}", body)
+        if answer.expect(200, 201, 202).code == 202:
+            raise answer.exception()
+
+    register = add_member
+
+    async def remove_member(self, node_id: int) -> None:
+        await self._remove(f"/node/{int(node_id)}")
+
+    async def transfer(self, node_id: int) -> None:
+        """Make ``node_id`` the leader."""
+        await self._do("POST", f"/leader/{int(node_id)}")
+
+    async def add_token(
+        self, role: str, name: str = "", prefixes: Sequence[str] = (), certificate: bool = False
+    ) -> dict[str, Any]:
+        """Create a token, and return its fields; ``token`` is the secret, which is shown only once.
+
+        ``role`` is read, write or admin.  Raises Conflict if the first token is not an admin's.
+        After OutcomeUnknown, look for the token by its name and remove it: its secret is lost.
+
+        With ``certificate``, there is no secret: clients whose certificates have the common name
+        ``name`` get the role.
+        """
+        body: dict[str, Any] = {"role": role, "name": name, "prefixes": list(prefixes)}
+        if certificate:  # earlier releases refuse the field
+            body["certificate"] = True
+        return await self._do("POST", "/tokens", body, repeatable=False)
+
+    async def tokens(self) -> list[dict[str, Any]]:
+        """Return all tokens, without their secrets."""
+        return await self._do("GET", "/tokens")
+
+    async def remove_token(self, token_id: str) -> None:
+        """Remove a token; raises NotFound if there is none, Conflict for the last admin's."""
+        await self._remove(path("tokens", token_id))
+
+    async def ring_size(self) -> int | None:
+        """Return the number of vnodes, None while it is not set."""
+        answer = (await self._ask("GET", "/mring")).expect(200, 404)
+        return int(field(answer.data, "size")) if answer.code == 200 else None
+
+    async def set_ring_size(self, size: int, hold: bool | None = None) -> None:
+        """Set the number of vnodes, once; raises Conflict if the ring has another size.
+
+        With ``hold``, the vnodes of a worker that has ended wait for its return.  Otherwise, others
+        get them without their data.  This can be changed later.
+        """
+        await self._do("POST", "/mring", {"size": size, "hold": hold})
+
+    async def ring_nodes(self) -> list[RingNode]:
+        return _ring(await self._do("GET", "/mring/node"))
+
+    async def add_ring_node(self, node: str) -> list[RingNode]:
+        """Add a node and return the whole ring; raises PreconditionFailed before it has a size."""
+        return _ring(await self._do("POST", "/mring/node", {"node": node}))
+
+    async def remove_ring_node(self, node: str) -> list[RingNode]:
+        """Remove a node and return the others; raises NotFound if the ring has no such node."""
+        answer = await self._remove(path("mring", "node", node))
+        return _ring(answer.data) if answer.code == 200 else await self.ring_nodes()
+
+    async def plan_ring(
+        self,
+        add: Sequence[str | dict[str, Any]] = (),
+        remove: Sequence[str] = (),
+        weights: Mapping[str, int] | None = None,
+        zones: Mapping[str, str] | None = None,
+    ) -> dict[str, Any]:
+        """Return the effects of a change of the ring; its "plan" is for :meth:`commit_ring`."""
+        body: dict[str, Any] = {"add": list(add), "remove": list(remove), "format": "ranges"}
+        body |= {"weights": dict(weights or {}), "zones": dict(zones or {})}
+        return await self._do("POST", "/mring/plan", body, changes=False)
+
+    async def commit_ring(self, plan: dict[str, Any]) -> list[RingNode]:
+        """Make exactly the planned change, or raise Conflict; return the whole ring."""
+        answer = await self._ask("POST", "/mring/commit", {"plan": plan})
+        if answer.is_repeated and answer.code == Conflict.status:
+            raise OutcomeUnknown("the ring has changed, possibly by an earlier attempt: read it")
+        return _ring(answer.expect(200).data)
+
+    async def ring_vnode(self, vnode: int) -> dict[str, Any]:
+        """Return the owner, target, state and replicas of a vnode."""
+        return await self._do("GET", f"/mring/vnode/{vnode}")
+
+    async def ring_handoffs(self, start: int = 0) -> dict[str, Any]:
+        """Return the limits, the nodes that take part, and the pending hand-offs."""
+        return await self._do("GET", f"/mring/handoff?start={start}")
+
+    async def abandon_ring_node(self, node: str) -> int:
+        """Give the vnodes of a worker that will not be back to others; return their number."""
+        return int(await self._field("vnodes", "POST", "/mring/abandon", {"node": node}))
+
+    async def all_locks(self, prefix: str = "", stale: bool = False) -> list[dict[str, Any]]:
+        """Return the locks and elections that are held, by name, with holders and waiters."""
+        pages = await self._pages("/locks", "locks", stale, prefix=prefix)
+        found = {str(each["name"]): each for each in pages}  # a lock can be on several pages
+        return [found[name] for name in sorted(found)]
+
+    async def lock_queue(self, name: str) -> dict[str, Any] | None:
+        """Return the holders and waiters of a lock or an election, None if it is free."""
+        if not check_text("the name", name):
+            return None
+        found = await self._field("locks", "GET", f"/locks{query(name=name)}")
+        return found[0] if found else None
+
+    async def break_lock(self, name: str, token: int | None = None) -> dict[str, Any]:
+        """Take a lock from all its holders, or end only the turn with this fencing token.
+
+        Returns the holders and waiters that were removed.  Their leases are revoked, with all
+        keys.  Raises NotFound if there is nobody to remove.
+        """
+        body = {"name": check_text("the name", name), "token": token}
+        # A repetition would take the lock from its next holder.
+        return await self._do("POST", "/locks/break", body, repeatable=False)
+
+    async def all_leases(self, stale: bool = False) -> list[dict[str, Any]]:
+        """Return all leases, each with its purpose and its first keys."""
+        return await self._pages("/lease", "leases", stale, limit=1000)
+
+    async def _pages(self, target: str, name: str, stale: bool, **parameters: Any) -> list[Any]:
+        """Return the lists ``name`` of all pages, each of which begins after a lease."""
+        found: list[Any] = []
+        after = 0
+        while after is not None:
+            page = await self._do("GET", target + query(stale, after=after, **parameters))
+            found += field(page, name)
+            after = field(page, "after")
+        return found
+
+    async def all_schedules(self, stale: bool = False) -> list[dict[str, Any]]:
+        """Return all schedules by name, with their last and next runs."""
+        return await self._do("GET", f"/schedules{query(stale)}")
+
+    async def all_partitions(self, stale: bool = False) -> list[dict[str, Any]]:
+        """Return all partitions by name, with their workers and the unserved ones."""
+        return await self._do("GET", f"/partitions{query(stale)}")
+
+    async def _do(self, method: str, target: str, body: Any = None, **options: Any) -> Any:
+        """Send one request, and return the JSON of a successful answer."""
+        return (await self._ask(method, target, body, **options)).expect(200, 201).data
+
+    async def _field(self, name: str, method: str, target: str, body: Any = None) -> Any:
+        """Send one request, and return a field of the answer."""
+        return field(await self._do(method, target, body), name)
+
+    async def _ask(
+        self,
+        method: str,
+        target: str,
+        body: Any = None,
+        repeatable: bool | None = None,
+        changes: bool = True,
+        **options: Any,
+    ) -> Answer:
+        """Send one request with a body of JSON; return any answer.
+
+        ``changes`` is false for a POST that only reads.
+        """
+        headers = {} if body is None else JSON
+        data = None if body is None else encode(body)
+        may_repeat = self._limits.retry if repeatable is None else repeatable
+        request = Request(method, target, data, headers, may_repeat, **options)
+        if may_repeat and changes and not request.is_read:
+            return await self._transport.ask_once(request, self._limits, _READ_STAMP)
+        return await self._transport.ask(request, self._limits)
+
+    async def _remove(self, target: str) -> Answer:
+        """Send a DELETE; raises NotFound if there was nothing to remove."""
+        answer = await self._ask("DELETE", target)
+        if answer.is_repeated and answer.code == NotFound.status:
+            return answer  # an earlier attempt, whose answer was lost, has removed it
+        return answer.expect(200, 204)
+
+
+def _ring(answer: Any) -> list[RingNode]:
+    from uring.client.results import parse_ring
+
+    return parse_ring(answer)

@@ -1,0 +1,187 @@
+"""Leases that are renewed as long as this process needs them, if necessary by a witness."""
+
+from __future__ import annotations
+
+from bisect import insort
+from collections.abc import Callable, Iterator, MutableSequence
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Literal
+
+from attrs import define, field
+
+from uring.client.key_calls import KeyCalls
+from uring.client.witness.program import BY_WITNESS, BY_WORKER, KILL_AT, MARGIN
+from uring.errors import NotFound, UringError
+from uring.runtime.base import Cancellable, Runtime
+
+if TYPE_CHECKING:
+    from uring.client.witness.launcher import WatchedLease, Witness
+
+RENEWALS = 3
+"""The number of renewals within the TTL of a lease, of which two may fail."""
+
+
+@define(eq=False)
+class HeldLease:
+    """One lease of ``ttl`` seconds, which is renewed from :meth:`begin` to :meth:`end`.
+
+    The leader counts the TTL from a grant or renewal, so that the lease is certainly valid for
+    ``ttl`` seconds after the request was sent.  ``on_lost`` is called with the reason a tenth of
+    the TTL before the end of that time.
+
+    With a ``witness``, the lease is revoked as soon as this process is gone, and is also renewed
+    while the event loop is blocked, for at most ``silent_for`` seconds.  With ``on_stuck="kill"``,
+    this process is killed if it still uses the lease shortly before the lease can end.
+    """
+
+    calls: KeyCalls
+    runtime: Runtime
+    ttl: float
+    on_lost: Callable[[str], None]
+    witness: Witness | None = None
+    silent_for: float | None = None
+    on_stuck: Literal["kill"] | None = None
+    id: int = field(default=0, init=False)
+    is_lost: bool = field(default=False, init=False)
+    _times: MutableSequence[float] = field(factory=lambda: [0.0] * 3, init=False)
+    """See :data:`uring.client.witness.program.BY_WORKER`."""
+    _kill_times: list[float] = field(factory=list, init=False)
+    _watched: WatchedLease | None = field(default=None, init=False)
+    _renewing: Cancellable | None = field(default=None, init=False)
+    """The timer of the next renewal, or its task."""
+
+    @property
+    def seconds_left(self) -> float:
+        """The time for which the lease is certainly valid, unless it is revoked.
+
+        It can be read from any thread, and is correct even if the event loop is blocked.
+        """
+        times = self._times
+        valid_until = times[BY_WORKER] and max(times[BY_WORKER], times[BY_WITNESS])
+        return max(0.0, valid_until - self.runtime.seconds())
+
+    async def begin(self) -> None:
+        """Create the lease.  Raises UringError."""
+        sent_at = self.runtime.seconds()
+        self.id = await self.calls.grant(self.ttl)
+        self.keep(sent_at)
+
+    def keep(self, sent_at: float) -> None:
+        """Begin to renew the lease :attr:`id`, which was asked for at the time ``sent_at``."""
+        self._renewed(sent_at)
+        self._renew_after(self.ttl / RENEWALS - (self.runtime.seconds() - sent_at))
+
+    async def end(self) -> None:
+        """Revoke the lease with all its keys.  If this raises UringError, the lease expires."""
+        self.give_up()
+        try:
+            if self.id:
+                # NotFound: it has expired, or was revoked by a request whose answer was lost.
+                with suppress(NotFound):
+                    await self.calls.revoke(self.id)
+        finally:
+            self.stop()
+
+    def stop(self) -> None:
+        """Stop renewing: the lease expires."""
+        self.give_up()
+        watched, self._watched = self._watched, None
+        if watched is not None:
+            watched.release()
+            self._times = [0.0] * 3  # frees the memory
+
+    @contextmanager
+    def killed_after(self, seconds: float) -> Iterator[None]:
+        """Let the witness kill this process if the block takes longer than ``seconds``."""
+        kill_at = self.runtime.seconds() + seconds
+        insort(self._kill_times, kill_at)
+        self._set_kill_time()
+        try:
+            yield
+        finally:
+            self._kill_times.remove(kill_at)
+            self._set_kill_time()
+
+    def _set_kill_time(self) -> None:
+        self._times[KILL_AT] = self._kill_times[0] if self._kill_times else 0.0
+        if self._watched is not None:
+            self._watched.wake()
+
+    def _renewed(self, sent_at: float) -> None:
+        self._times[BY_WORKER] = sent_at + self.ttl * (1 - MARGIN)
+        is_watched = self._watched is not None and self._watched.is_connected
+        if self.witness is not None and not is_watched:  # it was not started yet, or was killed
+            self._watched = self.witness.watch(
+                self.check,
+                self._times,
+                lease=self.id,
+                ttl=self.ttl,
+                silent_for=self.silent_for,
+                on_stuck=self.on_stuck,
+            )
+            if self._watched is not None:
+                self._times = self._watched.times
+
+    def check(self) -> None:
+        """Report a loss whose timer has not fired yet, because the event loop was blocked."""
+        if self._renewing is not None and not self.seconds_left:
+            self._lose(self._not_renewed)
+
+    def give_up(self) -> None:
+        """Stop using and renewing the lease."""
+        self._times[BY_WORKER] = 0.0
+        renewing, self._renewing = self._renewing, None
+        if renewing is not None:
+            renewing.cancel()
+
+    def _renew_after(self, seconds: float) -> None:
+        wait = max(0.0, min(seconds, self.seconds_left))
+        self._renewing = self.runtime.call_later(wait, self._start_renewal)
+
+    def _start_renewal(self) -> None:
+        timer = self._renewing
+        renewal = self.runtime.spawn(self._renew())
+        if self._renewing is timer:  # unless the renewal has ended already
+            self._renewing = renewal
+
+    async def _renew(self) -> None:
+        """Renew the lease once; then set the timer for the next time, or report the loss."""
+        interval, sent_at, reason = self.ttl / RENEWALS, self.runtime.seconds(), ""
+        try:
+            if not self.seconds_left:
+                reason = self._not_renewed
+            else:
+                # The new TTL counts from ``sent_at``: a slow call would hardly extend the lease.
+                limit = min(interval, self.seconds_left)
+                await self.runtime.timeout(limit, self.calls.keep_alive(self.id))
+                if self.seconds_left:  # otherwise, ``is_held`` may have been False already
+                    self._renewed(sent_at)
+        except NotFound:
+            reason = "the lease has ended"
+        except (UringError, TimeoutError) as error:
+            self.runtime.log.info("a lease is not renewed: {error}", error=error)
+            interval /= 4
+        except self.runtime.Cancelled:
+            raise
+        except Exception as error:
+            self.runtime.log.failure("a lease is not renewed any more")
+            reason = f"renewing it failed: {error}"
+        if self._renewing is None:
+            return
+        if reason:
+            self._renewing = None
+            self._lose(reason)
+        else:
+            self._renew_after(interval)
+
+    @property
+    def _not_renewed(self) -> str:
+        return f"the lease was not renewed for {self.ttl * (1 - MARGIN):g} s"
+
+    def _lose(self, reason: str) -> None:
+        if self.on_stuck == "kill":  # unless :meth:`end` or :meth:`stop` is called first
+            insort(self._kill_times, self.runtime.seconds() + self.ttl * MARGIN / 2)
+            self._set_kill_time()
+        self.give_up()
+        self.is_lost = True
+        self.on_lost(reason)

@@ -1,0 +1,65 @@
+"""The queue of an election or a group, kept up to date by a watch."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Self
+
+from attrs import evolve
+
+from uring.client.errors import RETRY_SECONDS
+from uring.client.locks.queue import queue_of
+from uring.client.results import Item
+from uring.client.values import key_bytes
+from uring.client.watches.followed_keys import FollowedKeys
+from uring.errors import BadRequest, Compacted, Unavailable
+from uring.recipes.locks import split_key
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+
+class FollowedQueue:
+    """Iterates over the keys in the queue ``name``: at first, and after each transaction."""
+
+    def __init__(self, context: Context, name: str) -> None:
+        self._context, self._name = context, name
+        self._changes = FollowedKeys(context, f"{name}/")
+
+    async def __aenter__(self) -> Self:
+        await self._changes.__aenter__()
+        return self
+
+    async def __aexit__(self, *raised: object) -> None:
+        await self._changes.__aexit__(*raised)
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> list[Item]:
+        keys, changed = await anext(self._changes)
+        for key in changed:
+            if key in keys and self._needs_lease(keys[key]):
+                keys[key] = evolve(keys[key], lease=await self._read_lease(keys[key]))
+        return queue_of(self._name, keys.values())
+
+    def _needs_lease(self, item: Item) -> bool:
+        """Only its lease tells a key of the queue from data, and events do not name leases."""
+        found = split_key(key_bytes(item.key))
+        is_from_event = item.revision == self._changes.revision and not item.lease
+        return is_from_event and found is not None and found[0] == key_bytes(self._name)
+
+    async def _read_lease(self, item: Item) -> int:
+        """Return the lease that ``item`` was stored with, or else the present one of its key."""
+        revision = item.revision
+        while not self._changes.watch._has_ended:
+            try:
+                found = await self._context.calls.get(item.key, revision=revision, detail=True)
+            except Unavailable:
+                await self._context.runtime.sleep(RETRY_SECONDS)
+            except (Compacted, BadRequest):  # the first releases cannot read old revisions
+                if not revision:
+                    raise
+                revision = 0
+            else:
+                return found.lease if found else 0
+        return 0

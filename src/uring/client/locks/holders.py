@@ -1,0 +1,73 @@
+"""The holders of a lock that this process has not got."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from attrs import frozen
+
+from uring.client.key_calls import KeyCalls
+from uring.client.locks.queue import read_queue
+from uring.client.results import Item
+from uring.client.values import Value, key_bytes, value_bytes
+from uring.errors import UringError
+from uring.recipes.locks import count_holders, is_lock_key, split_limit
+from uring.runtime.base import Runtime
+
+READ_SECONDS = 0.5
+"""A refusal is delayed by at most this time."""
+NAMES_MAX, NAME_CHARACTERS = 3, 80
+
+
+@frozen
+class Holders:
+    """Iterates over the values that the holders have given."""
+
+    items: Sequence[Item] = ()
+
+    def __iter__(self) -> Iterator[Value]:
+        return map(_value_of, self.items)
+
+
+async def read_holders(calls: KeyCalls, runtime: Runtime, name: str, own_key: str) -> Holders:
+    """Return the other holders, none if they cannot be read quickly."""
+    try:
+        queue, _ = await runtime.timeout(READ_SECONDS, read_queue(calls, name))
+    except (UringError, TimeoutError):
+        return Holders()
+    return Holders([item for item in holders_of(queue) if item.key != own_key])
+
+
+def holders_of(queue: Sequence[Item]) -> Sequence[Item]:
+    return queue[: count_holders(map(limit_of, queue))]
+
+
+def limit_of(item: Item) -> float:
+    return split_limit(value_bytes(item.value))[0]
+
+
+def _value_of(item: Item) -> Value:
+    """Return the value that the holder has given, without the mark of its limit."""
+    _, value = split_limit(value_bytes(item.value))
+    return value.decode() if isinstance(item.value, str) else value
+
+
+def describe(holders: Holders) -> str:
+    """Return the end of an error message."""
+    names = [_name(item) for item in holders.items[:NAMES_MAX]]
+    if not names:
+        return ""
+    others = len(holders.items) - len(names)
+    more = f" and {others} more" if others else ""
+    return f"; it is held by {', '.join(names)}{more}"
+
+
+def _name(item: Item) -> str:
+    """Name a holder by its value, or by its key if that may be data, or has no value."""
+    if not is_lock_key(key_bytes(item.key), item.lease):
+        return (
+            f"the key {item.key!r} (a restore leaves such a key until its lease ends; if it is "
+            "data, rename the key or the lock)"
+        )
+    value = _value_of(item)
+    return repr(value[:NAME_CHARACTERS]) if value else f"the key {item.key!r}"

@@ -1,0 +1,260 @@
+"""Locks as in Chubby: fair, held under a lease, and with a token that fences writes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any, Self
+
+from attrs import define, field, setters
+
+from uring.client.arguments import check_timeout, check_ttl
+from uring.client.fencing import FencedKey, LockLost
+from uring.client.leases import HeldLease
+from uring.client.locks.holders import describe, read_holders
+from uring.client.locks.queue import Place, check_name
+from uring.client.locks.semaphores import SharedPlace
+from uring.client.values import Value, check_value
+from uring.errors import Conflict, UringError
+from uring.recipes.locks import lock_key
+from uring.runtime.base import Condition, Task
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+RELEASE_SECONDS = 5.0
+"""Time-out of a release: after it, the lock is free when its lease expires."""
+
+
+class LockTimeout(Conflict):
+    """The lock was not free within the given time."""
+
+    holders: tuple[Value, ...] = ()
+    """The values of those who held it, by default their hosts and processes; empty if unknown."""
+
+
+def _check_wait(wait: float | None) -> float | None:
+    return check_timeout("wait", wait)
+
+
+@define(eq=False, on_setattr=setters.NO_OP)  # converters would slow down each assignment
+class Lock(FencedKey):
+    """One turn at the lock ``name``, by :meth:`uring.client.Client.lock`; use each only once.
+
+    ``async with`` acquires and releases it; its end raises LockLost if the lock was lost meanwhile.
+    """
+
+    _context: Context
+    name: str = field(converter=check_name)
+    ttl: float = field(converter=check_ttl)
+    wait: float | None = field(converter=_check_wait)
+    value: Value = field(converter=check_value)
+    witness: bool = False
+    limit: float = 1
+    """The greatest number of holders that this one tolerates; infinite for a reader."""
+    _lease: HeldLease | None = field(default=None, init=False)
+    _place: Place | None = field(default=None, init=False)
+    _acquired: bool = field(default=False, init=False)
+    _guarding: Task[None] | None = field(default=None, init=False)
+    """Follows the queue, first until the lock is acquired, and then until it is lost."""
+    _releasing: Task[None] | None = field(default=None, init=False)
+    _end_interrupts: Callable[[], bool] | None = field(default=None, init=False)
+    """None unless the lock is used in a block, whose end reports a loss."""
+    _in_loop: Callable[[Callable[[], object]], None] = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._runtime = self._context.runtime
+        self._changed = Condition(self._runtime)
+
+    @property
+    def key(self) -> str:
+        """The key of this turn; empty before it exists."""
+        return lock_key(self.name, self.lease) if self.lease else ""
+
+    @property
+    def lease(self) -> int:
+        """The lease of the key, to attach other keys that the lock's end deletes; 0 without one."""
+        return self._lease.id if self._lease is not None else 0
+
+    @property
+    def is_held(self) -> bool:
+        """Whether the lock is certainly held now: False before another process can have it.
+
+        It can be read from any thread.
+        """
+        lease = self._lease
+        return self._acquired and lease is not None and lease.seconds_left > 0
+
+    @property
+    def title(self) -> str:
+        """The name of the lock in messages."""
+        return f"the lock {self.name!r}"
+
+    async def __aenter__(self) -> Self:
+        await self.acquire()
+        self._end_interrupts = self._runtime.interrupt_on(self._when_lost())
+        return self
+
+    async def __aexit__(self, kind: Any, *raised: object) -> None:
+        if kind is GeneratorExit:
+            # The coroutine was discarded, perhaps in another thread, and cannot await anything.
+            self._in_loop(lambda: self._runtime.spawn(self.release()))
+            return
+        if (
+            self._end_interrupts is not None
+            and self._end_interrupts()
+            and kind is self._runtime.Cancelled
+        ):
+            kind = None
+        await self.release()
+        if self._loss is not None and kind is not LockLost:
+            if kind is None:
+                raise self._loss from None
+            self._runtime.log.warn("{loss}", loss=self._loss)  # the other error is raised
+
+    async def acquire(self) -> int:
+        """Wait for the lock; return its fencing token.
+
+        Raises LockTimeout when ``wait`` is over, and another UringError if no node could serve for
+        the time-out of the client, or for a third of ``ttl`` if that is longer.  After an error or
+        a cancellation, nothing remains for longer than ``ttl``.
+        """
+        if self._lease is not None:
+            raise RuntimeError("a Lock can be acquired only once; call client.lock() again")
+        self._releasing, self._in_loop = None, self._runtime.threadsafe()
+        self._calls = self._context.lease_calls(self.ttl)
+        self._context.state.resources[self] = None
+        deadline = self._runtime.seconds() + self.wait if self.wait else None
+        try:
+            while not await self._queue_up(deadline):
+                self._runtime.log.info("the place in the queue for {name} is lost", name=self.name)
+        except GeneratorExit:
+            self._in_loop(lambda: self._runtime.spawn(self.release()))
+            raise
+        except LockTimeout as refusal:
+            raise await self._give_up(refusal) from None
+        except BaseException:
+            await self.release()
+            raise
+        return self.token
+
+    async def _give_up(self, refusal: LockTimeout) -> LockTimeout:
+        """Leave the queue, and meanwhile find out whom ``refusal`` should name."""
+        reading = self._runtime.start(read_holders(self._calls, self._runtime, self.name, self.key))
+        try:
+            await self.release()
+            holders = await reading.join()
+        finally:
+            reading.cancel()
+        named = LockTimeout(f"{refusal}{describe(holders)}")
+        named.holders = tuple(holders)
+        return named
+
+    async def release(self) -> None:
+        """Release the lock, within some seconds, also if this call is cancelled.
+
+        Never raises: if no node can be reached, the lock is free when its lease expires.
+        """
+        self._check()
+        was_held, valid_for = bool(self.token), self._lease.seconds_left if self._lease else 0.0
+        self._acquired, self.token, self._loss_waiters = False, 0, {}
+        if self._place is not None and self._releasing is None:
+            self._releasing = self._runtime.start(self._leave(self._place, was_held, valid_for))
+        self._changed.notify()
+        if self._releasing is not None:
+            timer = self._runtime.call_later(min(self.ttl, RELEASE_SECONDS), self._releasing.cancel)
+            try:
+                await self._releasing.finish()
+            finally:
+                timer.cancel()
+
+    async def _leave(self, place: Place, was_held: bool, valid_for: float) -> None:
+        valid_until = self._runtime.seconds() + valid_for
+        self._place = None
+        if self._guarding is not None:
+            self._guarding.cancel()
+        try:
+            # Later, the lease may have expired only because the release has taken so long.
+            if not await place.leave(was_held) and self._runtime.seconds() < valid_until:
+                self._report_loss("its key was removed")
+        except (UringError, self._runtime.Cancelled) as error:  # the latter is the time-out
+            log = self._runtime.log
+            log.info("{name} is free when its lease ends: {error}", name=self.name, error=error)
+
+    async def _abandon(self) -> None:
+        """Stop waiting for the lock, or renewing its lease, because the client is closed.
+
+        The lease of a holder is not revoked, because its work may take some time to end.
+        """
+        if self.token:
+            assert self._place is not None and self._guarding is not None
+            self._place.lease.stop()
+            self._place.close()
+            self._guarding.cancel()
+            self._lose("the client was closed")
+        else:
+            await self.release()  # which ends acquire()
+
+    async def _queue_up(self, deadline: float | None) -> bool:
+        """Wait for the lock at a new place; return False if the place was lost meanwhile."""
+        runtime, former = self._runtime, self._place
+        witness = self._context.witness if self.witness else None
+        self._lease = HeldLease(self._calls, runtime, self.ttl, self._lose, witness)
+        on_gone = partial(self._lose, "its key was removed")
+        about = self._context, self.name, self._lease, on_gone
+        self._place = place = Place(*about) if self.limit == 1 else SharedPlace(*about, self.limit)
+        self._guarding = guarding = runtime.start(self._follow(place, former), self._changed.notify)
+
+        def is_over() -> bool:
+            is_lost = place.is_gone or place.lease.is_lost
+            return bool(self.token or guarding.is_done or is_lost or self._releasing)
+
+        left = None if deadline is None else deadline - runtime.seconds()
+        if not await self._changed.until(is_over, left):
+            raise LockTimeout(f"the lock {self.name!r} was not free within {self.wait:g} s")
+        if self._releasing is not None:
+            raise runtime.Cancelled
+        if not self.token:
+            if guarding.is_done:
+                guarding.result()
+            guarding.cancel()
+            place.close()
+            place.lease.stop()
+        return bool(self.token)
+
+    async def _follow(self, place: Place, former: Place | None) -> None:
+        """Enter the queue, take the lock when it is free, and notice when its key is removed."""
+        if former is not None and not former.is_gone:
+            # A new leader may have given its lease the whole time again.
+            with suppress(UringError, TimeoutError):
+                await self._runtime.timeout(self.ttl / 3, former.leave(False))
+        await place.enter(self.value)
+        while not (place.is_first or place.is_gone):
+            if self.wait == 0:
+                raise LockTimeout(f"another process has the lock {self.name!r}")
+            await place.advance()
+        if place.is_gone or not place.lease.seconds_left or self._releasing is not None:
+            return
+        self.token, self._acquired = place.token, True
+        self._changed.notify()
+        with suppress(UringError):  # without news, the lease still tells whether the lock is held
+            while self._acquired:
+                await place.advance()
+
+    def _check(self) -> None:
+        if self._acquired and self._lease is not None:
+            self._lease.check()
+
+    def _lose(self, reason: str) -> None:
+        if self._acquired:
+            self._acquired = False
+            self._report_loss(reason)
+        else:
+            self._changed.notify()
+
+    def _report_loss(self, reason: str) -> None:
+        if self._loss is None:
+            if self._end_interrupts is None:
+                self._runtime.log.warn("{lock} is lost: {reason}", lock=self.title, reason=reason)
+            FencedKey._lose(self, reason)

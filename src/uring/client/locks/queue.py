@@ -1,0 +1,228 @@
+"""The queue of a lock, and one place in it.
+
+:mod:`uring.recipes.locks` defines the keys.  The revision at which a key was created is the fencing
+token: that of the next holder is greater.
+
+A node does all of this for the command Lock, and tells the client when its turn has come.  Where
+that command is missing, the client lists the queue, and watches the key before its own.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from uring.client.arguments import check_length, check_text
+from uring.client.errors import InvalidValue, parsing
+from uring.client.key_calls import KeyCalls
+from uring.client.leases import HeldLease
+from uring.client.results import Item
+from uring.client.transactions import compare, delete_op, get_op, put_op
+from uring.client.transport.commands import Command
+from uring.client.transport.failover import PAUSE_SECONDS
+from uring.client.transport.feeds import Feed
+from uring.client.transport.requests import Answer
+from uring.client.values import Value, key_bytes, to_json
+from uring.client.watches.watch import Snapshot, watch
+from uring.errors import Conflict, NotFound, NotSupported, Unavailable
+from uring.recipes.locks import (
+    NAME_RULE,
+    SUFFIX_LENGTH,
+    is_in_queue,
+    is_valid_name,
+    lock_key,
+    new_lease_id,
+)
+from uring.runtime.base import Condition
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+
+def check_name(name: str) -> str:
+    """Return ``name``.  Raises ValueError if it is not valid for a lock or an election."""
+    if not is_valid_name(check_text("the name", name)):
+        raise InvalidValue(f"{name!r}: {NAME_RULE}")
+    return check_length("the name", name, SUFFIX_LENGTH)
+
+
+async def read_queue(calls: KeyCalls, name: str) -> tuple[list[Item], int]:
+    """Return the keys of the lock ``name``, that of the holder first, and their revision."""
+    found: list[Item] = []
+    revision, cursor = 0, None
+    while True:
+        page = await calls.page(f"{name}/", cursor, 1000)
+        # Later pages may include newer keys, but all keys of the first page's revision are found.
+        revision = revision or page.revision
+        found += queue_of(name, page.items)
+        cursor = page.cursor
+        if cursor is None:
+            return queue_of(name, found), revision
+
+
+def queue_of(name: str, items: Iterable[Item]) -> list[Item]:
+    """Return those ``items`` that are in the queue ``name``, the oldest first."""
+    encoded = key_bytes(name)
+    queue = (item for item in items if is_in_queue(encoded, key_bytes(item.key), item.lease))
+    return sorted(queue, key=lambda item: item.created)
+
+
+class Place:
+    """One key in the queue, under a lease of its own.  ``on_gone`` is called when it is deleted."""
+
+    def __init__(
+        self, context: Context, name: str, lease: HeldLease, on_gone: Callable[[], None]
+    ) -> None:
+        self.name, self.lease = name, lease
+        self.token = 0
+        self.is_first = False
+        self.is_gone = False
+        self._context, self._calls, self._on_gone = context, lease.calls, on_gone
+        self._changed = Condition(context.runtime)
+        self._feed = Feed(self._received, self._changed.notify)
+        self._request: Command | None = None
+        self._awaited: tuple[str, int] | None = None
+        """After a list: the key whose removal changes something, and the revision of the list."""
+
+    @property
+    def key(self) -> str:
+        return lock_key(self.name, self.lease.id)
+
+    async def enter(self, value: Value) -> None:
+        """Create the lease and the key.  Raises UringError."""
+        lease, sent_at = self.lease, self._context.runtime.seconds()
+        lease.id = new_lease_id(os.urandom)  # known before it exists, so that it can be revoked
+        fields = {"name": self.name, "lease": lease.id, "ttl": lease.ttl, "value": to_json(value)}
+        self._request = Command("Lock", fields, True, self._feed)
+        answer = await self._calls._run_once(self._request)
+        if answer.code != NotSupported.status:
+            self._learn(answer)
+            lease.keep(sent_at)
+            return
+        if answer.is_repeated:  # another node may have created the key
+            await lease.end()
+        self._request, lease.id = None, 0
+        await lease.begin()
+        self.token = await self._create_key(value)
+        await self._list()
+
+    async def advance(self) -> None:
+        """Wait until :attr:`is_first` or :attr:`is_gone` may have changed.  Raises UringError."""
+        if self._feed.is_open:
+            await self._changed.wait()
+            return
+        if self._awaited is not None:
+            await self._wait_for_removal(*self._awaited)
+        else:
+            await self._context.runtime.sleep(PAUSE_SECONDS)
+        self._awaited = None
+        fields = {"name": self.name, "lease": self.lease.id, "token": self.token}
+        with suppress(Unavailable):  # the lease decides how long this is tried
+            answer = await self._calls._run(_Resume("Lock", fields, True, self._feed))
+            if answer.code == NotSupported.status:
+                await self._list()
+            else:
+                self._learn(answer)
+
+    def close(self) -> None:
+        """Stop following the queue."""
+        self._feed.close()
+
+    async def leave(self, was_held: bool) -> bool:
+        """Delete the key and the lease.  Return False if the key of a holder was gone already."""
+        self.close()
+        lease = self.lease
+        if self._request is not None and not self._request.was_sent:
+            lease.id = 0
+        if not was_held:
+            await lease.end()
+            return True
+        lease.give_up()
+        try:
+            was_there = await self._unlock()
+        finally:
+            lease.stop()
+        if not was_there:
+            self._gone()
+            # A restore or a recovery keeps the key under another lease, until its holder knows.
+            await self._calls.txn(then=[delete_op(self.key)], repeatable=True)
+        return was_there
+
+    async def _unlock(self) -> bool:
+        fields = {"name": self.name, "lease": self.lease.id, "token": self.token}
+        answer = await self._calls._run(Command("Unlock", fields, True))
+        if answer.code != NotSupported.status:
+            return answer.expect(200).data["held"] or answer.is_repeated
+        try:
+            await self._calls.revoke(self.lease.id)
+        except NotFound:
+            return answer.is_repeated
+        return True
+
+    # -- with the command Lock -------------------------------------------------------------------
+
+    def _learn(self, answer: Answer) -> None:
+        if answer.expect(200, 404).code == 404:
+            self._gone()
+            return
+        with parsing(answer.data, "a place in a queue"):
+            self.token = answer.data["token"]
+            self.is_first |= not answer.data["ahead"]
+
+    def _received(self, message: dict[str, Any]) -> None:
+        if "Acquired" in message:
+            self.is_first = True
+            self._changed.notify()
+            return
+        if "Lost" in message:
+            self._gone()
+        self._feed.end()
+
+    def _gone(self) -> None:
+        self.is_gone = True
+        self._on_gone()
+
+    # -- without it ------------------------------------------------------------------------------
+
+    async def _create_key(self, value: Value) -> int:
+        """Create the key, unless an earlier attempt has; return the revision of its creation.
+
+        Returns 0 if the lease has ended.
+        """
+        put, absent = put_op(self.key, value, self.lease.id), compare(self.key, "created", 0)
+        try:
+            done = await self._calls.txn([absent], [put], [get_op(self.key)], repeatable=True)
+        except Conflict:
+            try:
+                await self._calls.keep_alive(self.lease.id)
+            except NotFound:
+                return 0
+            raise
+        existing = done.results[0]
+        return done.revision if existing is None or done.succeeded else existing.created
+
+    async def _list(self) -> None:
+        queue, revision = await read_queue(self._calls, self.name)
+        ahead = [item.key for item in queue if item.created < self.token]
+        self._awaited = ahead[-1] if ahead else self.key, revision
+        if any(item.created == self.token for item in queue):
+            self.is_first = not ahead
+        else:
+            self._gone()
+
+    async def _wait_for_removal(self, key: str, revision: int) -> None:
+        """Return when ``key`` was removed after ``revision``, or when this cannot be known."""
+        async with watch(self._context, "kv", key, revision + 1) as changes:
+            async for news in changes:
+                if isinstance(news, Snapshot) or news.event.get("Delete", {}).get("key") == key:
+                    return
+
+
+class _Resume(Command):
+    """The command Lock with a token, which changes nothing."""
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self.is_read = True

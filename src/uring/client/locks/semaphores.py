@@ -1,0 +1,85 @@
+"""Semaphores and locks for readers: several of the first keys in the queue hold the lock.
+
+:mod:`uring.recipes.locks` has the rule.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from uring.client.leases import HeldLease
+from uring.client.locks.holders import limit_of
+from uring.client.locks.queue import Place, read_queue
+from uring.client.transport.failover import PAUSE_SECONDS
+from uring.client.values import Value
+from uring.client.watches.watch import Snapshot, watch
+from uring.errors import Unavailable
+from uring.recipes.locks import count_holders, with_limit
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+
+class SharedPlace(Place):
+    """A place whose ``is_first`` tells whether it is among the holders."""
+
+    def __init__(
+        self,
+        context: Context,
+        name: str,
+        lease: HeldLease,
+        on_gone: Callable[[], None],
+        limit: float,
+    ) -> None:
+        super().__init__(context, name, lease, on_gone)
+        self._limit = limit
+        self._ahead: dict[str, float] = {}
+        """The limits of the older keys."""
+
+    async def enter(self, value: Value) -> None:
+        limit = self._limit
+        await super().enter(
+            with_limit(value, limit) if isinstance(value, str) else with_limit(bytes(value), limit)
+        )
+        if not (self.is_first or self.is_gone or self._awaited):
+            await self._list()
+
+    async def advance(self) -> None:
+        if self.is_first:
+            await super().advance()
+        elif self._awaited is not None:
+            await self._follow_queue(self._awaited[1])
+        else:
+            await self._context.runtime.sleep(PAUSE_SECONDS)
+            with suppress(Unavailable):  # the lease decides how long this is tried
+                await self._list()
+
+    async def _list(self) -> None:
+        queue, revision = await read_queue(self._calls, self.name)
+        self._awaited = self.key, revision
+        if any(item.created == self.token for item in queue):
+            self._ahead = {it.key: limit_of(it) for it in queue if it.created < self.token}
+            self._check_turn()
+        else:
+            self._gone()
+
+    async def _follow_queue(self, revision: int) -> None:
+        """Return when the turn has come, the key is gone, or the queue must be listed again."""
+        async with watch(self._context, "kv", f"{self.name}/", revision + 1) as changes:
+            async for news in changes:
+                if isinstance(news, Snapshot):
+                    break
+                key = news.event.get("Delete", {}).get("key")
+                if key == self.key:
+                    self._gone()
+                elif isinstance(key, str) and key in self._ahead:
+                    del self._ahead[key]
+                    self._check_turn()
+                if self.is_first or self.is_gone:
+                    return
+        self._awaited = None
+
+    def _check_turn(self) -> None:
+        self.is_first |= count_holders((*self._ahead.values(), self._limit)) > len(self._ahead)

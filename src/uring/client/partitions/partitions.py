@@ -1,0 +1,332 @@
+"""Partitions that several workers share."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any, Self
+
+from attrs import define, field
+
+from uring.client.arguments import check_length, check_seconds, check_text, check_timeout
+from uring.client.errors import InvalidValue
+from uring.client.fencing import LockLost
+from uring.client.key_calls import KeyCalls
+from uring.client.partitions import counting
+from uring.client.partitions.counting import check_count, partition_number
+from uring.client.partitions.membership import RETRY_SECONDS, Membership
+from uring.client.partitions.options import Worker
+from uring.client.partitions.owners import Owner, OwnerMap
+from uring.client.partitions.partition import Partition
+from uring.errors import UringError
+from uring.runtime.base import Cancellable, Condition, Runtime, Task
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+PAUSE_SECONDS, PAUSE_SECONDS_MAX = 1.0, 30.0
+"""The pause before work starts again, which doubles after each failure, and its maximum."""
+HURRY_SECONDS = 2.0
+"""The time for handing the partitions over, if a worker is cancelled while it leaves."""
+FAILURES_MAX = 5
+"""The number of failures in a row after which another worker gets the partition."""
+FAILURES_REPORTED = 3
+"""The number of failures in a row after which ``uring doctor`` reports the partition."""
+
+
+def check_name(name: str) -> str:
+    """Return ``name``.  Raises ValueError if it is not a valid name of partitions."""
+    if not check_text("the name of partitions", name) or "/" in name or not name.isprintable():
+        raise InvalidValue(f"{name!r}: the name of partitions has printable characters, and no /")
+    return check_length("the name of partitions", name, len("partitions//owners//") + 16 + 5)
+
+
+@define(eq=False)
+class Partitions:
+    """The partitions ``name``, made by :meth:`uring.client.Client.partitions`.
+
+    ``async with`` joins the workers that share them.  ``async for`` then yields each partition that
+    this worker gets, until :meth:`stop` is called.
+    """
+
+    _context: Context
+    name: str = field(converter=check_name)
+    _wanted: int | None = field(converter=check_count)
+    """The number of partitions to create if there are none yet."""
+    _worker: Worker
+    grace: float
+    keep_on: bool
+    _runtime: Runtime = field(init=False)
+    _changed: Condition = field(init=False)
+    """Notified when there is a new partition, when the worker must stop, and when it has left."""
+    _count: int = field(default=0, init=False)
+    _membership: Membership | None = field(default=None, init=False)
+    _joining: Cancellable | None = field(default=None, init=False)
+    _is_member: bool = field(default=False, init=False)
+    """Whether this worker has joined, and not left yet."""
+    _in_loop: Callable[[Callable[[], object]], None] = field(init=False)
+    _new: dict[Partition, None] = field(factory=dict, init=False)
+    """Partitions that the iteration has not yielded yet."""
+    _is_stopping: bool = field(default=False, init=False)
+    _exit: SystemExit | None = field(default=None, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        check_seconds("grace", self.grace)
+        self._runtime = self._context.runtime
+        self._changed = Condition(self._runtime)
+
+    @property
+    def _calls(self) -> KeyCalls:
+        return self._context.lease_calls(self._worker.ttl)
+
+    @property
+    def _owners(self) -> OwnerMap:
+        owners = self._context.state.shared(OwnerMap)
+        if self.name not in owners:
+            self._start_keepers()
+            owners[self.name] = OwnerMap(self._context, self.name)
+        return owners[self.name]
+
+    def _start_keepers(self) -> None:
+        if self._context.etcd is not None:
+            self._context.etcd.start_keepers()
+
+    # -- information -----------------------------------------------------------------------------
+
+    @property
+    def now(self) -> list[Partition]:
+        """The partitions that this worker certainly owns now."""
+        parts = () if self._membership is None else self._membership.parts.values()
+        return [part for part in parts if part.is_held]
+
+    @property
+    def count(self) -> int:
+        """The number of partitions.  Raises RuntimeError before this object has asked a node."""
+        if not self._count:
+            raise RuntimeError(
+                "the number of partitions is known within `async with`, or after owner()"
+            )
+        return self._count
+
+    def number(self, key: str) -> int:
+        """Return the number of the partition that ``key`` belongs to; see :attr:`count`."""
+        return partition_number(check_text("key", key), self.count)
+
+    async def owner(self, key: str) -> Owner | None:
+        """Return the owner of the partition of ``key``, None while it has none.
+
+        A watch keeps the answer up to date, so that only the first call asks a node.  Raises
+        NotFound if there are no such partitions.
+        """
+        check_text("key", key)
+        self._count = await self._owners.count()
+        return await self._owners.owner(key)
+
+    async def resize(self, count: int) -> None:
+        """Change the number of partitions to a multiple of the present one.
+
+        Of N partitions, p becomes p, p + N, p + 2N and so on, after its owner has stopped its work.
+        """
+        await counting.resize(self._calls, self.name, count)
+
+    # -- as a worker -----------------------------------------------------------------------------
+
+    async def __aenter__(self) -> Self:
+        if self._joining is not None:
+            raise RuntimeError("this object is in use; call client.partitions() again")
+        self._in_loop = self._runtime.threadsafe()
+        self._context.state.workers[self] = None
+        self._start_keepers()
+        await self._create()
+        await self._join()
+        self._is_member = True
+        self._joining = self._runtime.spawn(self._join_again())
+        return self
+
+    async def __aexit__(self, kind: Any, *raised: object) -> None:
+        if kind is GeneratorExit:
+            # The coroutine was discarded, perhaps in another thread, and cannot await anything.
+            self._in_loop(lambda: self._runtime.spawn(self._leave()))
+            return
+        leaving = self._runtime.start(self._leave())
+        try:
+            await leaving.wait()
+        except self._runtime.Cancelled:
+            await self._runtime.start(self._hurry(leaving)).finish()
+            raise
+        leaving.result()
+
+    async def _hurry(self, leaving: Task[None]) -> None:
+        """Stop all work at once; when it has ended, wait only a little for the nodes."""
+        assert self._membership
+        await self._membership.stop_work()
+        if not await leaving.wait(HURRY_SECONDS):
+            leaving.cancel()
+            await leaving.wait()
+
+    async def _leave(self) -> None:
+        assert self._membership and self._joining
+        self.stop()
+        self._joining.cancel()
+        try:
+            if self._exit is not None and (self._exit.code or not self._worker.name):
+                await self._membership.fail()  # the same work may end the next worker, too
+            else:
+                await self._membership.leave(self.grace)
+        except UringError as error:
+            log = self._runtime.log
+            log.info("{name} moves when the lease ends: {error}", name=self.name, error=error)
+        finally:
+            self._membership.close()
+            self._is_member = False
+            self._changed.notify()
+
+    async def _until_stopped(self) -> None:
+        await self._changed.until(lambda: not self._is_member)
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Partition:
+        while not self._is_stopping:
+            while self._new:
+                part = next(iter(self._new))
+                del self._new[part]
+                if part.is_held:
+                    return part
+            await self._changed.wait()
+        raise StopAsyncIteration
+
+    def stop(self) -> None:
+        """End the iteration.  :meth:`run` then stops all work, hands it over, and returns."""
+        self._is_stopping = True
+        self._changed.notify()
+
+    async def drain(self, timeout: float | None = None) -> bool:
+        """Hand all partitions of this worker over to others, and get none until :meth:`undrain`.
+
+        Wait until that is done, but for at most ``timeout`` seconds, and return whether it is.  The
+        work continues as long as no other worker can take it.  Work that calls this must not wait,
+        because it has to end first: pass ``timeout=0``.  Raises RuntimeError unless this worker is
+        running, and UringError.
+        """
+        timeout, membership = check_timeout("timeout", timeout), self._running()
+        await membership.set_drained(True)
+        await membership.until_drained(timeout)
+        return membership.is_drained and membership.is_idle
+
+    async def undrain(self) -> None:
+        """Get partitions again after :meth:`drain`, or after ``uring partitions drain``."""
+        await self._running().set_drained(False)
+
+    @property
+    def is_drained(self) -> bool:
+        """Whether this worker was told to hand its partitions over, by itself or by an operator."""
+        return self._membership is not None and self._membership.is_drained
+
+    def _running(self) -> Membership:
+        if self._membership is None or not self._is_member:
+            raise RuntimeError("only a worker can be drained: within `async with`, or during run()")
+        return self._membership
+
+    async def run(
+        self, work: Callable[[Partition], Awaitable[Any]], stop_within: float | None = None
+    ) -> None:
+        """Run ``work(partition)`` for each partition that this worker owns, until SIGTERM.
+
+        Before a partition moves to another worker, its work is told to stop, and must end.  If that
+        takes longer than ``stop_within`` seconds, this process is killed.  Work that returns or
+        fails is started again after a pause.
+        """
+        self._runtime.check_work(work)
+        stop_within = check_timeout("stop_within", stop_within)
+        with self._runtime.stopped_by_sigterm(self.stop):
+            async with self:
+                async for part in self:
+                    part.stop_within = stop_within
+                    self._runtime.spawn(self._serve(part, work))
+        if self._exit is not None:
+            raise self._exit
+
+    async def _serve(self, part: Partition, work: Callable[[Partition], Awaitable[Any]]) -> None:
+        """Run the work on one partition until it is lost."""
+        runtime, pause, failures = self._runtime, PAUSE_SECONDS, 0
+        while part.is_held:
+            # Work that has failed, and now runs for longer than any pause, has recovered.
+            recover = partial(part._set_failing, False)
+            recovered = runtime.call_later(PAUSE_SECONDS_MAX, recover) if failures else None
+            try:
+                await part.run(runtime.call_work(work, part))
+                pause, failures = PAUSE_SECONDS, 0
+            except SystemExit as error:  # it would only end the thread of blocking work
+                self._exit = error
+                self.stop()
+                break
+            except (Exception, runtime.Cancelled) as error:
+                is_stop = isinstance(error, runtime.Cancelled | LockLost) and not part.is_held
+                if is_stop or runtime.is_cancelling():
+                    break
+                runtime.log.failure("the work on {part} has failed", part=part.title)
+                pause, failures = min(2 * pause, PAUSE_SECONDS_MAX), failures + 1
+            finally:
+                if recovered is not None:
+                    recovered.cancel()
+            part._set_failing(failures >= FAILURES_REPORTED)
+            if failures >= FAILURES_MAX and not part.was_offered:
+                part.give_up()
+            await part.wait_lost(pause)
+
+    # -- the lease -------------------------------------------------------------------------------
+
+    async def _create(self) -> None:
+        """Read the number of partitions, which the first worker stores."""
+        self._count = await counting.create(self._calls, self.name, self._wanted)
+        if self._wanted not in (None, self._count):
+            self._runtime.log.warn(
+                "{name} has {count} partitions, not {wanted}; to change this: "
+                "uring partitions resize {name} {wanted}",
+                name=self.name,
+                count=self._count,
+                wanted=self._wanted,
+            )
+
+    async def _join(self) -> None:
+        membership = Membership(
+            self._context,
+            self._calls,
+            self.name,
+            self._worker,
+            self.keep_on,
+            self._add,
+            self.is_drained,
+        )
+        await membership.join()
+        before, self._membership = self._membership, membership
+        if before is not None and before.is_drained != membership.is_drained:
+            with suppress(UringError):  # the wish has changed during the request
+                await membership.set_drained(before.is_drained)
+
+    async def _join_again(self) -> None:
+        """Join again with a new lease whenever the present one, or its key, is gone."""
+        while (ended := self._membership) is not None:
+            await ended.until_over()
+            ended.close()
+            self._runtime.log.info("a worker of {name} joins again", name=self.name)
+            while self._membership is ended:
+                try:
+                    # The number may be gone, too: it was deleted, or an older backup was restored.
+                    self._count = await counting.create(self._calls, self.name, self._count)
+                    await self._join()
+                except UringError as error:
+                    self._runtime.log.info(
+                        "joining {name} has failed: {error}", name=self.name, error=error
+                    )
+                    await self._runtime.sleep(RETRY_SECONDS)
+            with suppress(UringError):
+                await ended.hand_back()
+
+    def _add(self, part: Partition) -> None:
+        self._count = part.count
+        self._new[part] = None
+        self._changed.notify()

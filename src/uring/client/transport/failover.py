@@ -1,0 +1,289 @@
+"""Choice of the node that a request is sent to, and retries at other nodes."""
+
+from __future__ import annotations
+
+import os
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import NamedTuple
+
+from uring.client.errors import TlsFailed, Unreachable
+from uring.client.transport.feeds import Subscriber
+from uring.client.transport.requests import Answer, Call, authorization
+from uring.client.transport.websocket import WebSocket
+from uring.errors import (
+    OutcomeUnknown,
+    Overloaded,
+    StampExpired,
+    TooManyFailures,
+    Unauthorized,
+    Unavailable,
+    UringError,
+)
+from uring.runtime import endpoints as addresses
+from uring.runtime.base import Runtime
+from uring.runtime.errors import none_reachable
+
+PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 1.0
+"""The pause after the first round of all nodes, which doubles with each round."""
+ATTEMPT_SHARE = 2 / 3
+"""The share of a call's time-out that one node may use.  Of the usual ten seconds, this is more
+than a node itself waits, so that the node can still send the reason of a failure."""
+ATTEMPT_SECONDS_MIN = 0.25
+"""The least time that a lock waits for one node."""
+STAMP_SECONDS = 2.0
+"""A stamp is read again after this time.  The busiest cluster keeps it valid for 13 seconds."""
+REPLICATED_ERRORS = (404, 409, 412)
+"""Errors that come from the replicated state: a request that is repeated with its idempotency key
+gets the error of its first attempt.  Other errors say nothing about earlier attempts."""
+
+
+class Limits(NamedTuple):
+    """The time-outs and retries of a call; see :class:`uring.client.Client`."""
+
+    timeout: float
+    attempt_timeout: float | None
+    retry: bool
+    wait_for_ready: bool
+    patience: float | None = None
+    """If given, all nodes are tried again for this time, and ``retry`` only concerns writes."""
+
+
+class Transport(ABC):
+    """Sends requests to one of ``endpoints``, and to the next when that one cannot serve.
+
+    A request goes to another node only if it certainly had no effect, or if it may take effect
+    twice: a read, or a write with an idempotency key.
+    """
+
+    def __init__(
+        self, runtime: Runtime, endpoints: Sequence[str], limits: Limits, token: str | None
+    ) -> None:
+        self._runtime, self._seconds = runtime, runtime.seconds
+        self.on_wait: Callable[[], None] | None = None
+        """Called once, when no node can answer, before all of them are tried again."""
+        self.endpoints = list(dict.fromkeys(map(addresses.endpoint, endpoints)))
+        self.limits = limits
+        self._authorization = authorization(token)
+        self._current = 0
+        self.moves = 0
+        """How often :meth:`move_on` was called."""
+        self._key_prefix, self._keys = "", 0
+        self._stamp: int | None = None
+        self._stamp_until = float("-inf")
+
+    @abstractmethod
+    def _deliver(self, request: Call, endpoint: str, limit: float) -> Awaitable[Answer]:
+        """Send a call to one node, and wait at most ``limit`` seconds for the whole answer.
+
+        Raises Unavailable if the call certainly had no effect, OutcomeUnknown if it may have.
+        """
+
+    @abstractmethod
+    async def fetch(
+        self, path: str, write: Callable[[bytes], object], limit: float | None = None
+    ) -> None:
+        """Pass the body at ``path`` to ``write`` in pieces, however large it is.
+
+        Raises Unavailable if the body is incomplete, or if no piece comes for ``limit`` seconds,
+        and what ``write`` raises.
+        """
+
+    @abstractmethod
+    async def connection(self) -> Subscriber | None:
+        """Return the connection to the present endpoint, or None if it must be asked by REST."""
+
+    @abstractmethod
+    async def open_websocket(
+        self, on_text: Callable[[bytes], None], on_close: Callable[[str], None], timeout: float
+    ) -> WebSocket:
+        """Open a WebSocket that is not shared to the present endpoint."""
+
+    @abstractmethod
+    async def close(self) -> None:
+        """Close all connections when their calls have ended; a later call opens one for itself."""
+
+    @property
+    def has_websocket(self) -> bool:
+        """False if the present endpoint is known to be behind a proxy without WebSockets."""
+        return True
+
+    @property
+    def endpoint(self) -> str:
+        return self.endpoints[self._current]
+
+    def in_order(self) -> list[str]:
+        """Return the endpoints in the order in which they are asked."""
+        return self.endpoints[self._current :] + self.endpoints[: self._current]
+
+    @property
+    def attempt_seconds(self) -> float:
+        """How long to wait for the answer of one node."""
+        return self._attempt_seconds(self.limits)
+
+    def _attempt_seconds(self, limits: Limits) -> float:
+        if limits.attempt_timeout is not None:
+            return limits.attempt_timeout
+        is_last = not limits.retry and len(self.endpoints) == 1
+        return limits.timeout * (1 if is_last else ATTEMPT_SHARE)
+
+    def move_on(self) -> None:
+        """Ask the next node from now on."""
+        self._current = (self._current + 1) % len(self.endpoints)
+        self.moves += 1
+
+    def move_on_after(self, moves: int) -> None:
+        """Leave the node that was asked when ``moves`` was read, unless another call has."""
+        if self.moves == moves:
+            self.move_on()
+
+    def idempotency_key(self) -> str:
+        """Return a new key.  They ascend, because nodes store such keys faster."""
+        self._keys += 1
+        self._key_prefix = self._key_prefix or os.urandom(12).hex()
+        return f"{self._key_prefix}{self._keys:08x}"
+
+    def lease_limits(self, ttl: float) -> Limits:
+        """Return limits with which a call can be repeated before a lease of this TTL ends."""
+        own = self.limits
+        timeout = max(ttl / 3, own.timeout) if own.retry or own.patience else ttl / 3
+        attempt = min(max(ttl / 6, ATTEMPT_SECONDS_MIN), self.attempt_seconds)
+        return Limits(timeout, attempt, True, own.wait_for_ready)
+
+    async def ask_once(self, request: Call, limits: Limits, read_stamp: Call) -> Answer:
+        """Do what :meth:`ask` does, so that no copy takes effect later, however late it arrives.
+
+        All attempts have the same stamp, which ``read_stamp`` gets from the cluster.  Earlier
+        releases and etcd have none.
+        """
+        began = self._seconds()
+        while True:
+            left = limits
+            if self._seconds() >= self._stamp_until:
+                await self._read_stamp(read_stamp, _spent(limits, self._seconds() - began))
+                left = _spent(limits, self._seconds() - began)
+            if self._stamp is None:
+                return await self.ask(request, left)
+            answer = await self.ask(request.stamped(self.idempotency_key(), self._stamp), left)
+            if answer.code != StampExpired.status or type(answer.exception()) is not StampExpired:
+                return answer
+            # No attempt is in doubt, or ``ask`` would have raised OutcomeUnknown.
+            self._stamp_until = float("-inf")
+            if self._seconds() - began >= limits.timeout:
+                raise Overloaded("the cluster is too busy to recognise this call; try again later")
+
+    async def _read_stamp(self, request: Call, limits: Limits) -> None:
+        answer = await self.ask(request, limits)
+        if answer.code in (Unauthorized.status, TooManyFailures.status):
+            raise answer.exception()
+        # Other refusals are those of earlier releases, and of proxies that do not know the route.
+        found = answer.data.get("stamp") if isinstance(answer.data, Mapping) else answer.data
+        self._stamp = found if type(found) is int else None
+        self._stamp_until = self._seconds() + STAMP_SECONDS
+
+    async def ask(self, request: Call, limits: Limits | None = None) -> Answer:
+        """Return the answer, or raise UringError if no node could serve the request in time."""
+        limits = limits or self.limits
+        began, left = self._seconds(), limits.timeout
+        pause, is_in_doubt = PAUSE_SECONDS, False
+        failures: dict[str, UringError] = {}
+        while True:
+            for _ in self.endpoints:
+                endpoint, moves = self.endpoint, self.moves
+                limit = max(PAUSE_SECONDS, min(self._attempt_seconds(limits), left))
+                answer, error = await self._attempt(request, endpoint, limit)
+                if error is None or not _may_try_elsewhere(request, error):
+                    return _decided(answer, error, is_in_doubt)
+                failures.pop(endpoint, None)
+                failures[endpoint] = error
+                is_in_doubt = is_in_doubt or not (request.is_read or error.definite)
+                self.move_on_after(moves)
+                left = began + limits.timeout - self._seconds()
+                if left <= 0:
+                    break
+            if left <= PAUSE_SECONDS or not _is_worth_another_round(failures, limits, left):
+                raise _failure(failures, is_in_doubt)
+            await self._pause(min(pause, left / 2))
+            left = began + limits.timeout - self._seconds()
+            pause = min(2 * pause, PAUSE_SECONDS_MAX)
+
+    async def _pause(self, seconds: float) -> None:
+        on_wait, self.on_wait = self.on_wait, None
+        if on_wait is not None:
+            on_wait()
+        await self._runtime.sleep(seconds)
+
+    async def _attempt(
+        self, request: Call, endpoint: str, limit: float
+    ) -> tuple[Answer | None, UringError | None]:
+        """Return the answer of one node, and the error if it has failed or answered with one."""
+        try:
+            answer = await self._deliver(request, endpoint, limit)
+        except UringError as error:
+            return None, error
+        if answer.code == request.accepts:
+            return answer, None
+        if answer.rid is None and not _is_from_node(request, answer):
+            reason = f"{endpoint} did not answer as a node does ({answer.exception()})"
+            return None, request.unanswered(reason)
+        return answer, answer.exception() if answer.code >= 400 else None
+
+
+def _spent(limits: Limits, seconds: float) -> Limits:
+    """Return the limits for the rest of a call that has taken ``seconds`` so far."""
+    patience = limits.patience and max(0.0, limits.patience - seconds)
+    return limits._replace(timeout=max(PAUSE_SECONDS, limits.timeout - seconds), patience=patience)
+
+
+def _is_worth_another_round(
+    failures: Mapping[str, UringError], limits: Limits, left: float
+) -> bool:
+    if all(isinstance(error, TlsFailed) for error in failures.values()):
+        return False
+    if limits.patience is not None:
+        return limits.timeout - left < limits.patience
+    is_down = all(isinstance(error, Unreachable) for error in failures.values())
+    return limits.retry and (limits.wait_for_ready or not is_down)
+
+
+def _is_from_node(request: Call, answer: Answer) -> bool:
+    """Tell whether a node has answered, and not a proxy that may have passed the request on."""
+    if answer.code in (404, 503):
+        return isinstance(answer.data, Mapping) and "code" in answer.data
+    return answer.code >= 400 or request.is_read or not isinstance(answer.data, str)
+
+
+def _may_try_elsewhere(request: Call, error: UringError) -> bool:
+    """Tell whether another node may be asked: nothing happened, or it may happen again."""
+    may_repeat = request.is_read or request.repeatable
+    return isinstance(error, Unavailable) or (not error.definite and may_repeat)
+
+
+def _decided(answer: Answer | None, error: UringError | None, is_in_doubt: bool) -> Answer:
+    """Return the last answer.  Raises OutcomeUnknown if it says nothing about earlier attempts."""
+    if error is not None and is_in_doubt and error.status not in REPLICATED_ERRORS:
+        raise _doubtful(error)
+    if answer is None:
+        assert error is not None
+        raise error
+    answer.is_repeated = is_in_doubt
+    return answer
+
+
+def _failure(failures: Mapping[str, UringError], is_in_doubt: bool) -> UringError:
+    """Return the most informative error of a request that no node has served."""
+
+    def rank(error: UringError) -> tuple[bool, bool]:
+        return not isinstance(error, Unreachable), isinstance(error, TlsFailed)
+
+    errors = list(failures.values())
+    best = max(reversed(errors), key=rank)
+    if is_in_doubt:
+        return _doubtful(best)
+    return best if any(rank(best)) else none_reachable(errors)
+
+
+def _doubtful(error: UringError) -> OutcomeUnknown:
+    doubtful = OutcomeUnknown(f"an earlier attempt may have taken effect; the last one: {error}")
+    doubtful.__cause__ = error
+    return doubtful

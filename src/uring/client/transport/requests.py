@@ -1,0 +1,105 @@
+"""The calls that a transport sends, and their answers."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, NamedTuple, Protocol, Self
+
+from uring.client.errors import error_from
+from uring.client.transport.json_text import json_or_text
+from uring.errors import OutcomeUnknown, Unavailable, UringError
+
+
+class Status:
+    """``code`` is the status as in HTTP, and ``error`` the problem if the request was refused."""
+
+    __slots__ = ()
+    code: int
+    error: Any
+
+    def expect(self, *codes: int) -> Self:
+        """Return self if the code is one of ``codes``, otherwise raise UringError."""
+        if self.code in codes:
+            return self
+        raise self.exception()
+
+    def exception(self) -> UringError:
+        """Return the exception that a refusal stands for."""
+        return error_from(self.code, self.error)
+
+
+class Answer(Status):
+    """A reply on the WebSocket or, without ``rid``, an HTTP response with its JSON or text."""
+
+    __slots__ = ("code", "data", "error", "etag", "is_repeated", "rid")
+
+    def __init__(
+        self, rid: int | None, code: int, data: Any, error: Any = None, etag: str = ""
+    ) -> None:
+        self.rid, self.code, self.data, self.error, self.etag = rid, code, data, error, etag
+        self.is_repeated = False
+        """Whether an earlier attempt, whose answer was lost, may have taken effect."""
+
+    @classmethod
+    def of(cls, code: int, body: bytes, etag: str = "") -> Self:
+        data = json_or_text(body)
+        return cls(None, code, data, data, etag)
+
+
+class Call(Protocol):
+    """A :class:`Request`, or a :class:`uring.client.transport.commands.Command`."""
+
+    @property
+    def is_read(self) -> bool: ...
+    @property
+    def repeatable(self) -> bool: ...
+    @property
+    def accepts(self) -> int: ...
+    def unanswered(self, reason: str) -> UringError: ...
+    def for_http(self) -> Request | None: ...
+    def stamped(self, key: str, stamp: int) -> Self: ...
+
+
+class Request(NamedTuple):
+    method: str
+    path: str
+    body: bytes | None = None
+    headers: Mapping[str, str] = {}
+    repeatable: bool = False
+    """Whether it may be sent again although its outcome is unknown."""
+    accepts: int = 0
+    """An error status that is a valid answer: no other node is asked."""
+
+    @property
+    def is_read(self) -> bool:
+        """Whether it changes nothing, however often it is sent."""
+        return self.method == "GET"
+
+    def unanswered(self, reason: str) -> UringError:
+        """Return the error for a lost answer: a write may have taken effect."""
+        return unanswered(self.is_read, reason)
+
+    def for_http(self) -> Self:
+        return self
+
+    def stamped(self, key: str, stamp: int) -> Self:
+        """Return the request with an idempotency key and a stamp."""
+        headers = {**self.headers, "Idempotency-Key": key, "Idempotency-Stamp": str(stamp)}
+        return self._replace(headers=headers)
+
+
+def unanswered(is_read: bool, reason: str) -> UringError:
+    """Return the error for a lost answer: a write may have taken effect."""
+    if is_read:
+        return Unavailable(reason)
+    return OutcomeUnknown(f"{reason}; the request may still take effect")
+
+
+def authorization(token: str | None) -> dict[str, str]:
+    """Return the header with the token.  Raises ValueError if the token is malformed."""
+    if token is None:
+        return {}
+    if not token or not token.isascii() or not token.isprintable() or " " in token:
+        # The message does not repeat it: it may be a secret with a typing error.
+        raise ValueError("this is not a token, which has the form ID.SECRET and no spaces")
+    return {"Authorization": f"Bearer {token}"}

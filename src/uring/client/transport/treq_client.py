@@ -1,0 +1,106 @@
+"""Requests by the client of treq that a program or a test has passed as ``Client(http=...)``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+import treq
+from OpenSSL import SSL
+from service_identity import VerificationError
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.error import ConnectError, DNSLookupError
+
+from uring.runtime.endpoints import SECURE
+from uring.runtime.errors import TlsFailed, refuses_certificate, tls_failed, unreachable
+from uring.runtime.network import NoResponse, Response
+from uring.runtime.twisted_network import cancellable
+
+
+class TreqClient:
+    """See :class:`uring.runtime.network.Http`."""
+
+    def __init__(self, reactor: Any, http: Any) -> None:
+        self._reactor, self._http = reactor, http
+
+    def close_idle(self) -> None:
+        """Do nothing: the connections belong to the caller."""
+
+    async def close(self) -> None:
+        """Do nothing: the connections belong to the caller."""
+
+    async def request(
+        self,
+        endpoint: str,
+        method: str,
+        target: str,
+        headers: Mapping[str, str],
+        body: bytes | None,
+        limit: float,
+        write: Callable[[bytes], object] | None = None,
+    ) -> Response:
+        failure: Exception | None = None
+
+        def fail(error: Exception) -> None:
+            nonlocal failure
+            failure = error
+            running.cancel()
+
+        def received(chunk: bytes) -> None:
+            if write is None or not timer.active():  # the call has ended in the meantime
+                raise CancelledError  # treq closes the connection
+            timer.reset(limit)
+            try:
+                write(chunk)
+            except Exception as error:
+                fail(error)
+
+        def read(response: Any) -> Any:
+            is_streamed = write is not None and response.code == 200
+            return treq.collect(response, received) if is_streamed else treq.content(response)
+
+        late = NoResponse(f"no answer from {endpoint} in {limit:.3g} s")
+        timer = self._reactor.callLater(limit, fail, late)
+        running = Deferred.fromCoroutine(
+            self._exchange(endpoint, method, target, read, headers=headers, data=body)
+        )
+        try:
+            return await running
+        except CancelledError:
+            raise failure or CancelledError from None
+        finally:
+            if timer.active():
+                timer.cancel()
+
+    async def _exchange(
+        self, endpoint: str, method: str, target: str, read: Callable[[Any], Any], **options: Any
+    ) -> Response:
+        """Send a request, and ``read`` the body of the response."""
+        scheme = "" if endpoint.startswith(SECURE) else "http://"
+        url = f"{scheme}{endpoint}{target}".encode("ascii")
+        try:
+            sending = self._http.request(method, url, unbuffered=True, **options)
+            response = await cancellable(sending)
+            etag = response.headers.getRawHeaders("ETag", [""])[0]
+            return Response(response.code, await cancellable(read(response)) or b"", etag)
+        except CancelledError:
+            raise
+        except (ConnectError, DNSLookupError) as error:
+            raise _tls_failure(endpoint, error) or unreachable(endpoint, error) from error
+        except Exception as error:
+            why = f"the connection to {endpoint} was lost ({type(error).__name__}: {error})"
+            raise _tls_failure(endpoint, error) or NoResponse(why) from error
+
+
+def _tls_failure(endpoint: str, cause: BaseException) -> TlsFailed | None:
+    """Return the error for a failed TLS handshake, after which nothing was sent; otherwise None."""
+    reasons = getattr(cause, "reasons", ())
+    for value in [cause, *(reason.value for reason in reasons)]:
+        if isinstance(value, VerificationError):
+            return tls_failed(endpoint, "name mismatch")
+        if isinstance(value, SSL.Error) and value.args and isinstance(value.args[0], list):
+            text = ", ".join(str(each[2]) for each in value.args[0])
+            is_refused = refuses_certificate(text)
+            if is_refused or "wrong version number" in text or "certificate verify failed" in text:
+                return tls_failed(endpoint, text)
+    return None

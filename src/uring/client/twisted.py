@@ -1,0 +1,72 @@
+"""The client for Twisted."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from uring.client.base import BaseClient
+from uring.client.configuration import configure
+from uring.client.context import Context
+
+try:
+    from uring.runtime.twisted import TwistedRuntime
+except ModuleNotFoundError as error:
+    raise ImportError(
+        "uring.client.Client needs Twisted, which comes with the whole package uring; without it, "
+        "import Client from uring.client.sync or uring.client.asyncio"
+    ) from error
+
+
+class Client(BaseClient):
+    """A client of a cluster, in Twisted's reactor.
+
+    Calls are repeated, at other nodes too, until ``timeout`` is over.  Then they raise UringError:
+    Unavailable if the call had no effect, OutcomeUnknown if a write may have taken effect.
+    """
+
+    reactor: Any = None
+
+    def __init__(
+        self,
+        *endpoints: str,
+        reactor: Any = None,
+        http: Any = None,
+        timeout: float | None = None,
+        attempt_timeout: float | None = None,
+        retry: bool = True,
+        wait_for_ready: bool = True,
+        ca: str | None = None,
+        cert: str | None = None,
+        key: str | None = None,
+        token: str | None = None,
+        patience: float | None = None,
+        repeat: bool | None = None,
+    ) -> None:
+        """Use the nodes at ``endpoints``; see :class:`uring.client.sync.Client`.
+
+        In tests, ``reactor`` can be a Clock.  ``http`` is a client of treq, which then sends all
+        calls to the REST API.  ``patience`` and ``repeat`` are deprecated.
+        """
+        given = configure(
+            endpoints,
+            timeout,
+            attempt_timeout,
+            retry,
+            wait_for_ready,
+            ca,
+            token,
+            patience,
+            repeat,
+            cert,
+            key,
+        )
+        if reactor is None:
+            from twisted.internet import reactor as default_reactor
+
+            reactor = default_reactor
+        self.reactor = reactor
+        if http is not None:
+            from uring.client.transport.treq_client import TreqClient
+
+            http = TreqClient(reactor, http)
+        super().__init__(Context(TwistedRuntime(reactor), given, http))

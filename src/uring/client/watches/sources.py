@@ -1,0 +1,89 @@
+"""The three ways to get the messages of a watch, of which a node offers at least one."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from uring.client.transport.commands import query
+from uring.client.transport.feeds import Feed
+from uring.errors import Unavailable, UringError
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+
+async def open_watch(context: Context, fields: dict[str, Any], feed: Feed) -> None:
+    """Let ``feed`` get the messages of a watch at the present endpoint.  Raises UringError."""
+    transport = context.transport
+    connection = await transport.connection()
+    if connection is not None:
+        connection.subscribe("Watch", fields, feed)
+    elif transport.has_websocket:
+        await _open_socket(context, fields, feed)
+    else:
+        _open_event_stream(context, fields, feed)
+
+
+async def _open_socket(context: Context, fields: dict[str, Any], feed: Feed) -> None:
+    """A node of version 0.1 does not say which subscription a change belongs to."""
+    session = await context.connect_websocket()
+
+    def stop() -> None:
+        session.observer = None
+        session.drop()
+
+    def closed(future: object) -> None:
+        if session.observer is not None:  # otherwise, the feed may have another source by now
+            feed.end()
+
+    session.observer = feed.on_message
+    feed.open(stop)
+    session.closed.add_done_callback(closed)
+    session.send({"Subscribe": {"rid": 1, **fields}})
+
+
+def _open_event_stream(context: Context, fields: dict[str, Any], feed: Feed) -> None:
+    """Server-sent events pass a proxy that has no WebSockets."""
+    unread, is_open = bytearray(), True
+    target = "/watch" + query(**{name: "true" if it is True else it for name, it in fields.items()})
+
+    def received(data: bytes) -> None:
+        unread.extend(data)
+        if b"\n" in data:
+            *events, rest = unread.split(b"\n\n")
+            unread[:] = rest
+            for event in events:
+                if is_open and (message := _as_message(bytes(event))):
+                    feed.on_message(message)
+
+    async def read() -> None:
+        try:
+            await context.transport.fetch(target, received, 3 * fields["progress"])
+        except UringError as error:
+            code = error.status if error.definite else Unavailable.status
+            if is_open:
+                feed.on_message({"code": code, "error": {"code": error.code, "detail": str(error)}})
+        finally:
+            if is_open:
+                feed.end()
+
+    def stop() -> None:
+        nonlocal is_open
+        is_open = False
+        context.runtime.call_soon(lambda: reading.cancel())  # it may be running now
+
+    feed.open(stop)
+    reading = context.runtime.spawn(read())
+
+
+def _as_message(event: bytes) -> dict[str, Any] | None:
+    """Return the message of the WebSocket that says the same as a server-sent event."""
+    lines = dict(line.partition(b": ")[::2] for line in event.split(b"\n"))
+    if b"data" not in lines:
+        return None
+    body = msgspec.json.decode(lines[b"data"])
+    if b"event" in lines:
+        return {lines[b"event"].decode().title(): body}
+    return {"Msg": body if b"id" in lines else {**body, "more": True}}

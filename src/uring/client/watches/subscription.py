@@ -1,0 +1,54 @@
+"""Events that wait for their reader."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Generic, Self, TypeVar
+
+from attrs import define, field
+
+from uring.errors import Overloaded
+from uring.runtime.base import Condition
+
+EVENTS_WAITING_MAX = 10_000
+"""Events that a subscription keeps for a slow reader; then it ends."""
+
+T = TypeVar("T")
+
+
+@define(eq=False)
+class Subscription(Generic[T]):
+    """The events of one channel, in order: ``async for event in subscription``.
+
+    Ends when the socket is closed; raises Overloaded when it was not read fast enough.
+    """
+
+    _changed: Condition
+    channel: str
+    _queue: deque[T] = field(factory=deque, init=False)
+    _end: Exception | None = field(default=None, init=False)
+
+    def _add(self, event: T) -> None:
+        if len(self._queue) >= EVENTS_WAITING_MAX:
+            self._finish(Overloaded(f"{EVENTS_WAITING_MAX} events were not read in time"))
+        if self._end is None:
+            self._queue.append(event)
+            self._changed.notify()
+
+    def _finish(self, error: Exception | None = None) -> None:
+        """Raise ``error``, or stop the iteration, after the events that are waiting."""
+        self._end = self._end or error or StopAsyncIteration()
+        self._changed.notify()
+
+    def _take(self) -> T:
+        return self._queue.popleft()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> T:
+        while not self._queue:
+            if self._end is not None:
+                raise self._end
+            await self._changed.wait()
+        return self._take()

@@ -1,0 +1,281 @@
+"""A watch that continues at another node when its connection is lost, and misses nothing."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Self, TypeAlias
+
+from attrs import define, field, frozen
+
+from uring.client.errors import error_from
+from uring.client.transport.feeds import Feed
+from uring.client.watches.sources import open_watch
+from uring.client.watches.subscription import Subscription
+from uring.errors import Forbidden, InternalError, Unauthorized, Unavailable, UringError
+from uring.runtime.base import Condition, Task
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+PROGRESS_SECONDS = 5
+"""The interval in which a node reports its revision if there are no changes."""
+SILENCE_SECONDS = 3 * PROGRESS_SECONDS
+"""After this time without a message, the watch continues at another node."""
+PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 2.0
+REJECTED_SECONDS = 5.0
+"""Nodes that are behind reject a new token, and another node may be able to send a change at which
+one has failed.  After this time without progress, the error counts."""
+WAITING_MAX = 1000
+"""News that wait for a slow reader; then the subscription ends until half of them are read."""
+
+
+@frozen
+class Change:
+    """One change, as ``{"Put": {...}}``; see docs/PROTOCOL.md for the events of each channel."""
+
+    channel: str
+    revision: int
+    event: dict[str, Any]
+
+
+@frozen
+class Snapshot:
+    """A piece of the state at ``revision``; discard earlier state when it ``begins``."""
+
+    revision: int
+    items: tuple[dict[str, Any], ...]
+    begins: bool
+    ends: bool
+
+
+News: TypeAlias = Change | Snapshot
+
+
+@define(eq=False)
+class Watch(Subscription[News]):
+    """An asynchronous iterator over changes and snapshots, by :meth:`uring.client.Client.watch`."""
+
+    _context: Context
+    prefix: str = ""
+    next: int | None = None
+    """The revision after the news that were read; a later watch can resume there."""
+    _snapshot: bool = False
+    _next: int | None = field(init=False)
+    """The revision after the news that were received; the next subscription resumes there."""
+    _received_of_next: int = field(default=0, init=False)
+    """Changes of the revision ``_next`` that were received already."""
+    _repeated: int = field(default=0, init=False)
+    """How many of them the present subscription still repeats."""
+    _end: Exception | None = field(factory=StopAsyncIteration, init=False)  # until it is started
+    _running: Task[None] | None = field(default=None, init=False)
+    _feed: Feed = field(init=False)
+    _state_changed: Condition = field(init=False)
+    """Notified when a subscription has begun or ended, or can begin again."""
+    _begins: bool = field(default=True, init=False)
+    """Whether the next piece of a snapshot is the first one."""
+    _heard_at: float = field(default=0.0, init=False)
+    _is_full: bool = field(default=False, init=False)
+    _subscribed: bool = field(default=False, init=False)
+    """Whether the node has accepted the present subscription."""
+    _rejection: UringError | None = field(default=None, init=False)
+    """The error if the node rejected the token, or has failed, in the present subscription."""
+
+    def __attrs_post_init__(self) -> None:
+        self._next = self.next
+        self._state_changed = Condition(self._context.runtime)
+        self._feed = Feed(self._received, self._state_changed.notify)
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether a node sends the changes now."""
+        return self._subscribed and self._feed.is_open
+
+    @property
+    def _has_ended(self) -> bool:
+        return self._end is not None
+
+    def __aiter__(self) -> Self:
+        self.start()
+        return self
+
+    async def __aenter__(self) -> Self:
+        """Start; wait until a node has fixed the first revision, so that it is not a later one."""
+        self.start()
+        try:
+            if self._next is None and not self._snapshot:
+                await self._state_changed.until(
+                    lambda: self._subscribed or self._end, self._context.timeout
+                )
+        except BaseException:
+            await self.close()
+            raise
+        return self
+
+    async def __aexit__(self, *raised: object) -> None:
+        await self.close()
+
+    async def read(self, timeout: float | None = None) -> News | None:
+        """Return the next change or snapshot; None after ``timeout`` seconds, or at the end."""
+        if self._running is None and not self._queue:
+            self.start()
+        if await self._changed.until(lambda: self._queue or self._end, timeout):
+            return await anext(self, None)
+        return None
+
+    def _take(self) -> News:
+        entry: Any = self._queue.popleft()
+        news, self.next = entry
+        if self._is_full and len(self._queue) <= WAITING_MAX // 2:
+            self._is_full = False
+            self._state_changed.notify()
+        return news
+
+    def start(self) -> None:
+        """Begin to connect; iterating does that by itself."""
+        if isinstance(self._end, StopAsyncIteration):
+            self._end = None
+            self._context.state.resources[self] = None
+            self._running = self._context.runtime.start(self._run())
+
+    async def close(self) -> None:
+        """End the watch; news that are waiting can still be read."""
+        self._stop()
+
+    async def _abandon(self) -> None:
+        self._stop()
+
+    def _stop(self, error: Exception | None = None) -> None:
+        self._feed.close()
+        if self._running is not None:
+            self._running.cancel()
+        self._finish(error)
+        self._state_changed.notify()
+
+    async def _run(self) -> None:
+        runtime = self._context.runtime
+        try:
+            await self._subscribe_again_and_again()
+        except Exception as error:
+            if not isinstance(error, runtime.Cancelled):
+                self._finish(error)
+                self._state_changed.notify()
+
+    async def _subscribe_again_and_again(self) -> None:
+        runtime, transport = self._context.runtime, self._context.transport
+        pause, rejected_for = PAUSE_SECONDS, 0.0
+        while self._end is None:
+            self._subscribed, self._rejection, moves = False, None, transport.moves
+            resumed_at = self._next
+            try:
+                await self._subscribe()
+            except Unavailable as error:
+                runtime.log.debug("a watch goes to another node: {error}", error=error)
+            except UringError as error:
+                self._rejection = error
+            if self._is_full:
+                await self._state_changed.until(lambda: not self._is_full)
+                continue
+            transport.move_on_after(moves)
+            if self._next != resumed_at:
+                pause, rejected_for = PAUSE_SECONDS, 0.0
+            pause = min(2 * pause, PAUSE_SECONDS_MAX)
+            if self._rejection is not None:
+                if rejected_for >= REJECTED_SECONDS:
+                    raise self._rejection
+                rejected_for += pause
+            elif self._subscribed:
+                pause, rejected_for = PAUSE_SECONDS, 0.0
+            await runtime.sleep(pause)
+
+    async def _subscribe(self) -> None:
+        """Subscribe, and return when the subscription has ended, or the node is silent."""
+        fields: dict[str, Any] = {"channel": self.channel, "progress": PROGRESS_SECONDS}
+        if self.prefix:
+            fields["prefix"] = self.prefix
+        if self.channel != "uring":
+            if self._snapshot:
+                fields["snapshot"] = self._begins = True
+            elif self._next is not None:
+                fields["from"] = self._next
+        self._repeated = self._received_of_next
+        self._feed.can_move = self.channel != "uring"
+        seconds = self._context.runtime.seconds
+        await open_watch(self._context, fields, self._feed)
+        self._heard_at = seconds()
+        while self._feed.is_open and (left := self._heard_at + SILENCE_SECONDS - seconds()) > 0:
+            await self._state_changed.wait(left)
+        self._feed.close()
+
+    def _received(self, message: dict[str, Any]) -> None:
+        self._heard_at = self._context.runtime.seconds()
+        match message:
+            case {"Msg": body}:
+                self._add_change(body.get("revision", 0), body["msg"], "more" in body)
+            case {"Snapshot": body}:
+                self._add_piece(body)
+            case {"Progress": {"revision": revision}}:
+                if self.channel != "uring":
+                    self._next, self._received_of_next = max(self._next or 0, revision + 1), 0
+                    self._advance()
+            case {"Subscribed": body}:
+                self._subscribed = True
+                if self._next is None and not self._snapshot and self.channel != "uring":
+                    self._next = body["revision"] + 1
+                    self._advance()
+                self._state_changed.notify()
+            case {"Compacted": _}:  # a snapshot follows
+                self._snapshot = self._begins = True
+            case {"Ended": body}:
+                error = error_from(body.get("code", Unavailable.status), body.get("error"))
+                self._context.runtime.log.debug("a subscription ended: {error}", error=error)
+                self._refused(error, is_final=isinstance(error, Forbidden))
+            case {"code": int(code)} if code >= 400:
+                error = error_from(code, message.get("error"))
+                self._refused(error, is_final=not isinstance(error, Unavailable))
+
+    def _advance(self) -> None:
+        """Resume from the revision that was received, if all news were read."""
+        if not self._queue:
+            self.next = self._next
+
+    def _add_change(self, revision: int, event: dict[str, Any], has_more: bool) -> None:
+        """Take a change; ``has_more`` tells whether another one of the same revision follows."""
+        if self.channel != "uring" and "CasConflict" not in event:  # which changes nothing
+            if self._next is not None and revision < self._next:
+                return  # a repetition
+            if self._repeated:
+                self._repeated -= 1
+                return
+            self._next = revision + (not has_more)
+            self._received_of_next = self._received_of_next + 1 if has_more else 0
+        self._put(Change(self.channel, revision, event))
+
+    def _add_piece(self, body: dict[str, Any]) -> None:
+        piece = Snapshot(body["revision"], tuple(body["items"]), self._begins, body["last"])
+        self._begins, self._feed.can_move = False, piece.ends
+        if piece.ends:
+            self._snapshot = False
+            self._next, self._received_of_next, self._repeated = piece.revision + 1, 0, 0
+        self._put(piece)
+
+    def _refused(self, error: UringError, is_final: bool) -> None:
+        """Leave the node; end the watch if other nodes would refuse it as well."""
+        if isinstance(error, Unauthorized | InternalError):
+            self._rejection = error
+        elif is_final:
+            self._stop(error)
+        self._feed.end()
+
+    def _put(self, news: News) -> None:
+        entry: Any = news, self._next
+        self._queue.append(entry)
+        if len(self._queue) >= WAITING_MAX and not self._snapshot:  # which cannot be resumed
+            self._is_full = True
+            self._feed.end()
+        self._changed.notify()
+
+
+def watch(
+    context: Context, channel: str, prefix: str, start: int | None, snapshot: bool = False
+) -> Watch:
+    """Return a watch that has not started; see :meth:`uring.client.Client.watch`."""
+    return Watch(Condition(context.runtime), channel, context, prefix, start, snapshot)

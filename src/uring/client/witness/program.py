@@ -1,0 +1,338 @@
+"""The witness program: it watches a worker process, and ends its leases when the worker is gone.
+
+The program runs beside the worker, or as its parent: ``uring run`` gives it the worker's command.
+It must start fast and stay small, so it imports only small modules of the standard library, and
+what TLS needs only if the nodes use it.  Workers use it through ``launcher.py``.
+
+Each lease has a channel, which the worker holds open, and a small shared memory with times of the
+monotonic clock.  The worker renews its lease itself.  The witness renews it only if the worker is
+late, for example because its event loop is blocked.
+"""
+
+from __future__ import annotations
+
+import json
+import mmap
+import os
+import select
+import signal
+import socket
+import sys
+import time
+from contextlib import suppress
+from functools import cache, partial
+from threading import Thread
+
+TYPE_CHECKING = False  # importing ``typing`` would take longer than all other imports together
+if TYPE_CHECKING:
+    from typing import Any
+
+VARIABLE = "URING_WITNESS"
+"""The environment variable with the connection of a worker to its parent: DESCRIPTOR:INODE."""
+BY_WORKER, BY_WITNESS, KILL_AT = range(3)
+"""The indexes of the times in the shared memory: the end of the lease after its last renewal by the
+worker, the same for the witness, and the time to kill the worker.  0 stands for never."""
+MEMORY_BYTES = 3 * 8
+MARGIN = 0.1
+"""The share of the TTL that the worker does not use: clocks may run at different speeds, and the
+worker needs time to stop its work."""
+WAKE, RELEASED = b"w", b"r"
+"""The messages on the channel: read the times again, and the lease needs no witness any more."""
+_LATE = 0.4
+"""The witness renews a lease that is valid for less than this share of its TTL.  The worker renews
+it when 0.57 are left."""
+REVOKE_SECONDS = 20.0
+"""The time in which the witness tries to end the lease of a dead worker.  After that, the lease is
+left to expire: a TTL can have days, and supervisors wait for the end of ``uring run``."""
+_RETRY_SECONDS = 0.05
+_ANSWER_SECONDS_MIN, _ANSWER_SECONDS_MAX = 0.25, 5.0
+_POLL_SECONDS_MAX = 3600.0
+"""poll() refuses time-outs of more than 24 days."""
+_SECURE = "https://"
+_PASSED_ON = {
+    getattr(signal, name)
+    for name in ("SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGUSR1", "SIGUSR2", "SIGWINCH")
+    if hasattr(signal, name)  # Windows imports this module for its constants
+}
+
+
+def seconds() -> float:
+    """Read the clock that :func:`uring.runtime.base.monotonic` reads."""
+    return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
+
+
+def is_from_terminal(number: int, child: int) -> bool:
+    """Tell whether a signal is Ctrl-C, which the terminal has sent to the child process as well."""
+    with suppress(ProcessLookupError):  # it may have ended because of Ctrl-C
+        if os.getpgid(child) != os.getpgrp():
+            return False
+    with suppress(OSError), open("/dev/tty", "rb") as terminal:  # OSError: there is no terminal
+        return number == signal.SIGINT and os.tcgetpgrp(terminal.fileno()) == os.getpgrp()
+    return False
+
+
+def receive(channel: socket.socket) -> bytes:
+    """Return the messages on the channel, or nothing if the other side has closed it."""
+    try:
+        return channel.recv(4096)
+    except ConnectionResetError:  # the other side had not read all messages
+        return b""
+
+
+class LeaseWatcher(Thread):
+    """A thread that watches one process for one of its leases."""
+
+    def __init__(self, order: dict[str, Any], channel: int, memory: int, process: int) -> None:
+        """``process`` is a pidfd; ``order`` comes from ``Witness.watch``.
+
+        The file descriptors ``channel``, ``memory`` and ``process`` are closed at the end.
+        """
+        super().__init__(daemon=False)  # the program ends after the last lease
+        self.lease: int = order["lease"]
+        self.ttl: float = order["ttl"]
+        self.silent_for: float = order["silent_for"] or float("inf")
+        self.kills_stuck: bool = order["on_stuck"] == "kill"
+        self.endpoints: list[str] = order["endpoints"]
+        self._etcd = _etcd_lease(self.lease, order["etcd"]) if order.get("etcd") else None
+        self._headers = "".join(f"{name}: {value}\r\n" for name, value in order["headers"].items())
+        self._pid: int = order["pid"]
+        self._tls_files = order["ca"], order["certificate"]
+        if _SECURE in "".join(self.endpoints):
+            _tls_context(*self._tls_files)  # loading takes too long for an urgent request
+        self._channel = socket.socket(fileno=channel)
+        self._times = memoryview(mmap.mmap(memory, MEMORY_BYTES)).cast("d")
+        os.close(memory)
+        self._process = process
+        self._renewal = Thread()
+
+    def run(self) -> None:
+        try:
+            if self._wait_for_end():
+                # The lookup of a name has no time-out, and a slow answer has one for each piece.
+                limit = min(self.ttl, REVOKE_SECONDS)
+                revoking = Thread(target=self._revoke, args=(seconds() + limit,), daemon=True)
+                revoking.start()
+                revoking.join(limit)
+        finally:
+            os.close(self._process)
+            self._channel.close()
+
+    def _wait_for_end(self) -> bool:
+        """Return True when the worker is gone, and False when the lease needs no witness any more.
+
+        A connection that was closed does not prove that the process has ended: some programs close
+        all file descriptors.  A process that has ended may have left forked children behind, which
+        may continue its work, and which also hold the channel open.  So both must end.  If only
+        one of them has, the lease is left to expire.
+        """
+        poll = select.poll()
+        alive = {self._channel.fileno(), self._process}
+        for descriptor in alive:
+            poll.register(descriptor, select.POLLIN)
+        give_up_at = float("inf")
+        while alive:
+            wait = self._next_check() if len(alive) == 2 else give_up_at - seconds()
+            if wait <= 0:
+                return False
+            for descriptor, _ in poll.poll(min(wait, _POLL_SECONDS_MAX) * 1000 + 1):
+                if descriptor == self._channel.fileno():
+                    received = receive(self._channel)
+                    if RELEASED in received:
+                        return False
+                    if received:
+                        continue
+                poll.unregister(descriptor)
+                alive.remove(descriptor)
+                give_up_at = min(give_up_at, seconds() + self.ttl)
+            if len(alive) == 2:
+                self._check()
+        return True
+
+    def _next_check(self) -> float:
+        """Return the seconds until :meth:`_check` has something to do."""
+        now, valid_until, kill_at = seconds(), self._valid_until(), self._kill_at()
+        times = [float("inf")]
+        if valid_until:
+            times.append(max(valid_until - _LATE * self.ttl, now + self.ttl / 12))
+        if valid_until > now:
+            times.append(valid_until)
+        if kill_at:
+            times.append(max(kill_at, now + _RETRY_SECONDS))
+        return min(times) - now
+
+    def _check(self) -> None:
+        now, valid_until, kill_at = seconds(), self._valid_until(), self._kill_at()
+        if kill_at and now >= kill_at:
+            with suppress(ProcessLookupError):
+                signal.pidfd_send_signal(self._process, signal.SIGKILL)
+        elif valid_until and now >= valid_until:
+            # The timers of the worker may be late, because its wall clock was set back.
+            with suppress(OSError):
+                self._channel.send(WAKE, socket.MSG_DONTWAIT)
+        elif (
+            valid_until
+            and valid_until - now < _LATE * self.ttl
+            and not self._renewal.is_alive()
+            and self._is_busy(now)
+        ):
+            # The lookup of a node's name may take longer than the time until the worker must end.
+            self._renewal = Thread(target=self._renew, args=(now,), daemon=True)
+            self._renewal.start()
+
+    def _valid_until(self) -> float:
+        """Return until when the lease is certainly valid, or 0 if the worker has given it up."""
+        return self._times[BY_WORKER] and max(self._times[BY_WORKER], self._times[BY_WITNESS])
+
+    def _kill_at(self) -> float:
+        """Return when the process must be killed, or 0.
+
+        A worker that is paused, or silent for too long, cannot stop its work itself.  It must be
+        gone before its lease can end.
+        """
+        if self._times[KILL_AT] or not self.kills_stuck:
+            return self._times[KILL_AT]
+        return self._valid_until() and self._valid_until() + self.ttl * MARGIN / 2
+
+    def _is_busy(self, now: float) -> bool:
+        """Tell whether the worker is late because it is busy, not paused or silent for too long."""
+        renewed_at = self._times[BY_WORKER] - self.ttl * (1 - MARGIN)
+        if now - renewed_at > self.silent_for:
+            return False
+        try:
+            with open(f"/proc/{self._pid}/stat", "rb") as file:
+                state = file.read().rpartition(b") ")[2][:1]
+        except OSError:  # the process has just ended, or there is no /proc
+            return True
+        return state not in b"Tt"  # stopped by a signal, or by a debugger
+
+    def _renew(self, now: float) -> None:
+        if self._ask("POST") == 200:
+            self._times[BY_WITNESS] = now + self.ttl * (1 - MARGIN)
+
+    def _revoke(self, deadline: float) -> None:
+        """End the lease, if a node can be reached before the deadline."""
+        while seconds() < deadline:
+            for _ in self.endpoints:
+                if self._ask("DELETE") in (200, 204, 404):
+                    return
+            time.sleep(_RETRY_SECONDS)
+
+    def _ask(self, method: str) -> int:
+        """Send a request for the lease to one node, and return the status.
+
+        If the node cannot serve, return 0 or its error, and ask the next node from then on.
+        """
+        endpoint = self.endpoints[0]
+        address, connect = endpoint.removeprefix(_SECURE), partial(self._connect, endpoint)
+        request = (
+            f"{method} /lease/{self.lease} HTTP/1.1\r\nHost: {address}\r\n{self._headers}"
+            "Content-Length: 0\r\nConnection: close\r\n\r\n"
+        )
+        try:
+            if self._etcd is not None:
+                status: int = self._etcd.ask(method, connect, address)
+            else:
+                with connect() as connection, connection.makefile("rb") as answer:
+                    connection.sendall(request.encode())
+                    status = int(answer.readline(100).split()[1])
+        except (OSError, ValueError, IndexError):
+            status = 0
+        if status not in (200, 204, 404):
+            self.endpoints = self.endpoints[1:] + self.endpoints[:1]  # two threads may do this
+        return status
+
+    def _connect(self, endpoint: str) -> socket.socket:
+        host, _, port = endpoint.removeprefix(_SECURE).rpartition(":")
+        host = host.strip("[]")
+        timeout = min(max(self.ttl / 6, _ANSWER_SECONDS_MIN), _ANSWER_SECONDS_MAX)
+        connection = socket.create_connection((host, int(port)), timeout)
+        if not endpoint.startswith(_SECURE):
+            return connection
+        context = _tls_context(*self._tls_files)
+        context.set_alpn_protocols(["http/1.1" if self._etcd is None else "h2"])
+        return context.wrap_socket(connection, server_hostname=host)  # type: ignore[no-any-return]
+
+
+def _etcd_lease(lease: int, order: dict[str, Any]) -> Any:
+    _find_package()
+    from uring.client.witness.etcd import EtcdLease
+
+    return EtcdLease(lease, order)
+
+
+def _tls_context(ca: str | None, certificate: list[str] | None) -> Any:
+    """Return the same context as the worker has, with the present content of the files."""
+    return _tls_contexts(ca, tuple(certificate) if certificate else None).current()
+
+
+@cache
+def _tls_contexts(ca: str | None, certificate: Any) -> Any:
+    _find_package()
+    from uring.runtime.certificates import renewable_context
+
+    return renewable_context(ca, certificate)
+
+
+def _find_package() -> None:
+    """This program runs without the directories of installed packages."""
+    packages = os.path.abspath(os.path.join(__file__, "../../../.."))
+    if packages not in sys.path:
+        sys.path.append(packages)
+
+
+def serve(control: socket.socket) -> None:
+    """Watch each lease that a worker sends, until all processes of the worker are gone."""
+    while True:
+        order, descriptors, _, _ = socket.recv_fds(control, 2**18, 3)
+        if not order:
+            return
+        LeaseWatcher(json.loads(order), *descriptors).start()
+
+
+def run(command: list[str]) -> int:
+    """Run the command of a worker, and return its exit code as a shell does.
+
+    This process may be the first one of a container, which gets all signals, and all orphans.
+    """
+    own, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    other.set_inheritable(True)
+    place = f"{other.fileno()}:{os.fstat(other.fileno()).st_ino}"
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, _PASSED_ON)
+    worker = os.posix_spawnp(
+        command[0],
+        command,
+        {**os.environ, VARIABLE: place},
+        setsigmask=mask,
+        setsigdef=(signal.SIGPIPE,),  # Python ignores it
+    )
+    other.close()
+
+    def pass_on(number: int, frame: object) -> None:
+        if not is_from_terminal(number, worker):
+            os.kill(worker, number)
+
+    for each in _PASSED_ON:
+        signal.signal(each, pass_on)
+    # The threads inherit the blocked signals.  A signal that one of them received would not
+    # interrupt os.wait(), and would not be passed on.
+    serving = Thread(target=serve, args=(own,), daemon=True)
+    serving.start()
+    signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+    ended, status = os.wait()
+    while ended != worker:
+        ended, status = os.wait()
+    for each in _PASSED_ON:
+        signal.signal(each, signal.SIG_DFL)
+    own.shutdown(socket.SHUT_RD)
+    serving.join()  # the worker may have sent a lease just before its end
+    code = os.waitstatus_to_exitcode(status)
+    return code if code >= 0 else 128 - code
+
+
+if __name__ == "__main__":
+    if sys.argv[1:]:
+        sys.exit(run(sys.argv[1:]))  # after the last lease has ended
+    for each in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+        # A supervisor may send them to all processes of a service; the witness must end last.
+        signal.signal(each, signal.SIG_IGN)
+    serve(socket.socket(fileno=0))

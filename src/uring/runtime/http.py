@@ -1,0 +1,142 @@
+"""The HTTP/1.1 client, by h11.  Import it only when it is needed: h11 takes long to import."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+import h11
+
+from uring.runtime.base import Condition, Runtime
+from uring.runtime.endpoints import SECURE
+from uring.runtime.errors import refused_certificate
+from uring.runtime.network import CONNECT_SECONDS, Network, NoResponse, Response, Stream
+
+IDLE_MAX = 16
+"""Connections that are kept for the next request, for each endpoint."""
+
+
+class _Connection:
+    stream: Stream
+
+    def __init__(self, runtime: Runtime) -> None:
+        self.http = h11.Connection(h11.CLIENT)
+        self.changed = Condition(runtime)
+        self.is_open = True
+        self.error: BaseException | None = None
+
+    def data_received(self, data: bytes) -> None:
+        if self.http.our_state is h11.IDLE:  # such as a proxy's 408 before it closes
+            self.is_open = False
+            self.stream.abort()
+        self.http.receive_data(data)
+        self.changed.notify()
+
+    def connection_lost(self, error: BaseException | None) -> None:
+        self.is_open, self.error = False, error
+        self.http.receive_data(b"")
+        self.changed.notify()
+
+
+class HttpClient:
+    """See :class:`uring.runtime.network.Http`."""
+
+    def __init__(self, runtime: Runtime, network: Network) -> None:
+        self._runtime, self._network = runtime, network
+        self._idle: dict[str, list[_Connection]] = {}
+
+    async def request(
+        self,
+        endpoint: str,
+        method: str,
+        target: str,
+        headers: Mapping[str, str],
+        body: bytes | None,
+        limit: float,
+        write: Callable[[bytes], object] | None = None,
+    ) -> Response:
+        deadline = self._runtime.seconds() + limit
+        lines = {"Host": endpoint.removeprefix(SECURE), **headers}
+        if method != "GET":
+            lines["Content-Length"] = str(len(body or b""))
+
+        def seconds_left() -> float:
+            return limit if write else deadline - self._runtime.seconds()
+
+        connection = await self._connect(endpoint, limit)
+        try:
+            head = h11.Request(method=method, target=target, headers=[*lines.items()])
+            parts = (head, h11.Data(body or b""), h11.EndOfMessage())
+            connection.stream.write(b"".join(connection.http.send(part) or b"" for part in parts))
+            response = await self._read(connection, seconds_left, write)
+        except BaseException as error:
+            connection.stream.abort()
+            if isinstance(error, _Late):
+                raise NoResponse(f"no answer from {endpoint} in {limit:.3g} s") from None
+            if isinstance(error, h11.ProtocolError):
+                lost = NoResponse(f"the connection to {endpoint} was lost ({error})")
+                raise refused_certificate(endpoint, connection.error) or lost from error
+            raise
+        self._keep(endpoint, connection)
+        return response
+
+    def close_idle(self) -> list[_Connection]:
+        """Close the idle connections, and return them."""
+        idle, self._idle = self._idle, {}
+        connections = [each for some in idle.values() for each in some if each.is_open]
+        for connection in connections:
+            connection.stream.abort()
+        return connections
+
+    async def close(self) -> None:
+        for connection in self.close_idle():
+            while connection.is_open:
+                await connection.changed.wait()
+
+    async def _connect(self, endpoint: str, limit: float) -> _Connection:
+        idle = self._idle.get(endpoint, [])
+        while idle:
+            if (connection := idle.pop()).is_open:
+                return connection
+        connection = _Connection(self._runtime)
+        wait = min(CONNECT_SECONDS, limit)
+        connection.stream = await self._network.connect(endpoint, connection, wait)
+        return connection
+
+    def _keep(self, endpoint: str, connection: _Connection) -> None:
+        """Keep a connection for the next request, or close it."""
+        http, idle = connection.http, self._idle.setdefault(endpoint, [])
+        if http.our_state is http.their_state is h11.DONE and len(idle) < IDLE_MAX:
+            http.start_next_cycle()
+            idle.append(connection)
+        else:
+            connection.stream.abort()
+
+    async def _read(
+        self,
+        connection: _Connection,
+        seconds_left: Callable[[], float],
+        write: Callable[[bytes], object] | None,
+    ) -> Response:
+        status, etag = 0, b""
+        pieces: list[bytes] = []
+        while True:
+            event = connection.http.next_event()
+            if event is h11.NEED_DATA:
+                deadline = self._runtime.seconds() + seconds_left()
+                size = len(connection.http.trailing_data[0])
+                await connection.changed.wait(max(0.0, seconds_left()))
+                is_silent = connection.is_open and size == len(connection.http.trailing_data[0])
+                if is_silent and self._runtime.seconds() >= deadline:
+                    raise _Late
+            elif isinstance(event, h11.Response):
+                status, etag = event.status_code, dict(event.headers).get(b"etag", b"")
+            elif isinstance(event, h11.Data):
+                (write if write and status == 200 else pieces.append)(bytes(event.data))
+            elif isinstance(event, h11.EndOfMessage):
+                return Response(status, b"".join(pieces), etag.decode("latin-1"))
+            elif not isinstance(event, h11.InformationalResponse):
+                raise h11.RemoteProtocolError("it was closed")
+
+
+class _Late(Exception):
+    """The time for an answer is over."""

@@ -1,0 +1,220 @@
+"""The event loop of the blocking client.
+
+A background thread waits for sockets and timers.  Callers do not hand their work over to it: they
+take the loop's mutex, and run the client until it has sent their request.  This saves one switch
+between threads for each call.  Calls that must survive a signal are the exception.
+
+asyncio's loop cannot be used for this, nor under gevent, where all greenlets would see it as their
+running loop.  Locks, threads and selectors are looked up when they are used, because gevent may
+replace them after this module was imported.
+"""
+
+from __future__ import annotations
+
+import heapq
+import itertools
+import os
+import selectors
+import socket
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Any, TypeVar
+
+from uring.runtime.base import Log
+
+T = TypeVar("T")
+
+IDLE_SECONDS = 1.0
+"""The thread ends after this time without sockets and timers."""
+_CANCELLED_MAX = 1000
+
+
+class Timer:
+    __slots__ = ("_loop", "function")
+
+    def __init__(self, loop: SelectorLoop, function: Callable[[], object]) -> None:
+        self._loop = loop
+        self.function: Callable[[], object] | None = function
+
+    def cancel(self) -> None:
+        if self.function is not None:
+            self.function = None
+            self._loop._forget_timer()
+
+
+class SelectorLoop:
+    """Other threads use it only through :meth:`call` and :meth:`call_from_thread`."""
+
+    def __init__(self, log: Log) -> None:
+        self.pid = os.getpid()
+        self._is_busy = False
+        """Whether the thread that has the mutex is within :meth:`call`."""
+        self._log = log
+        self._mutex = threading.RLock()
+        self._ready: deque[Callable[[], object]] = deque()
+        self._timers: list[tuple[float, int, Timer]] = []
+        self._numbers = itertools.count()
+        self._cancelled = 0
+        self._selector = selectors.DefaultSelector()
+        self._sockets: set[socket.socket] = set()
+        self._alarm, self._bell = socket.socketpair()
+        self._alarm.setblocking(False)
+        self._bell.setblocking(False)
+        self._selector.register(self._alarm, selectors.EVENT_READ, self._woken)
+        self._is_running = False
+        self._wakes_at = 0.0
+        """The end of the thread's present wait; 0 if it does not wait."""
+        self.is_abandoned = False
+
+    def call(self, function: Callable[[], T]) -> T:
+        """Call ``function`` with the mutex, and then the callbacks that have become ready.
+
+        As a context manager, this would keep the mutex if a signal handler raised an exception at
+        the beginning of ``__exit__``.
+        """
+        with self._mutex:
+            if self._is_busy:
+                return function()
+            try:
+                self._is_busy = True
+                try:
+                    return function()
+                finally:
+                    self._run_ready()
+            finally:
+                self._is_busy = False
+                if self._ready:  # a signal has interrupted the caller
+                    self._ring()
+
+    def _run_ready(self) -> None:
+        while self._ready and not self.is_abandoned:
+            try:
+                self._ready.popleft()()
+            except Exception:
+                self._log.failure("a callback of the client has failed")
+
+    def is_caller(self) -> bool:
+        """Tell whether the present thread is within :meth:`call`, and so must not wait."""
+        with self._mutex:
+            return self._is_busy
+
+    def call_soon(self, function: Callable[[], object]) -> None:
+        self._ready.append(function)
+
+    def call_from_thread(self, function: Callable[[], object]) -> None:
+        """Let the loop call ``function``.  Signal handlers and finalizers can use this as well."""
+        if self.pid != os.getpid():
+            return
+        self._ready.append(function)
+        if self._is_running:
+            self._ring()
+        else:
+            self.call(lambda: None)
+
+    def call_later(self, seconds: float, function: Callable[[], object]) -> Timer:
+        timer, due = Timer(self, function), time.monotonic() + seconds
+        heapq.heappush(self._timers, (due, next(self._numbers), timer))
+        if due < self._wakes_at or not self._is_running:
+            self._wake()
+        return timer
+
+    def watch(self, source: Any, events: int, on_ready: Callable[[int], None]) -> None:
+        """Call ``on_ready`` with the events that a socket or descriptor is ready for."""
+        try:
+            self._selector.modify(source, events, on_ready)
+        except KeyError:
+            self._selector.register(source, events, on_ready)
+        if not isinstance(source, int):
+            self._sockets.add(source)
+        self._wake()
+
+    def unwatch(self, source: Any) -> None:
+        self._sockets.discard(source)
+        with suppress(KeyError, ValueError):
+            self._selector.unregister(source)
+        self._wake()
+
+    def abandon(self) -> None:
+        """Close the descriptors in a forked child, without any effect on the parent."""
+        self.is_abandoned = True  # under gevent, the thread is a greenlet, which still exists
+        self._selector.close()
+        for each in (*self._sockets, self._alarm, self._bell):
+            each.close()
+
+    def _forget_timer(self) -> None:
+        self._cancelled += 1
+        if self._cancelled > max(_CANCELLED_MAX, len(self._timers) // 2):
+            self._timers = [each for each in self._timers if each[2].function is not None]
+            heapq.heapify(self._timers)
+            self._cancelled = 0
+
+    def _wake(self) -> None:
+        """Let the thread look at the sockets and timers again."""
+        if not self._is_running:
+            threading.Thread(target=self._run, name="uring-client", daemon=True).start()
+            self._is_running = True
+        elif self._wakes_at:
+            self._wakes_at = 0.0
+            self._ring()
+
+    def _ring(self) -> None:
+        with suppress(OSError):  # it has been rung often enough, or this is a forked child
+            self._bell.send(b"!")
+
+    def _woken(self, events: int) -> None:
+        with suppress(BlockingIOError):
+            self._alarm.recv(4096)
+
+    def _run(self) -> None:
+        events: list[tuple[selectors.SelectorKey, int]] = []
+        was_idle = False
+        while not self.is_abandoned:
+            with self._mutex:
+                self._wakes_at = 0.0
+                self.call(partial(self._dispatch, events))
+                now, due = time.monotonic(), self._next_timer()
+                is_idle = due is None and len(self._selector.get_map()) == 1
+                if is_idle and was_idle and not events:
+                    self._is_running = False
+                    self.call(lambda: None)  # another thread may have relied on this one just now
+                    return
+                was_idle = is_idle
+                self._wakes_at = min(due or now + (IDLE_SECONDS if is_idle else 60), now + 60)
+                wait = max(0.0, self._wakes_at - now)
+            try:
+                events = self._selector.select(wait)
+            except (OSError, ValueError):  # a socket was closed meanwhile
+                events = []
+
+    def _dispatch(self, events: list[tuple[selectors.SelectorKey, int]]) -> None:
+        for key, mask in events:
+            try:
+                key.data(mask)
+            except Exception:
+                self._log.failure("a connection of the client has failed")
+        now = time.monotonic()
+        while (due := self._next_timer()) is not None and due <= now:
+            self._ready.append(_Firing(heapq.heappop(self._timers)[2]))
+
+    def _next_timer(self) -> float | None:
+        timers = self._timers
+        while timers and timers[0][2].function is None:
+            heapq.heappop(timers)
+            self._cancelled -= 1
+        return timers[0][0] if timers else None
+
+
+class _Firing:
+    """Calls a timer, unless an earlier callback has cancelled it."""
+
+    def __init__(self, timer: Timer) -> None:
+        self._timer = timer
+
+    def __call__(self) -> None:
+        function, self._timer.function = self._timer.function, None
+        if function is not None:
+            function()

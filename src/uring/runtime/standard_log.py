@@ -1,0 +1,29 @@
+"""The messages of the client, for the module ``logging``."""
+
+from __future__ import annotations
+
+import logging
+from typing import Any
+
+_logger = logging.getLogger("uring.client")
+
+
+class StandardLog:
+    """See :class:`uring.runtime.base.Log`."""
+
+    def debug(self, text: str, /, **fields: Any) -> None:
+        _emit(logging.DEBUG, text, fields)
+
+    def info(self, text: str, /, **fields: Any) -> None:
+        _emit(logging.INFO, text, fields)
+
+    def warn(self, text: str, /, **fields: Any) -> None:
+        _emit(logging.WARNING, text, fields)
+
+    def failure(self, text: str, /, **fields: Any) -> None:
+        _emit(logging.ERROR, text, fields)
+
+
+def _emit(level: int, text: str, fields: dict[str, Any]) -> None:
+    if _logger.isEnabledFor(level):
+        _logger.log(level, text.format(**fields), exc_info=level == logging.ERROR, stacklevel=3)
