@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from tests.sim.process import Life
     from tests.sim.world import World
 
-NAME, FENCED = "lock", "fenced"
+NAME, FENCED, UNFENCED = "lock", "fenced", "fenced by Unlock"
 
 
 def _violated(world: World, what: str) -> None:
@@ -51,15 +51,18 @@ async def write_and_unlock(program: Program, lock: Lock) -> None:
     with suppress(UringError):
         session = await program.client.connect_websocket()
         await session.select("KV")
-        asked: list[Any] = [
-            session.request("Put", key=f"{FENCED} by Unlock", store=store, returns="revision")
-            for _ in range(program.random.randrange(1, 6))
-        ]
+        asked: list[Any] = []
+        began = program.world.now
+        for _ in range(program.random.randrange(1, 6)):
+            asked.append(session.request("Put", key=UNFENCED, store=store, returns="revision"))
+            if gap := program.random.choice((0.0, 0.002)):  # the next one is in another batch
+                await deferLater(program.clock, gap)
         asked.append(session.request("Unlock", name=lock.name, lease=lock.lease, token=lock.token))
         answers = await DeferredList(asked, consumeErrors=True)
         session.drop()
         *puts, unlock = (reply if is_ok and reply.code < 300 else None for is_ok, reply in answers)
-        _check_order(program.world, lock.key, puts, unlock)
+        if program.world.network.disorder < began:
+            _check_order(program.world, lock.key, puts, unlock)
 
 
 def _check_order(world: World, key: str, puts: list[Any], unlock: Any) -> None:
