@@ -120,7 +120,7 @@ class Caller:
     async def _locks(self, client: Any) -> None:
         lock = client.lock(f"{LOCK}/{next(self._numbers)}", 3.0, wait=2.0, value="caller")
         await lock.acquire()
-        if self.random.random() < 0.5:
+        if self.random.random() < 0.6:
             await write_and_unlock(self.program, lock)
         await lock.release()
 
@@ -145,5 +145,5 @@ class Caller:
     async def _partitions(self, client: Any) -> None:
         if await client.get(key := f"partitions/{PARTITIONS}/count") is None:
             await client.put(key, "2")
-        for action in ("pause", "resume"):
+        for action in self.random.choices(("pause", "resume"), k=2):  # some change nothing
             await self._call(action, steering.act(client, PARTITIONS, action, {"partitions": [0]}))

@@ -86,7 +86,9 @@ class EtcdContender:
 
     async def _take_turn(self, lease: int, valid_until: float) -> None:
         # Without a queue, the second call succeeds while the first one is still under way.
-        name, patience = self.random.choice(((NAME, 5 * PATIENCE), (f"{NAME}/free", PATIENCE)))
+        name, patience = (
+            (f"{NAME}/free", PATIENCE) if self.random.random() < 0.4 else (NAME, 0.8 * TTL)
+        )
         while not await self._call(locks.lock, LockRequest(name.encode(), lease), patience):
             if self._over or self.world.now > valid_until:
                 return

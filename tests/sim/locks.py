@@ -53,9 +53,10 @@ async def write_and_unlock(program: Program, lock: Lock) -> None:
         await session.select("KV")
         asked: list[Any] = []
         began = program.world.now
-        for _ in range(program.random.randrange(1, 6)):
+        gap = program.random.choice((0.0, 0.0, 0.002))  # which gives each command its own batch
+        for _ in range(program.random.randrange(2, 6)):
             asked.append(session.request("Put", key=UNFENCED, store=store, returns="revision"))
-            if gap := program.random.choice((0.0, 0.002)):  # the next one is in another batch
+            if gap:
                 await deferLater(program.clock, gap)
         asked.append(session.request("Unlock", name=lock.name, lease=lock.lease, token=lock.token))
         answers = await DeferredList(asked, consumeErrors=True)
@@ -127,7 +128,7 @@ class Contender:
 
     def __attrs_post_init__(self) -> None:
         self.random = self.world.random(f"contender {self.id}")
-        if self.world.can_use_sockets and self.random.random() < 0.8:
+        if self.random.random() < 0.7:
             token = self.random.choice((ADMIN, PREFIXED)) if self.world.has_tokens else None
             self.remote = Program(self.world, self.random, token and text_of(token))
         else:

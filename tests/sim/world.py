@@ -140,7 +140,7 @@ class World:
         holders = self.random("holders")
         self.holders = [Holder(self, i) for i in range(holders.choice((0, 0, 0, 2)))]
         contenders = self.random("contenders")
-        count = contenders.choice((2, 4)) if contenders.random() < 0.25 else 0
+        count = contenders.choice((2, 4)) if self._has_contenders else 0
         self.contenders: list[Any] = [Contender(self, i) for i in range(count)]
         if count and contenders.random() < 0.7:
             self.contenders.append(EtcdContender(self, count))
@@ -169,15 +169,16 @@ class World:
     def _choose_calls(self, random: Random) -> None:
         """Choose the subjects of callers, and what their calls depend on."""
         self._has_registrar = self.random("registrars").random() < 0.5
-        has_programs = random.random() < 0.4
-        self.has_tokens = has_programs and (self._has_registrar or random.random() < 0.5)
+        has_callers = random.random() < 0.4
+        self._has_contenders = random.random() < 0.25
+        # The first token of a registrar would lock out programs that have none.
+        is_closed = self._has_registrar or random.random() < 0.5
+        self.has_tokens = is_closed and (has_callers or self._has_contenders)
         """Whether the cluster begins with the tokens of :mod:`tests.sim.tokens`."""
-        self.can_use_sockets = self.has_tokens or not self._has_registrar
-        """False if programs would lose their access with the first token."""
         impossible = {"members": self.stage.is_open, "tokens": not self.has_tokens}
         possible = [each for each in SUBJECTS if not impossible.get(each)]
-        self.subjects = random.sample(possible, 3) if has_programs else []
-        forgets = has_programs and not self.upgrade.is_mixed
+        self.subjects = random.sample(possible, 3) if has_callers else []
+        forgets = has_callers and not self.upgrade.is_mixed
         self.remembered_calls = random.choice((0, 2, 10)) if forgets else 0
         """A small limit of the idempotency keys that the cluster remembers, or 0."""
 
