@@ -6,8 +6,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.keyspace.base import KeyspaceTestCase
+from tests.support.commands import put
 from tests.support.memory_state import MemoryState
+from uring.keyspace.encoding import Proposal, encode
 from uring.keyspace.sessions import WINDOW, is_first_time
+from uring.keyspace.state_machine import RULES
 
 LARGEST = 2**63 - 1
 
@@ -116,3 +120,24 @@ class FirstTimeTests(SynchronousTestCase):
             if expected:
                 applied.add(sequence)
                 settled = max(settled, min(floor, sequence))
+
+
+class OrderTests(KeyspaceTestCase):
+    def batch(self, sequence, floor, version=RULES):
+        data = encode(Proposal(1, 1, sequence, floor, [put("a", str(sequence))], 0, version))
+        return self.machine.apply(self.state, sequence, data)
+
+    def test_overtaking(self):
+        """Both batches are proposed again, in their order."""
+        self.assertTrue(self.batch(2, floor=1).is_postponed)
+        self.assertTrue(self.batch(1, floor=1).is_postponed)
+        self.assertIsNone(self.value(b"ka"))
+        self.batch(3, floor=3)
+        self.batch(4, floor=3)
+        self.assertEqual(self.value(b"ka"), b"4")
+
+    def test_given_up(self):
+        self.assertFalse(self.batch(2, floor=2).is_postponed)
+
+    def test_earlier_version(self):
+        self.assertFalse(self.batch(2, floor=1, version=3).is_postponed)

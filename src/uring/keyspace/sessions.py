@@ -10,6 +10,8 @@ floor on that was applied.
 An entry that has used up its budget postpones its remaining commands.  The batches that its
 proposer has made before it knew of this are postponed as a whole, so that the commands keep their
 order.  The record under ``p`` has the incarnation and the number of the last postponed batch.
+From cluster version 4 on, a batch is also postponed if it has overtaken an earlier one, which the
+leader has refused or has never got.
 """
 
 from __future__ import annotations
@@ -20,6 +22,8 @@ from uring.keyspace.state import Transaction
 
 WINDOW = 1024
 """Sequences told apart, from the floor on; a proposer must not have more under way."""
+
+IN_ORDER_VERSION = 4
 
 _INSTANCE_SHIFT = 32
 _KEY = struct.Struct(">cQI")
@@ -54,6 +58,12 @@ def is_first_time(
     bits = applied.to_bytes((applied.bit_length() + 7) // 8, "big")
     transaction.put(key, _HEAD.pack(incarnation, floor + run) + bits)
     return True
+
+
+def has_overtaken(transaction: Transaction, proposer: int, incarnation: int, sequence: int) -> bool:
+    """Tell whether an earlier batch is not settled, after :func:`is_first_time` has noted this."""
+    record = transaction.get(_KEY.pack(b"b", proposer, incarnation >> _INSTANCE_SHIFT))
+    return record is not None and _HEAD.unpack_from(record)[1] <= sequence
 
 
 def postpone(transaction: Transaction, proposer: int, incarnation: int, sequence: int) -> None:

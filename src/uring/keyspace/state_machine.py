@@ -45,7 +45,7 @@ from uring.keyspace.commands import (
     Txn,
 )
 from uring.keyspace.counters import REVISION_MAX
-from uring.keyspace.encoding import ProposalError, decode
+from uring.keyspace.encoding import Proposal, ProposalError, decode
 from uring.keyspace.history import Record
 from uring.keyspace.keys import Batch
 from uring.keyspace.limits import (
@@ -89,7 +89,7 @@ class Applied(Struct, frozen=True):
     """The oldest revision that can be read, if the entry has changed it."""
     is_postponed: bool = False
     """Whether the commands without a result must be proposed again, because this entry or an
-    earlier one of the same proposer has used up its budget."""
+    earlier one of the same proposer has used up its budget, or an earlier one is missing."""
     has_omitted: bool = False
     """Whether results lack values, which :func:`uring.keyspace.omitted_values.complete` reads."""
 
@@ -114,9 +114,7 @@ class StateMachine:
             return Applied(*identity, None)
         if batch.tokens != keys.auth_revision(transaction):
             return Applied(*identity, [])
-        if batch.version > 1 and sessions.follows_postponed(
-            transaction, *identity[:2], batch.floor
-        ):
+        if _must_wait(transaction, batch):
             sessions.postpone(transaction, *identity)
             return Applied(*identity, [], is_postponed=True)
         before, size = history.present(transaction)
@@ -189,6 +187,15 @@ class StateMachine:
             if not (compacted <= key < end or key in local):
                 digest.update(_PAIR.pack(len(key), len(value)) + key + value)
         return digest.digest()
+
+
+def _must_wait(transaction: Transaction, batch: Proposal) -> bool:
+    """Tell whether earlier commands of the same proposer may still be applied."""
+    proposer = batch.proposer, batch.incarnation
+    if batch.version > 1 and sessions.follows_postponed(transaction, *proposer, batch.floor):
+        return True
+    is_ordered = batch.version >= sessions.IN_ORDER_VERSION
+    return is_ordered and sessions.has_overtaken(transaction, *proposer, batch.sequence)
 
 
 def _apply_all(transaction: Transaction, commands: list[Command], batch: Batch) -> list[Result]:

@@ -8,7 +8,8 @@ if the tokens have changed when it is applied.  Its commands are then checked an
 
 If an entry uses up its budget, its remaining commands are postponed, and so are all batches that
 were made before this node knew of that.  They are queued again in their order, but the client that
-has used up the budget then waits behind the others.
+has used up the budget then waits behind the others.  A batch that has overtaken an earlier one is
+postponed in the same way.
 """
 
 from __future__ import annotations
