@@ -172,7 +172,7 @@ class SocketTests(SiteTestCase):
         return WebSocketClient(client, client.received.index(b"\r\n\r\n") + 4)
 
     async def test_other_subprotocols_are_ignored(self):
-        _, response = await self.handshake(Sec_WebSocket_Protocol="uring.3")
+        _, response = await self.handshake(Sec_WebSocket_Protocol="uring.99")
         self.assertEqual(response.code, 101)
         self.assertNotIn("sec-websocket-protocol", response.headers)
 

@@ -263,13 +263,14 @@ class ReadTests(LeaderTestCase):
 
 class RevokeTests(LeaderTestCase):
     def test_key_attached_meanwhile(self):
-        """A token cannot delete a key that is attached after the guard has read the lease."""
+        """A token cannot delete a key that is attached while its revocation is on its way."""
         self.add_token(ADMIN)
         guard = self.add_token(Token("1" * 16, tokens.digest("w"), "write", ("mine/",)))
         self.do(Grant(60_000))
         answers = []
+        self.bench.submit(put("theirs", "1", 1))
         guard.submit([Revoke(1)], answers.extend)
-        self.do(put("theirs", "1", 1))
+        self.bench.settle()
         self.assertEqual((answers[0].code, self.read(ALL).count), ("forbidden", 1))
 
 

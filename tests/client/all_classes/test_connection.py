@@ -8,6 +8,7 @@ from tests.integration.base import free_ports
 from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
 from uring.client.errors import TlsFailed, TlsNotSpoken, Unreachable, WrongCertificate
+from uring.client.transport import failover
 from uring.errors import OutcomeUnknown, TlsRequired, Unauthorized
 
 
@@ -26,7 +27,8 @@ class ConnectionTests:
         """A lock takes one to acquire and one to release, and none to be handed over."""
         holder = self.new_client().lock("jobs", ttl=600)
         holder.acquire()
-        self.client.get("connected")
+        self.patch(failover, "STAMP_SECONDS", float("inf"))
+        self.client.put("connected", "with a stamp")
         before, lock = self.relay.requests, self.client.lock("jobs", ttl=600)
         waiting = self.in_thread(lock.acquire)
         self.wait_until(lambda: self.relay.requests > before)

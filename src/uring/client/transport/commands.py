@@ -27,12 +27,23 @@ class Command:
     with the status of NotSupported where there is no WebSocket for it.
     """
 
-    __slots__ = ("accepts", "feed", "fields", "is_read", "name", "repeatable", "stamp", "was_sent")
+    __slots__ = (
+        "accepts",
+        "feed",
+        "fields",
+        "is_read",
+        "name",
+        "repeatable",
+        "stamp",
+        "text",
+        "was_sent",
+    )
 
     def __init__(
         self, name: str, fields: dict[str, Any], repeatable: bool = False, feed: Feed | None = None
     ) -> None:
         self.name, self.fields, self.repeatable, self.feed = name, fields, repeatable, feed
+        self.text = encode(fields)  # at once, so that a wrong argument needs no connection
         self.is_read = name in _READS
         self.accepts = _ACCEPTS.get(name, 0)
         self.stamp: dict[str, Any] = {}

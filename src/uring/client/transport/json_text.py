@@ -26,6 +26,8 @@ def encode(body: Any) -> bytes:
     """Return JSON.  Raises InvalidType."""
     try:
         return _encode(body).encode()
+    except UnicodeEncodeError:
+        raise InvalidType("an argument cannot be sent, because it is not UTF-8") from None
     except (TypeError, ValueError, RecursionError) as error:
         raise InvalidType(f"an argument cannot be sent: {error}") from None
 

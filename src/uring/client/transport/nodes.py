@@ -154,7 +154,9 @@ class NodeTransport(Transport):
             has_stamps = connection.socket.subprotocol == STAMPED
             if command.name == "Stamp" and not has_stamps:
                 return Answer(0, 200, None)
-            text = encode(command.fields | command.stamp if has_stamps else command.fields)
+            text = command.text
+            if has_stamps and command.stamp:
+                text = b"%b,%b" % (text[:-1], encode(command.stamp)[1:])
             if len(text) <= COMMAND_BYTES_MAX:
                 connection.closes_when_idle |= self._is_closed or lane is self._spare
                 return await connection.call(command, text, limit)
