@@ -5,6 +5,7 @@ It cancels a call that takes long, and repeats it with the same lease at another
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -13,11 +14,12 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
-from tests.sim.locks import NAME, check_only_holder
+from tests.sim.locks import NAME, check_only_holder, new_process, violated
 from tests.sim.process import CrashingEngine
-from tests.sim.remote import DELAY, Process
+from tests.sim.remote import DELAY
 from uring.api.etcd import locks
 from uring.engine.requests import write
+from uring.errors import UringError
 from uring.etcd_protocol.messages import LockRequest
 from uring.keyspace.commands import Grant, Revoke
 from uring.keyspace.leases import ID_END
@@ -40,7 +42,7 @@ class EtcdContender:
     world: World
     id: int
     random: Any = field(init=False)
-    process: Process = field(init=False)
+    process: Any = field(init=False)
     _key: str = field(default="", init=False)
     _held_until: float = field(default=0.0, init=False)
     _working: Deferred[None] | None = field(default=None, init=False)
@@ -48,7 +50,7 @@ class EtcdContender:
 
     def __attrs_post_init__(self) -> None:
         self.random = self.world.random(f"contender {self.id}")
-        self.process = Process(self.world, self.random)
+        self.process = new_process(self.world, self.random)
 
     def begin(self) -> None:
         self._working = Deferred.fromCoroutine(self._work())
@@ -70,7 +72,7 @@ class EtcdContender:
         return self._key if self.world.now < self._held_until else ""
 
     def lost(self, life: Life) -> None:
-        """Do nothing: its calls time out."""
+        self.process.lost(life)
 
     async def _work(self) -> None:
         while not self._over:
@@ -95,8 +97,19 @@ class EtcdContender:
         self._key, self._held_until = f"{name}/{lease:x}", valid_until
         self.world.faults.counts["locks held by etcd's API"] += 1
         check_only_holder(self.world, self)
+        if name != NAME:
+            await self._try_as_rival(name)
         await deferLater(self.process.clock, self.random.choice((0.1, 1.0, 2.0)))
         self._held_until = 0.0
+
+    async def _try_as_rival(self, name: str) -> None:
+        """Check that the real client does not get the lock, too."""
+        lock = self.process.client.lock(name, 1.2, wait=0, value="rival")
+        with suppress(UringError):
+            await lock.acquire()
+            if self.held_key:
+                violated(self.world, f"{self.held_key} and {lock.key} both hold the lock")
+            await lock.release()
 
     async def _call(self, method: Any, request: Any, patience: float = PATIENCE) -> bool:
         """Ask any node, and tell whether it has answered with a success in time."""

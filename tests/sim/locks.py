@@ -32,9 +32,17 @@ if TYPE_CHECKING:
 NAME, FENCED, UNFENCED = "lock", "fenced", "fenced by Unlock"
 
 
-def _violated(world: World, what: str) -> None:
+def violated(world: World, what: str) -> None:
     """End the run.  An exception would only end the coroutine that calls this."""
     world.schedule(0.0, "", partial(world.properties.violated, what))
+
+
+def new_process(world: World, random: Any) -> Remote | Program:
+    """Return a process that takes locks by the WebSocket, or sometimes by REST."""
+    if random.random() < 0.3:
+        return Remote(world, random)
+    token = text_of(random.choice((ADMIN, PREFIXED))) if world.has_tokens else None
+    return Program(world, random, token)
 
 
 def check_only_holder(world: World, contender: Any) -> None:
@@ -42,7 +50,7 @@ def check_only_holder(world: World, contender: Any) -> None:
     name = contender.held_key.rpartition("/")[0]
     for other in world.contenders:
         if name and other is not contender and other.held_key.rpartition("/")[0] == name:
-            _violated(world, f"{contender.id} and {other.id} both hold the lock")
+            violated(world, f"{contender.id} and {other.id} both hold the lock")
 
 
 async def write_and_unlock(program: Program, lock: Lock) -> None:
@@ -74,7 +82,7 @@ def _check_order(world: World, key: str, puts: list[Any], unlock: Any) -> None:
     released = world.lock_history.deleted[key]
     late = [put.data for put in puts if put is not None and put.data > released]
     if late and not world.upgrade.is_mixed:
-        _violated(world, f"Unlock at {released} has overtaken the writes at {late}")
+        violated(world, f"Unlock at {released} has overtaken the writes at {late}")
 
 
 class LockHistory:
@@ -106,7 +114,7 @@ class LockHistory:
     def wrote(self, revision: int, token: int) -> None:
         for other, by in self._writes:
             if (other < revision and by > token) or (other > revision and by < token):
-                _violated(
+                violated(
                     self.world, f"{token} wrote under the lock at {revision}, and {by} at {other}"
                 )
         self._writes.append((revision, token))
@@ -128,11 +136,7 @@ class Contender:
 
     def __attrs_post_init__(self) -> None:
         self.random = self.world.random(f"contender {self.id}")
-        if self.random.random() < 0.7:
-            token = self.random.choice((ADMIN, PREFIXED)) if self.world.has_tokens else None
-            self.remote = Program(self.world, self.random, token and text_of(token))
-        else:
-            self.remote = Remote(self.world, self.random)
+        self.remote = new_process(self.world, self.random)
         self.clock = self.remote.clock
 
     # -- the work --------------------------------------------------------------------------------

@@ -24,7 +24,7 @@ class SeedTests(SynchronousTestCase):
     def test_faults_and_answers(self) -> None:
         """The seeds inject faults, and clients are answered all the same."""
         outcomes = self.simulate(range(15))
-        for kind in ("partition", "crash at", "remove", "migration: restore"):
+        for kind in ("partition", "crash at", "remove", "late copy", "migration: restore"):
             self.assertGreater(sum(each.faults[kind] for each in outcomes), 0, kind)
         for kind in ("get answered", "put answered"):
             counts = [outcome.operations[kind] for outcome in outcomes]
