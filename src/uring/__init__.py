@@ -1,3 +1,7 @@
-"""uring: a key/value store and a managed ring of vnodes, replicated by Raft, for Twisted."""
+"""uring: a coordination service for Python programs, replicated by Raft.
+
+It provides locks, elections, schedules, watched settings and partitions of work.  Programs use
+:mod:`uring.client`.
+"""
 
 __version__ = "0.4.0"

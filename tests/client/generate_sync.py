@@ -44,6 +44,8 @@ LEFT_OUT = {
     "Partition.release_op",
     "Partition.stop",
 }
+HELD = {"is_held": False, "is_current": False, "now": ()}
+"""The attributes that have another value in a forked child."""
 SPECIAL = {
     "__aenter__": "__enter__",
     "__aexit__": "__exit__",
@@ -117,15 +119,17 @@ def method(node, doc: str | None) -> str:
     how = "_call"
     if isinstance(node, ast.AsyncFunctionDef):
         how = "_iterate" if any(isinstance(it, ast.Yield) for it in ast.walk(node)) else "_wait"
-    call = f"self.{how}({', '.join([repr(node.name), *passed])})"
+    call = f"self.{how}({', '.join([f'self._core.{node.name}', *passed])})"
     body = call if returns == "None" else f"return {call}"
     return f"{head}\n{docstring(doc, ' ' * 8)}        {body}\n"
 
 
 def attribute(name: str, kind: str, doc: str | None) -> str:
+    read = f"lambda: self._core.{name}"
+    call = f"_get_held({read}, in_child={HELD[name]})" if name in HELD else f"_get({read})"
     return (
         f"    @property\n    def {name}(self) -> {kind}:\n"
-        f"{docstring(doc, ' ' * 8)}        return self._get({name!r})\n"
+        f"{docstring(doc, ' ' * 8)}        return self.{call}\n"
     )
 
 
@@ -166,7 +170,8 @@ def blocking_class(kind, known) -> str:
         found |= own
     core = f"{kind.__module__}.{kind.__name__}"
     doc = docstring(inspect.getdoc(kind).replace("uring.client.Client", "Client"), " " * 4)
-    doc += "\n    _can_fork = True\n" if getattr(kind, "_can_fork", False) else ""
+    doc += f"\n    _core: Core{kind.__name__}\n"
+    doc += "    _can_fork = True\n" if getattr(kind, "_can_fork", False) else ""
     return f"class {kind.__name__}({', '.join(bases)}, core={core!r}):\n{doc}" + "".join(
         found.values()
     )
@@ -194,6 +199,7 @@ def imports(body: str, kinds) -> str:
     lines = {name: f"from {origins[name]} import {name}" for name in sorted(used & origins.keys())}
     early = [line for name, line in lines.items() if name in needed or "typing" in line]
     late = [f"    {line}" for line in lines.values() if line not in early]
+    late += [f"    from {it.__module__} import {it.__name__} as Core{it.__name__}" for it in kinds]
     return "\n".join([*early, "", "if TYPE_CHECKING:", *late, ""])
 
 

@@ -1,4 +1,4 @@
-"""The APIs for clients: REST and WebSocket.
+"""The ways in which clients reach a node: REST, WebSocket, etcd's API and the dashboard.
 
 Start with ``site.py``.  All requests reach the node through ``guard.py``, which checks tokens.
 """

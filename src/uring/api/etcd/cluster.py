@@ -37,7 +37,7 @@ ID_END = 1 << 63
 
 
 def is_inherited(item: KeyValue, node_id: int, joins: Mapping[int, int]) -> bool:
-    """Tell whether a key about a member is older than it, and so about an earlier one."""
+    """Tell whether a key was written before this member joined, for a former one with its ID."""
     return item.mod_revision <= joins.get(node_id, 0)
 
 

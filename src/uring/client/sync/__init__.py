@@ -4,8 +4,8 @@
     with client.lock("account-7", wait=5) as lock:
         charge(fencing_token=lock.token)
 
-Start with ``facade.py``: the classes in ``generated.py`` use it to pass their calls on to those of
-:mod:`uring.client`.
+Start with ``generated.py``, where each method names the method of :mod:`uring.client` that does
+the work.  ``facade.py`` runs that method in the event loop of the process, and waits for it.
 """
 
 from __future__ import annotations
@@ -17,76 +17,41 @@ from uring.client import base
 from uring.client.configuration import Configuration, configure
 from uring.client.context import Context
 from uring.client.sync.facade import Facade, present
-from uring.client.sync.generated import (
-    BaseClient,
-    Election,
-    Group,
-    Leadership,
-    Lock,
-    Member,
-    Partition,
-    Partitions,
-    Run,
-    Schedule,
-    Settings,
-    Watch,
-)
+from uring.client.sync.generated import BaseClient
+from uring.client.sync.generated import Election as Election
+from uring.client.sync.generated import Group as Group
+from uring.client.sync.generated import Leadership as Leadership
+from uring.client.sync.generated import Lock as Lock
+from uring.client.sync.generated import Member as Member
+from uring.client.sync.generated import Partition as Partition
+from uring.client.sync.generated import Partitions as Partitions
+from uring.client.sync.generated import Run as Run
+from uring.client.sync.generated import Schedule as Schedule
+from uring.client.sync.generated import Settings as Settings
+from uring.client.sync.generated import Watch as Watch
 from uring.runtime.threaded import ThreadedRuntime
 
 if TYPE_CHECKING:
-    from uring.client import (
-        Change,
-        Item,
-        Leader,
-        LockLost,
-        LockTimeout,
-        Owner,
-        Page,
-        PastRun,
-        Reply,
-        RingNode,
-        Snapshot,
-        Swap,
-        TxnResult,
-        compare,
-        delete_op,
-        get_op,
-        put_op,
-    )
-
-__all__ = [
-    "Change",
-    "Client",
-    "Election",
-    "Group",
-    "Item",
-    "Leader",
-    "Leadership",
-    "Lock",
-    "LockLost",
-    "LockTimeout",
-    "Member",
-    "Owner",
-    "Page",
-    "Partition",
-    "Partitions",
-    "PastRun",
-    "Reply",
-    "RingNode",
-    "Run",
-    "Schedule",
-    "Settings",
-    "Snapshot",
-    "Swap",
-    "TxnResult",
-    "Watch",
-    "compare",
-    "delete_op",
-    "get_op",
-    "put_op",
-]
+    from uring.client import Change as Change
+    from uring.client import Item as Item
+    from uring.client import Leader as Leader
+    from uring.client import LockLost as LockLost
+    from uring.client import LockTimeout as LockTimeout
+    from uring.client import Owner as Owner
+    from uring.client import Page as Page
+    from uring.client import PastRun as PastRun
+    from uring.client import Reply as Reply
+    from uring.client import RingNode as RingNode
+    from uring.client import Snapshot as Snapshot
+    from uring.client import Swap as Swap
+    from uring.client import TxnResult as TxnResult
+    from uring.client import compare as compare
+    from uring.client import delete_op as delete_op
+    from uring.client import get_op as get_op
+    from uring.client import put_op as put_op
 
 if not TYPE_CHECKING:  # which would take every name for a valid one
+    __all__ = sorted({*uring.client.__all__} - {"Subscription", "WebSocketSession"})
 
     def __getattr__(name: str) -> object:
         """Import a name when it is first used: most programs need few of them."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from inspect import CORO_CREATED, getcoroutinestate
 from typing import Any, ClassVar
 from weakref import WeakValueDictionary
@@ -16,13 +16,10 @@ _RELEASING = frozenset({"release", "resign", "__aexit__"})
 _BINDING = _ACQUIRING | {"run", "start", "read", "__aiter__", "__anext__"}
 """After one of these calls, an object belongs to its process."""
 _INHERITED: dict[str, Any] = {
-    "is_held": False,
-    "is_current": False,
     "wait_lost": True,
-    "now": (),
     **dict.fromkeys(("release", "resign", "stop", "close", "__aexit__")),
 }
-"""The results in a forked child, which holds nothing of its parent, and must not release it."""
+"""The results of methods in a forked child, which must not release what its parent holds."""
 
 
 class Facade:
@@ -43,7 +40,7 @@ class Facade:
         return f"<uring.client.sync.{type(self).__name__}{name and ': '}{name}>"
 
     def _is_inherited(self, name: str) -> bool:
-        """Tell whether ``name`` has its result for a forked child; raise if it has none."""
+        """Tell whether a forked child calls the method ``name``; raise if that is not allowed."""
         if self._loop is None:
             if name in _BINDING and not self._can_fork:
                 self._loop = process_loop()
@@ -57,30 +54,32 @@ class Facade:
             )
         return True
 
-    def _get(self, name: str) -> Any:
-        """Return an attribute."""
-        if name in _INHERITED and self._is_inherited(name):
-            return _INHERITED[name]
-        return process_loop().call(lambda: present(getattr(self._core, name)))
+    def _get(self, read: Callable[[], Any]) -> Any:
+        """Read an attribute of the core."""
+        return process_loop().call(lambda: present(read()))
 
-    def _call(self, name: str, /, *args: Any, **options: Any) -> Any:
+    def _get_held(self, read: Callable[[], Any], in_child: Any) -> Any:
+        """Read an attribute that tells what this process holds; a forked child holds nothing."""
+        return self._get(read) if self._loop in (None, process_loop()) else in_child
+
+    def _call(self, method: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
         """Call a method that does not wait."""
-        if self._is_inherited(name):
-            return _INHERITED[name]
-        return process_loop().call(lambda: present(getattr(self._core, name)(*args, **options)))
+        if self._is_inherited(method.__name__):
+            return _INHERITED[method.__name__]
+        return process_loop().call(lambda: present(method(*args, **options)))
 
-    def _wait(self, name: str, /, *args: Any, **options: Any) -> Any:
+    def _wait(self, method: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
         """Call a coroutine method, and wait for its result.
 
         An exception of a signal handler must not leave a lock taken, whose lease would be renewed
         for ever.
         """
-        work, has_succeeded = None, False
+        name, work, has_succeeded = method.__name__, None, False
         undo = self._undo if name in _ACQUIRING and not self._can_fork else None
         try:
             if self._is_inherited(name):
                 return _INHERITED[name]
-            work = getattr(self._core, name)(*args, **options)
+            work = method(*args, **options)
             result = run(work, undo, protected=name in _ACQUIRING or name in _RELEASING)
             has_succeeded = True
             return present(result)
@@ -90,7 +89,7 @@ class Facade:
             if undo is not None and has_succeeded:
                 run(undo(), protected=True)
             elif name in _RELEASING and not _has_begun(work) and not self._is_inherited(name):
-                run(work or getattr(self._core, name)(*args, **options), protected=True)
+                run(work or method(*args, **options), protected=True)
             raise
         finally:
             if name[:3] == "run":
@@ -99,10 +98,10 @@ class Facade:
     def _undo(self) -> Any:
         return self._core.__aexit__(KeyboardInterrupt, None, None)
 
-    def _iterate(self, name: str, /, *args: Any, **options: Any) -> Iterator[Any]:
+    def _iterate(self, method: Callable[..., Any], /, *args: Any, **options: Any) -> Iterator[Any]:
         """Iterate over an asynchronous generator."""
-        self._is_inherited(name)
-        items, loop = getattr(self._core, name)(*args, **options), process_loop()
+        self._is_inherited(method.__name__)
+        items, loop = method(*args, **options), process_loop()
         try:
             while loop is process_loop():
                 try:

@@ -13,59 +13,73 @@ if TYPE_CHECKING:
     from datetime import datetime, timedelta
     from zoneinfo import ZoneInfo
 
+    from uring.client.base import BaseClient as CoreBaseClient
+    from uring.client.groups import Group as CoreGroup
+    from uring.client.groups import Member as CoreMember
+    from uring.client.locks.elections import Election as CoreElection
     from uring.client.locks.elections import Leader
+    from uring.client.locks.elections import Leadership as CoreLeadership
+    from uring.client.locks.lock import Lock as CoreLock
     from uring.client.partitions.owners import Owner
+    from uring.client.partitions.partition import Partition as CorePartition
+    from uring.client.partitions.partitions import Partitions as CorePartitions
     from uring.client.results import Item, Page, Reply, RingNode, Swap, TxnResult
     from uring.client.schedules.control import PastRun
+    from uring.client.schedules.schedule import Run as CoreRun
+    from uring.client.schedules.schedule import Schedule as CoreSchedule
+    from uring.client.settings import Settings as CoreSettings
     from uring.client.values import Value
     from uring.client.watches.watch import News
+    from uring.client.watches.watch import Watch as CoreWatch
 
 
 class Watch(Facade, core="uring.client.watches.watch.Watch"):
     """An iterator over changes and snapshots, by :meth:`Client.watch`."""
 
+    _core: CoreWatch
+
     @property
     def channel(self) -> str:
-        return self._get("channel")
+        return self._get(lambda: self._core.channel)
 
     def __iter__(self) -> Self:
-        return self._call("__aiter__")
+        return self._call(self._core.__aiter__)
 
     def __next__(self) -> News:
-        return self._wait("__anext__")
+        return self._wait(self._core.__anext__)
 
     @property
     def prefix(self) -> str:
-        return self._get("prefix")
+        return self._get(lambda: self._core.prefix)
 
     @property
     def next(self) -> int | None:
         """The revision after the news that were read; a later watch can resume there."""
-        return self._get("next")
+        return self._get(lambda: self._core.next)
 
     @property
     def is_connected(self) -> bool:
         """Whether a node sends the changes now."""
-        return self._get("is_connected")
+        return self._get(lambda: self._core.is_connected)
 
     def __enter__(self) -> Self:
         """Start; wait until a node has fixed the first revision, so that it is not a later one."""
-        return self._wait("__aenter__")
+        return self._wait(self._core.__aenter__)
 
     def __exit__(self, *raised: object) -> None:
-        self._wait("__aexit__", *raised)
+        self._wait(self._core.__aexit__, *raised)
 
     def read(self, timeout: float | None = None) -> News | None:
         """Return the next change or snapshot; None after ``timeout`` seconds, or at the end."""
-        return self._wait("read", timeout)
+        return self._wait(self._core.read, timeout)
 
     def start(self) -> None:
         """Begin to connect; iterating does that by itself."""
-        self._call("start")
+        self._call(self._core.start)
 
     def close(self) -> None:
         """End the watch; news that are waiting can still be read."""
-        self._wait("close")
+        self._wait(self._core.close)
 
 
 class Lock(Facade, core="uring.client.locks.lock.Lock"):
@@ -74,10 +88,12 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
     ``with`` acquires and releases it; its end raises LockLost if the lock was lost meanwhile.
     """
 
+    _core: CoreLock
+
     @property
     def token(self) -> int:
         """The fencing token, greater than those of all previous holders; 0 if it is not held."""
-        return self._get("token")
+        return self._get(lambda: self._core.token)
 
     @property
     def is_held(self) -> bool:
@@ -85,29 +101,29 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
 
         It can be read from any thread.
         """
-        return self._get("is_held")
+        return self._get_held(lambda: self._core.is_held, in_child=False)
 
     @property
     def key(self) -> str:
         """The key of this turn; empty before it exists."""
-        return self._get("key")
+        return self._get(lambda: self._core.key)
 
     @property
     def title(self) -> str:
         """The name of the lock in messages."""
-        return self._get("title")
+        return self._get(lambda: self._core.title)
 
     @property
     def fence(self) -> dict[str, Any]:
         """The comparison that lets a transaction succeed only while the key is held."""
-        return self._get("fence")
+        return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
         """Wait until the key is lost or released, but for at most ``timeout`` seconds.
 
         Return True if it is not held any more, so that the work must stop.
         """
-        return self._wait("wait_lost", timeout)
+        return self._wait(self._core.wait_lost, timeout)
 
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
@@ -117,47 +133,47 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
         Raises LockLost, without any effect, if the key is not held.  For a transaction with an else
         branch, use :attr:`fence`.
         """
-        return self._wait("txn", compare, then)
+        return self._wait(self._core.txn, compare, then)
 
     def put(self, key: str, value: Value) -> int:
         """Store ``value``, and return its revision.  Raises LockLost if nothing was stored."""
-        return self._wait("put", key, value)
+        return self._wait(self._core.put, key, value)
 
     @property
     def name(self) -> str:
-        return self._get("name")
+        return self._get(lambda: self._core.name)
 
     @property
     def ttl(self) -> float:
-        return self._get("ttl")
+        return self._get(lambda: self._core.ttl)
 
     @property
     def wait(self) -> float | None:
-        return self._get("wait")
+        return self._get(lambda: self._core.wait)
 
     @property
     def value(self) -> Value:
-        return self._get("value")
+        return self._get(lambda: self._core.value)
 
     @property
     def witness(self) -> bool:
-        return self._get("witness")
+        return self._get(lambda: self._core.witness)
 
     @property
     def limit(self) -> float:
         """The greatest number of holders that this one tolerates; infinite for a reader."""
-        return self._get("limit")
+        return self._get(lambda: self._core.limit)
 
     @property
     def lease(self) -> int:
         """The lease of the key, to attach other keys that the lock's end deletes; 0 without one."""
-        return self._get("lease")
+        return self._get(lambda: self._core.lease)
 
     def __enter__(self) -> Self:
-        return self._wait("__aenter__")
+        return self._wait(self._core.__aenter__)
 
     def __exit__(self, kind: Any, *raised: object) -> None:
-        self._wait("__aexit__", kind, *raised)
+        self._wait(self._core.__aexit__, kind, *raised)
 
     def acquire(self) -> int:
         """Wait for the lock; return its fencing token.
@@ -166,26 +182,28 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
         the time-out of the client, or for a third of ``ttl`` if that is longer.  After an error or
         a cancellation, nothing remains for longer than ``ttl``.
         """
-        return self._wait("acquire")
+        return self._wait(self._core.acquire)
 
     def release(self) -> None:
         """Release the lock, within some seconds, also if this call is cancelled.
 
         Never raises: if no node can be reached, the lock is free when its lease expires.
         """
-        self._wait("release")
+        self._wait(self._core.release)
 
 
 class Leadership(Lock, core="uring.client.locks.elections.Leadership"):
     """One candidacy: a :class:`uring.client.Lock` that can proclaim values."""
 
+    _core: CoreLeadership
+
     def proclaim(self, value: Value) -> int:
         """Publish another ``value``; return its revision.  Raises LockLost."""
-        return self._wait("proclaim", value)
+        return self._wait(self._core.proclaim, value)
 
     def resign(self) -> None:
         """Another name for :meth:`release`."""
-        self._wait("resign")
+        self._wait(self._core.resign)
 
 
 class Election(Facade, core="uring.client.locks.elections.Election"):
@@ -194,21 +212,23 @@ class Election(Facade, core="uring.client.locks.elections.Election"):
     ``ttl`` and ``witness`` are those of a lock.
     """
 
+    _core: CoreElection
+
     @property
     def name(self) -> str:
-        return self._get("name")
+        return self._get(lambda: self._core.name)
 
     @property
     def ttl(self) -> float:
-        return self._get("ttl")
+        return self._get(lambda: self._core.ttl)
 
     @property
     def witness(self) -> bool | None:
-        return self._get("witness")
+        return self._get(lambda: self._core.witness)
 
     def campaign(self, value: Value, wait: float | None = None) -> Leadership:
         """Return a candidacy: ``with election.campaign("me") as leadership``."""
-        return self._call("campaign", value, wait)
+        return self._call(self._core.campaign, value, wait)
 
     def run(self, lead: Callable[[Leadership], Any], value: Value | None = None) -> None:
         """Call ``lead(leadership)`` whenever this process is elected, until SIGTERM.
@@ -218,19 +238,19 @@ class Election(Facade, core="uring.client.locks.elections.Election"):
         resign when it has.  If ``lead`` returns or raises as the leader, this resigns and does the
         same.  While no node can be reached, this keeps trying.
         """
-        self._wait("run", lead, value)
+        self._wait(self._core.run, lead, value)
 
     def stop(self) -> None:
         """Let :meth:`run` resign and return."""
-        self._call("stop")
+        self._call(self._core.stop)
 
     def leader(self) -> Leader | None:
         """Return the present leader, None if there is none."""
-        return self._wait("leader")
+        return self._wait(self._core.leader)
 
     def observe(self) -> Iterator[Leader | None]:
         """Iterate over the leaders and their last proclamations; None without a leader."""
-        return self._iterate("observe")
+        return self._iterate(self._core.observe)
 
 
 class Partition(Facade, core="uring.client.partitions.partition.Partition"):
@@ -239,36 +259,38 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
     Another worker gets it after the work in :meth:`run` has ended, or when the lease has ended.
     """
 
+    _core: CorePartition
+
     @property
     def token(self) -> int:
         """The fencing token, greater than those of all previous owners."""
-        return self._get("token")
+        return self._get(lambda: self._core.token)
 
     @property
     def is_held(self) -> bool:
         """Whether this worker certainly owns the partition: False before another can get it."""
-        return self._get("is_held")
+        return self._get_held(lambda: self._core.is_held, in_child=False)
 
     @property
     def key(self) -> str:
-        return self._get("key")
+        return self._get(lambda: self._core.key)
 
     @property
     def title(self) -> str:
         """The name of the partition in messages."""
-        return self._get("title")
+        return self._get(lambda: self._core.title)
 
     @property
     def fence(self) -> dict[str, Any]:
         """The comparison that lets a transaction succeed only while the key is held."""
-        return self._get("fence")
+        return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
         """Wait until the key is lost or released, but for at most ``timeout`` seconds.
 
         Return True if it is not held any more, so that the work must stop.
         """
-        return self._wait("wait_lost", timeout)
+        return self._wait(self._core.wait_lost, timeout)
 
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
@@ -278,35 +300,35 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
         Raises LockLost, without any effect, if the key is not held.  For a transaction with an else
         branch, use :attr:`fence`.
         """
-        return self._wait("txn", compare, then)
+        return self._wait(self._core.txn, compare, then)
 
     def put(self, key: str, value: Value) -> int:
         """Store ``value``, and return its revision.  Raises LockLost if nothing was stored."""
-        return self._wait("put", key, value)
+        return self._wait(self._core.put, key, value)
 
     @property
     def number(self) -> int:
-        return self._get("number")
+        return self._get(lambda: self._core.number)
 
     @property
     def count(self) -> int:
         """The number of all partitions with this name."""
-        return self._get("count")
+        return self._get(lambda: self._core.count)
 
     @property
     def was_offered(self) -> bool:
         """Whether the previous owner gave the partition up because its work failed."""
-        return self._get("was_offered")
+        return self._get(lambda: self._core.was_offered)
 
     @property
     def stop_within(self) -> float | None:
         """Seconds after which this process is killed if cancelled work has not ended."""
-        return self._get("stop_within")
+        return self._get(lambda: self._core.stop_within)
 
     @property
     def next(self) -> str | None:
         """The name of the worker that gets it next, if that is known."""
-        return self._get("next")
+        return self._get(lambda: self._core.next)
 
     def add_load(self, amount: float = 1) -> None:
         """Count work that was done, in any unit that all workers use: jobs, bytes or seconds.
@@ -315,11 +337,11 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
         this has no effect.  It sends no request, and works in any thread.  Raises ValueError or
         TypeError unless ``amount`` is a finite number of at least 0.
         """
-        self._call("add_load", amount)
+        self._call(self._core.add_load, amount)
 
     def give_up(self) -> None:
         """Offer the partition to another worker, because the work fails here."""
-        self._call("give_up")
+        self._call(self._core.give_up)
 
 
 class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
@@ -329,31 +351,33 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
     this worker gets, until :meth:`stop` is called.
     """
 
+    _core: CorePartitions
+
     @property
     def name(self) -> str:
-        return self._get("name")
+        return self._get(lambda: self._core.name)
 
     @property
     def grace(self) -> float:
-        return self._get("grace")
+        return self._get(lambda: self._core.grace)
 
     @property
     def keep_on(self) -> bool:
-        return self._get("keep_on")
+        return self._get(lambda: self._core.keep_on)
 
     @property
     def now(self) -> list[Partition]:
         """The partitions that this worker certainly owns now."""
-        return self._get("now")
+        return self._get_held(lambda: self._core.now, in_child=())
 
     @property
     def count(self) -> int:
         """The number of partitions.  Raises RuntimeError before this object has asked a node."""
-        return self._get("count")
+        return self._get(lambda: self._core.count)
 
     def number(self, key: str) -> int:
         """Return the number of the partition that ``key`` belongs to; see :attr:`count`."""
-        return self._call("number", key)
+        return self._call(self._core.number, key)
 
     def owner(self, key: str) -> Owner | None:
         """Return the owner of the partition of ``key``, None while it has none.
@@ -361,30 +385,30 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
         A watch keeps the answer up to date, so that only the first call asks a node.  Raises
         NotFound if there are no such partitions.
         """
-        return self._wait("owner", key)
+        return self._wait(self._core.owner, key)
 
     def resize(self, count: int) -> None:
         """Change the number of partitions to a multiple of the present one.
 
         Of N partitions, p becomes p, p + N, p + 2N and so on, after its owner has stopped its work.
         """
-        self._wait("resize", count)
+        self._wait(self._core.resize, count)
 
     def __enter__(self) -> Self:
-        return self._wait("__aenter__")
+        return self._wait(self._core.__aenter__)
 
     def __exit__(self, kind: Any, *raised: object) -> None:
-        self._wait("__aexit__", kind, *raised)
+        self._wait(self._core.__aexit__, kind, *raised)
 
     def __iter__(self) -> Self:
-        return self._call("__aiter__")
+        return self._call(self._core.__aiter__)
 
     def __next__(self) -> Partition:
-        return self._wait("__anext__")
+        return self._wait(self._core.__anext__)
 
     def stop(self) -> None:
         """End the iteration.  :meth:`run` then stops all work, hands it over, and returns."""
-        self._call("stop")
+        self._call(self._core.stop)
 
     def drain(self, timeout: float | None = None) -> bool:
         """Hand all partitions of this worker over to others, and get none until :meth:`undrain`.
@@ -394,16 +418,16 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
         because it has to end first: pass ``timeout=0``.  Raises RuntimeError unless this worker is
         running, and UringError.
         """
-        return self._wait("drain", timeout)
+        return self._wait(self._core.drain, timeout)
 
     def undrain(self) -> None:
         """Get partitions again after :meth:`drain`, or after ``uring partitions drain``."""
-        self._wait("undrain")
+        self._wait(self._core.undrain)
 
     @property
     def is_drained(self) -> bool:
         """Whether this worker was told to hand its partitions over, by itself or by an operator."""
-        return self._get("is_drained")
+        return self._get(lambda: self._core.is_drained)
 
     def run(self, work: Callable[[Partition], Any], stop_within: float | None = None) -> None:
         """Run ``work(partition)`` for each partition that this worker owns, until SIGTERM.
@@ -412,7 +436,7 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
         takes longer than ``stop_within`` seconds, this process is killed.  Work that returns or
         fails is started again after a pause.
         """
-        self._wait("run", work, stop_within)
+        self._wait(self._core.run, work, stop_within)
 
 
 class Member(Facade, core="uring.client.groups.Member"):
@@ -421,58 +445,64 @@ class Member(Facade, core="uring.client.groups.Member"):
     ``with`` joins and leaves.  If the lease is lost meanwhile, the member joins again.
     """
 
+    _core: CoreMember
+
     @property
     def key(self) -> str:
         """The present key of this member; empty without one."""
-        return self._get("key")
+        return self._get(lambda: self._core.key)
 
     @property
     def is_current(self) -> bool:
         """Whether this process is in the group now, as far as it knows."""
-        return self._get("is_current")
+        return self._get_held(lambda: self._core.is_current, in_child=False)
 
     def __enter__(self) -> Self:
-        return self._wait("__aenter__")
+        return self._wait(self._core.__aenter__)
 
     def __exit__(self, kind: Any, *raised: object) -> None:
-        self._wait("__aexit__", kind, *raised)
+        self._wait(self._core.__aexit__, kind, *raised)
 
     def start(self) -> Self:
         """Join the group, until :meth:`close`.  Raises UringError."""
-        return self._wait("start")
+        return self._wait(self._core.start)
 
     def close(self) -> None:
         """Leave the group.  If no node can be reached, the member is gone when its lease ends."""
-        self._wait("close")
+        self._wait(self._core.close)
 
 
 class Group(Facade, core="uring.client.groups.Group"):
     """The group ``name``, made by :meth:`Client.group`."""
 
+    _core: CoreGroup
+
     @property
     def name(self) -> str:
-        return self._get("name")
+        return self._get(lambda: self._core.name)
 
     def join(self, value: Value) -> Member:
         """Return a membership: ``with group.join("10.0.0.7:9000")``."""
-        return self._call("join", value)
+        return self._call(self._core.join, value)
 
     def members(self) -> list[Value]:
         """Return the values of the members, in the order in which they have joined."""
-        return self._wait("members")
+        return self._wait(self._core.members)
 
     def observe(self) -> Iterator[list[Value]]:
         """Iterate over the results of :meth:`members`: the present one, and each new one."""
-        return self._iterate("observe")
+        return self._iterate(self._core.observe)
 
 
 class Run(Facade, core="uring.client.schedules.schedule.Run"):
     """One attempt to run a job, with ``token``, ``put``, ``txn`` and ``wait_lost`` of a lock."""
 
+    _core: CoreRun
+
     @property
     def token(self) -> int:
         """The fencing token, greater than those of all previous attempts and runs."""
-        return self._get("token")
+        return self._get(lambda: self._core.token)
 
     @property
     def is_held(self) -> bool:
@@ -480,29 +510,29 @@ class Run(Facade, core="uring.client.schedules.schedule.Run"):
 
         It can be read from any thread.
         """
-        return self._get("is_held")
+        return self._get_held(lambda: self._core.is_held, in_child=False)
 
     @property
     def key(self) -> str:
         """The key that exists during this attempt."""
-        return self._get("key")
+        return self._get(lambda: self._core.key)
 
     @property
     def title(self) -> str:
         """The name of the run in messages."""
-        return self._get("title")
+        return self._get(lambda: self._core.title)
 
     @property
     def fence(self) -> dict[str, Any]:
         """The comparison that lets a transaction succeed only while the key is held."""
-        return self._get("fence")
+        return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
         """Wait until the key is lost or released, but for at most ``timeout`` seconds.
 
         Return True if it is not held any more, so that the work must stop.
         """
-        return self._wait("wait_lost", timeout)
+        return self._wait(self._core.wait_lost, timeout)
 
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
@@ -512,39 +542,41 @@ class Run(Facade, core="uring.client.schedules.schedule.Run"):
         Raises LockLost, without any effect, if the key is not held.  For a transaction with an else
         branch, use :attr:`fence`.
         """
-        return self._wait("txn", compare, then)
+        return self._wait(self._core.txn, compare, then)
 
     def put(self, key: str, value: Value) -> int:
         """Store ``value``, and return its revision.  Raises LockLost if nothing was stored."""
-        return self._wait("put", key, value)
+        return self._wait(self._core.put, key, value)
 
     @property
     def name(self) -> str:
         """The name of the schedule."""
-        return self._get("name")
+        return self._get(lambda: self._core.name)
 
     @property
     def due(self) -> datetime:
         """The time for which the job runs; all attempts of a run have the same one."""
-        return self._get("due")
+        return self._get(lambda: self._core.due)
 
     @property
     def attempt(self) -> int:
         """1 at first, and greater after each failure or interruption."""
-        return self._get("attempt")
+        return self._get(lambda: self._core.attempt)
 
 
 class Schedule(Facade, core="uring.client.schedules.schedule.Schedule"):
     """The schedule ``name``, made by :meth:`Client.schedule`."""
 
+    _core: CoreSchedule
+
     @property
     def name(self) -> str:
-        return self._get("name")
+        return self._get(lambda: self._core.name)
 
     @property
     def is_stopping(self) -> bool:
         """Whether this process waits for its job in order to stop; a long job may hurry then."""
-        return self._get("is_stopping")
+        return self._get(lambda: self._core.is_stopping)
 
     def run(self, job: Callable[[Run], Any]) -> None:
         """Call ``job(run)`` for each run that this process gets, until SIGTERM or :meth:`stop`.
@@ -552,31 +584,31 @@ class Schedule(Facade, core="uring.client.schedules.schedule.Schedule"):
         Both wait for a job that is running.  A cancellation or Ctrl-C tells it to stop, and
         another process repeats the run.  While no node can be reached, this keeps trying.
         """
-        self._wait("run", job)
+        self._wait(self._core.run, job)
 
     def start(self, job: Callable[[Run], Any]) -> None:
         """Do as :meth:`run` does, in the background, until :meth:`stop` or ``client.close()``."""
-        self._call("start", job)
+        self._call(self._core.start, job)
 
     def stop(self) -> None:
         """Start no more runs in this process."""
-        self._call("stop")
+        self._call(self._core.stop)
 
     def history(self) -> list[PastRun]:
         """Return the last 20 attempts that have ended, the newest first.  Raises NotFound."""
-        return self._wait("history")
+        return self._wait(self._core.history)
 
     def pause(self) -> None:
         """Let no process start a run until :meth:`resume`.  Raises NotFound."""
-        self._wait("pause")
+        self._wait(self._core.pause)
 
     def resume(self) -> None:
         """End a pause, whose due times are skipped.  Raises NotFound."""
-        self._wait("resume")
+        self._wait(self._core.resume)
 
     def trigger(self) -> None:
         """Let one of the processes start an additional run, also in a pause.  Raises NotFound."""
-        self._wait("trigger")
+        self._wait(self._core.trigger)
 
 
 class Settings(Facade, Mapping[str, Any], core="uring.client.settings.Settings"):
@@ -585,42 +617,43 @@ class Settings(Facade, Mapping[str, Any], core="uring.client.settings.Settings")
     ``with`` reads them, and follows their changes.  Reading a value never asks a node.
     """
 
+    _core: CoreSettings
     _can_fork = True
 
     def __getitem__(self, name: str) -> Any:
-        return self._call("__getitem__", name)
+        return self._call(self._core.__getitem__, name)
 
     def __iter__(self) -> Iterator[str]:
-        return self._call("__iter__")
+        return self._call(self._core.__iter__)
 
     def __len__(self) -> int:
-        return self._call("__len__")
+        return self._call(self._core.__len__)
 
     def keys(self) -> KeysView[str]:
         """Return the names of a :meth:`snapshot`."""
-        return self._call("keys")
+        return self._call(self._core.keys)
 
     def values(self) -> ValuesView[Any]:
         """Return the values of a :meth:`snapshot`."""
-        return self._call("values")
+        return self._call(self._core.values)
 
     def items(self) -> ItemsView[str, Any]:
         """Return the names and values of a :meth:`snapshot`."""
-        return self._call("items")
+        return self._call(self._core.items)
 
     def snapshot(self) -> Mapping[str, Any]:
         """Return all values of one revision, as a mapping that never changes."""
-        return self._call("snapshot")
+        return self._call(self._core.snapshot)
 
     @property
     def revision(self) -> int:
         """The revision of the values."""
-        return self._get("revision")
+        return self._get(lambda: self._core.revision)
 
     @property
     def is_current(self) -> bool:
         """Whether a node sends the changes now.  Otherwise, the values are the last known ones."""
-        return self._get("is_current")
+        return self._get_held(lambda: self._core.is_current, in_child=False)
 
     def changes(self) -> Iterator[set[str]]:
         """Iterate over the sets of names that have changed, until the settings are closed.
@@ -628,21 +661,21 @@ class Settings(Facade, Mapping[str, Any], core="uring.client.settings.Settings")
         It begins with those that have changed since the values were last read.  A slow reader gets
         the names of several transactions together.
         """
-        return self._iterate("changes")
+        return self._iterate(self._core.changes)
 
     def __enter__(self) -> Self:
-        return self._wait("__aenter__")
+        return self._wait(self._core.__aenter__)
 
     def __exit__(self, *raised: object) -> None:
-        self._wait("__aexit__", *raised)
+        self._wait(self._core.__aexit__, *raised)
 
     def start(self) -> Self:
         """Read the values, and follow them until :meth:`close`.  Raises UringError."""
-        return self._wait("start")
+        return self._wait(self._core.start)
 
     def close(self) -> None:
         """Stop following the changes; the last values can still be read."""
-        self._wait("close")
+        self._wait(self._core.close)
 
 
 class BaseClient(Facade, core="uring.client.base.BaseClient"):
@@ -651,6 +684,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     Calls are repeated, at other nodes too, until ``timeout`` is over.  Then they raise UringError:
     Unavailable if the call had no effect, OutcomeUnknown if a write may have taken effect.
     """
+
+    _core: CoreBaseClient
 
     def batch(
         self, commands: Sequence[tuple[str, Mapping[str, Any]]], *, stale: bool = False
@@ -661,45 +696,45 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         Put, Delete, Cas.  Returns their replies in the same order; each may be a refusal.  They are
         no transaction, and are not sent again if their outcome is unknown, unless all are Get.
         """
-        return self._wait("batch", commands, stale=stale)
+        return self._wait(self._core.batch, commands, stale=stale)
 
     def status(self) -> dict[str, Any]:
         """Return the status of the node: id, role, term, leader, members ..."""
-        return self._wait("status")
+        return self._wait(self._core.status)
 
     def timeline(self, last: int = 86400) -> dict[str, Any]:
         """Return the events that the node has seen in the last seconds."""
-        return self._wait("timeline", last)
+        return self._wait(self._core.timeline, last)
 
     def warnings(self, last: int = 86400) -> dict[str, Any]:
         """Return the warnings that the node has logged in the last seconds."""
-        return self._wait("warnings", last)
+        return self._wait(self._core.warnings, last)
 
     def findings(self) -> dict[str, Any]:
         """Return the problems of the cluster that the node knows of."""
-        return self._wait("findings")
+        return self._wait(self._core.findings)
 
     def cluster(self) -> list[dict[str, Any]]:
         """Return every member with its status, which is about a second old."""
-        return self._wait("cluster")
+        return self._wait(self._core.cluster)
 
     def checks(self) -> str:
         """Return the result of each check of /readyz, one a line; needs no token."""
-        return self._wait("checks")
+        return self._wait(self._core.checks)
 
     def probe_disk(self) -> list[float]:
         """Return how long some synced writes to the node's disk take now, in milliseconds."""
-        return self._wait("probe_disk")
+        return self._wait(self._core.probe_disk)
 
     def version(self) -> str:
-        return self._wait("version")
+        return self._wait(self._core.version)
 
     def members(self) -> dict[int, str]:
         """Return id -> address of every member, as far as this node knows."""
-        return self._wait("members")
+        return self._wait(self._core.members)
 
     def is_member(self, node_id: int) -> bool:
-        return self._wait("is_member", node_id)
+        return self._wait(self._core.is_member, node_id)
 
     def add_member(self, node_id: int, address: str | None = None) -> None:
         """Add a member, and wait until it votes.
@@ -707,14 +742,14 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         ``address`` is needed if the new node has not connected to the cluster yet.  After
         StillLearning, the member becomes a voter by itself once it has caught up.
         """
-        self._wait("add_member", node_id, address)
+        self._wait(self._core.add_member, node_id, address)
 
     def remove_member(self, node_id: int) -> None:
-        self._wait("remove_member", node_id)
+        self._wait(self._core.remove_member, node_id)
 
     def transfer(self, node_id: int) -> None:
         """Make ``node_id`` the leader."""
-        self._wait("transfer", node_id)
+        self._wait(self._core.transfer, node_id)
 
     def add_token(
         self, role: str, name: str = "", prefixes: Sequence[str] = (), certificate: bool = False
@@ -727,19 +762,19 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         With ``certificate``, there is no secret: clients whose certificates have the common name
         ``name`` get the role.
         """
-        return self._wait("add_token", role, name, prefixes, certificate)
+        return self._wait(self._core.add_token, role, name, prefixes, certificate)
 
     def tokens(self) -> list[dict[str, Any]]:
         """Return all tokens, without their secrets."""
-        return self._wait("tokens")
+        return self._wait(self._core.tokens)
 
     def remove_token(self, token_id: str) -> None:
         """Remove a token; raises NotFound if there is none, Conflict for the last admin's."""
-        self._wait("remove_token", token_id)
+        self._wait(self._core.remove_token, token_id)
 
     def ring_size(self) -> int | None:
         """Return the number of vnodes, None while it is not set."""
-        return self._wait("ring_size")
+        return self._wait(self._core.ring_size)
 
     def set_ring_size(self, size: int, hold: bool | None = None) -> None:
         """Set the number of vnodes, once; raises Conflict if the ring has another size.
@@ -747,18 +782,18 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         With ``hold``, the vnodes of a worker that has ended wait for its return.  Otherwise, others
         get them without their data.  This can be changed later.
         """
-        self._wait("set_ring_size", size, hold)
+        self._wait(self._core.set_ring_size, size, hold)
 
     def ring_nodes(self) -> list[RingNode]:
-        return self._wait("ring_nodes")
+        return self._wait(self._core.ring_nodes)
 
     def add_ring_node(self, node: str) -> list[RingNode]:
         """Add a node and return the whole ring; raises PreconditionFailed before it has a size."""
-        return self._wait("add_ring_node", node)
+        return self._wait(self._core.add_ring_node, node)
 
     def remove_ring_node(self, node: str) -> list[RingNode]:
         """Remove a node and return the others; raises NotFound if the ring has no such node."""
-        return self._wait("remove_ring_node", node)
+        return self._wait(self._core.remove_ring_node, node)
 
     def plan_ring(
         self,
@@ -768,31 +803,31 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         zones: Mapping[str, str] | None = None,
     ) -> dict[str, Any]:
         """Return the effects of a change of the ring; its "plan" is for :meth:`commit_ring`."""
-        return self._wait("plan_ring", add, remove, weights, zones)
+        return self._wait(self._core.plan_ring, add, remove, weights, zones)
 
     def commit_ring(self, plan: dict[str, Any]) -> list[RingNode]:
         """Make exactly the planned change, or raise Conflict; return the whole ring."""
-        return self._wait("commit_ring", plan)
+        return self._wait(self._core.commit_ring, plan)
 
     def ring_vnode(self, vnode: int) -> dict[str, Any]:
         """Return the owner, target, state and replicas of a vnode."""
-        return self._wait("ring_vnode", vnode)
+        return self._wait(self._core.ring_vnode, vnode)
 
     def ring_handoffs(self, start: int = 0) -> dict[str, Any]:
         """Return the limits, the nodes that take part, and the pending hand-offs."""
-        return self._wait("ring_handoffs", start)
+        return self._wait(self._core.ring_handoffs, start)
 
     def abandon_ring_node(self, node: str) -> int:
         """Give the vnodes of a worker that will not be back to others; return their number."""
-        return self._wait("abandon_ring_node", node)
+        return self._wait(self._core.abandon_ring_node, node)
 
     def all_locks(self, prefix: str = "", stale: bool = False) -> list[dict[str, Any]]:
         """Return the locks and elections that are held, by name, with holders and waiters."""
-        return self._wait("all_locks", prefix, stale)
+        return self._wait(self._core.all_locks, prefix, stale)
 
     def lock_queue(self, name: str) -> dict[str, Any] | None:
         """Return the holders and waiters of a lock or an election, None if it is free."""
-        return self._wait("lock_queue", name)
+        return self._wait(self._core.lock_queue, name)
 
     def break_lock(self, name: str, token: int | None = None) -> dict[str, Any]:
         """Take a lock from all its holders, or end only the turn with this fencing token.
@@ -800,19 +835,19 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         Returns the holders and waiters that were removed.  Their leases are revoked, with all
         keys.  Raises NotFound if there is nobody to remove.
         """
-        return self._wait("break_lock", name, token)
+        return self._wait(self._core.break_lock, name, token)
 
     def all_leases(self, stale: bool = False) -> list[dict[str, Any]]:
         """Return all leases, each with its purpose and its first keys."""
-        return self._wait("all_leases", stale)
+        return self._wait(self._core.all_leases, stale)
 
     def all_schedules(self, stale: bool = False) -> list[dict[str, Any]]:
         """Return all schedules by name, with their last and next runs."""
-        return self._wait("all_schedules", stale)
+        return self._wait(self._core.all_schedules, stale)
 
     def all_partitions(self, stale: bool = False) -> list[dict[str, Any]]:
         """Return all partitions by name, with their workers and the unserved ones."""
-        return self._wait("all_partitions", stale)
+        return self._wait(self._core.all_partitions, stale)
 
     @overload
     def get(
@@ -833,7 +868,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         ``stale``, the node answers at once with the newest value that it knows.  With
         ``revision``, this is the value at that revision; raises Compacted if it is too old.
         """
-        return self._wait("get", key, stale=stale, revision=revision, detail=detail)
+        return self._wait(self._core.get, key, stale=stale, revision=revision, detail=detail)
 
     def put(
         self,
@@ -849,22 +884,22 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         Raises PreconditionFailed if the key is not at ``revision``, or exists although it should be
         ``absent``.  The end of ``lease`` deletes the key.
         """
-        return self._wait("put", key, value, revision=revision, absent=absent, lease=lease)
+        return self._wait(self._core.put, key, value, revision=revision, absent=absent, lease=lease)
 
     def delete(self, key: str, *, revision: int | None = None) -> Value | None:
         """Delete ``key``; return the value that it had, None if there was none.
 
         Raises PreconditionFailed if the key is not at ``revision``.
         """
-        return self._wait("delete", key, revision=revision)
+        return self._wait(self._core.delete, key, revision=revision)
 
     def cas(self, key: str, check: Value | None, store: Value) -> Swap:
         """Store ``store`` if ``key`` has the value ``check`` (None: if it does not exist)."""
-        return self._wait("cas", key, check, store)
+        return self._wait(self._core.cas, key, check, store)
 
     def look(self, key: str, *, stale: bool = False, revision: int = 0) -> Item | None:
         """Another name for :meth:`get` with ``detail=True``."""
-        return self._wait("look", key, stale=stale, revision=revision)
+        return self._wait(self._core.look, key, stale=stale, revision=revision)
 
     def store(
         self,
@@ -876,11 +911,13 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         lease: int = 0,
     ) -> int:
         """Another name for :meth:`put`."""
-        return self._wait("store", key, value, revision=revision, absent=absent, lease=lease)
+        return self._wait(
+            self._core.store, key, value, revision=revision, absent=absent, lease=lease
+        )
 
     def remove(self, key: str, *, revision: int | None = None) -> Value | None:
         """Another name for :meth:`delete`."""
-        return self._wait("remove", key, revision=revision)
+        return self._wait(self._core.remove, key, revision=revision)
 
     def page(
         self, prefix: str = "", cursor: str | None = None, limit: int = 100, revision: int = 0
@@ -889,14 +926,14 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
 
         With ``revision``, they are those of that revision.
         """
-        return self._wait("page", prefix, cursor, limit, revision)
+        return self._wait(self._core.page, prefix, cursor, limit, revision)
 
     def keys(self, prefix: str = "", *, revision: int = 0) -> Iterator[Item]:
         """Iterate over all keys that begin with ``prefix``, in order, page by page.
 
         With ``revision``, all pages show the same state.
         """
-        return self._iterate("keys", prefix, revision=revision)
+        return self._iterate(self._core.keys, prefix, revision=revision)
 
     def txn(
         self,
@@ -911,43 +948,43 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         A transaction is ``repeatable`` if it does no harm when it is carried out twice.  This
         matters only if the data is in etcd, which has no room for a marker beside large ones.
         """
-        return self._wait("txn", compare, then, otherwise, repeatable=repeatable)
+        return self._wait(self._core.txn, compare, then, otherwise, repeatable=repeatable)
 
     def grant(self, ttl: float) -> int:
         """Create a lease of ``ttl`` seconds (from 1) and return its ID."""
-        return self._wait("grant", ttl)
+        return self._wait(self._core.grant, ttl)
 
     def keep_alive(self, lease: int) -> float:
         """Renew ``lease``, and return its TTL in seconds; raises NotFound if it has ended."""
-        return self._wait("keep_alive", lease)
+        return self._wait(self._core.keep_alive, lease)
 
     def revoke(self, lease: int) -> None:
         """End ``lease`` and delete its keys; raises NotFound if it has ended already."""
-        self._wait("revoke", lease)
+        self._wait(self._core.revoke, lease)
 
     def lease_keys(self, lease: int) -> list[str]:
         """Return the keys attached to ``lease``; raises NotFound if it has ended."""
-        return self._wait("lease_keys", lease)
+        return self._wait(self._core.lease_keys, lease)
 
     def lease_ttl(self, lease: int) -> float:
         """Return the TTL of ``lease`` in seconds; raises NotFound if it has ended."""
-        return self._wait("lease_ttl", lease)
+        return self._wait(self._core.lease_ttl, lease)
 
     @property
     def timeout(self) -> float:
         """The seconds that a call may take."""
-        return self._get("timeout")
+        return self._get(lambda: self._core.timeout)
 
     @property
     def address(self) -> str:
         """The node that is asked next, as host:port."""
-        return self._get("address")
+        return self._get(lambda: self._core.address)
 
     def __enter__(self) -> Self:
-        return self._wait("__aenter__")
+        return self._wait(self._core.__aenter__)
 
     def __exit__(self, kind: Any, *raised: object) -> None:
-        self._wait("__aexit__", kind, *raised)
+        self._wait(self._core.__aexit__, kind, *raised)
 
     def close(self) -> None:
         """Stop partitions, schedules and elections, and end all watches and connections.
@@ -957,18 +994,18 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         The holders of locks get LockLost.  Others get these locks when the holders have released
         them, or when the leases have ended.
         """
-        self._wait("close")
+        self._wait(self._core.close)
 
     def move_on(self) -> None:
         """Ask the next endpoint from now on."""
-        self._call("move_on")
+        self._call(self._core.move_on)
 
     def backup(self, file: BinaryIO, progress: Callable[[int], None] | None = None) -> None:
         """Write a backup of the cluster's state to ``file``; ``progress`` gets sizes in bytes.
 
         After Unavailable, the file is incomplete, and cannot be restored.
         """
-        self._wait("backup", file, progress)
+        self._wait(self._core.backup, file, progress)
 
     def watch(
         self,
@@ -984,7 +1021,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         the next one if None.  With ``snapshot``, the present keys come first.  The watch continues
         at the next endpoint when a connection is lost.
         """
-        return self._call("watch", channel, prefix=prefix, start=start, snapshot=snapshot)
+        return self._call(self._core.watch, channel, prefix=prefix, start=start, snapshot=snapshot)
 
     def lock(
         self,
@@ -1009,7 +1046,14 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         can, but none beside a holder without it.  Turns always go in the order of arrival.
         """
         return self._call(
-            "lock", name, ttl, wait=wait, value=value, witness=witness, limit=limit, shared=shared
+            self._core.lock,
+            name,
+            ttl,
+            wait=wait,
+            value=value,
+            witness=witness,
+            limit=limit,
+            shared=shared,
         )
 
     def election(
@@ -1019,7 +1063,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
 
         By default, :meth:`Election.run` uses the witness, and :meth:`Election.campaign` does not.
         """
-        return self._call("election", name, ttl, witness=witness)
+        return self._call(self._core.election, name, ttl, witness=witness)
 
     def schedule(
         self,
@@ -1040,12 +1084,19 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         after ``ttl`` seconds.  Raises ValueError or TypeError for an invalid argument.
         """
         return self._call(
-            "schedule", name, cron, every=every, zone=zone, missed=missed, retries=retries, ttl=ttl
+            self._core.schedule,
+            name,
+            cron,
+            every=every,
+            zone=zone,
+            missed=missed,
+            retries=retries,
+            ttl=ttl,
         )
 
     def run_schedules(self) -> None:
         """Do as :meth:`Schedule.run` does, for all schedules that :meth:`Schedule.start` began."""
-        self._wait("run_schedules")
+        self._wait(self._core.run_schedules)
 
     def settings(self, prefix: str, *, decode: Callable[[Any], Any] | None = None) -> Settings:
         """Return the keys with ``prefix`` as a mapping: ``with client.settings("config/")``.
@@ -1053,11 +1104,11 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         ``decode``, such as ``json.loads``, converts each value.  If it raises, the setting keeps
         its previous value.
         """
-        return self._call("settings", prefix, decode=decode)
+        return self._call(self._core.settings, prefix, decode=decode)
 
     def group(self, name: str, ttl: float = TTL_SECONDS, *, witness: bool = True) -> Group:
         """Return the group ``name``, for service discovery.  The options are those of a lock."""
-        return self._call("group", name, ttl, witness=witness)
+        return self._call(self._core.group, name, ttl, witness=witness)
 
     def partitions(
         self,
@@ -1087,7 +1138,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         ``silent_for`` and ``on_stuck``.  Raises ValueError or TypeError for an invalid argument.
         """
         return self._call(
-            "partitions",
+            self._core.partitions,
             partitions,
             count,
             name=name,
