@@ -15,7 +15,7 @@ from uring.raft.membership import decode_conf_change
 from uring.raft.messages import AnyMessage
 from uring.raft.rawnode import RawNode
 from uring.raft.ready import Ready, StorageAppend, StorageApply
-from uring.raft.settings import Settings
+from uring.raft.settings import RaftSettings
 from uring.raft.storage import Storage
 from uring.raft.types import Entry, EntryKind, Snapshot, SnapshotMeta
 
@@ -39,7 +39,7 @@ class SyncNode(RawNode):
     Committed entries need not be durable before they are in a Ready.
     """
 
-    def __init__(self, settings: Settings, storage: Storage, random: Random) -> None:
+    def __init__(self, settings: RaftSettings, storage: Storage, random: Random) -> None:
         super().__init__(settings, storage, random)
         raft_log = self._state.log
         raft_log._max_appliable = lambda: raft_log.committed  # type: ignore[method-assign]
@@ -63,7 +63,7 @@ class SyncNode(RawNode):
 class Member:
     """A node and what it still has to do; ids count from 1."""
 
-    def __init__(self, settings: Settings, start: Snapshot, is_async: bool) -> None:
+    def __init__(self, settings: RaftSettings, start: Snapshot, is_async: bool) -> None:
         self.settings = settings
         self.history = [start]
         self.storage = HistoryStorage(self.history)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from uring.raft.settings import NO_LIMIT, Settings
+from uring.raft.settings import NO_LIMIT, RaftSettings
 
-STUB = Settings(
+STUB = RaftSettings(
     node_id=1,
     election_ticks=3,
     heartbeat_ticks=1,

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from tests.keyspace.base import KeyspaceTestCase
 from uring.keyspace.answers import answer, answer_within
-from uring.keyspace.budget import Budget
 from uring.keyspace.commands import Compact, DeleteRange, Put, Range
+from uring.keyspace.metering import Budget
 from uring.keyspace.paging import Cursors
 
 FIRST = Range(b"ka", b"kb", limit=5, count_all=True)

@@ -11,7 +11,6 @@ from uring.auth import tokens
 from uring.auth.tokens import Token
 from uring.errors import Conflict, OutcomeUnknown, TooLarge
 from uring.keyspace import idempotency, omitted_values, state_machine, txn
-from uring.keyspace.budget import Budget
 from uring.keyspace.commands import (
     Compact,
     DeleteRange,
@@ -25,6 +24,7 @@ from uring.keyspace.commands import (
 )
 from uring.keyspace.encoding import decode
 from uring.keyspace.keys import AUTH
+from uring.keyspace.metering import Budget
 from uring.node import applier
 from uring.node.members import bootstrap
 from uring.node.requests import queries

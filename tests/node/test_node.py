@@ -11,10 +11,10 @@ from tests.support.commands import get, put, values
 from tests.support.node import ELECTION, TICK, Bench, make_bench
 from tests.support.watching import Recorder
 from uring.errors import OutcomeUnknown, Overloaded, Unavailable
-from uring.keyspace.budget import Budget
 from uring.keyspace.commands import Put, Range
 from uring.keyspace.encoding import Proposal, encode
 from uring.keyspace.keys import after
+from uring.keyspace.metering import Budget
 from uring.keyspace.records import CLIENT
 from uring.node import raft_loop
 from uring.node.members.member import Member

@@ -9,9 +9,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.commands import get, put, values
 from tests.support.node import Bench, make_bench
 from uring.errors import Unavailable
-from uring.keyspace.budget import Budget
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
+from uring.keyspace.metering import Budget
 from uring.keyspace.records import CLIENT
 from uring.node.requests import queries
 from uring.node.requests.queries import QUICK_KEYS, SWITCH_SECONDS, short_switch_interval

@@ -20,7 +20,7 @@ from uring.raft.quorum import (
     committed_index,
     vote_result,
 )
-from uring.raft.settings import NO_LIMIT, Settings
+from uring.raft.settings import NO_LIMIT, RaftSettings
 from uring.raft.storage import Compacted, Unavailable, entry_size, limit_size
 from uring.raft.types import ConfState, Entry, HardState, Snapshot, SnapshotMeta
 
@@ -285,7 +285,7 @@ class Configured(SynchronousTestCase):
             ({"max_committed_bytes_per_ready": 0}, "max_committed_bytes_per_ready"),
             ({"applied": -1}, "applied"),
         ):
-            error = self.assertRaises(ValueError, Settings, **{"node_id": 1, **wrong})
+            error = self.assertRaises(ValueError, RaftSettings, **{"node_id": 1, **wrong})
             self.assertIn(words, str(error))
 
 

@@ -12,7 +12,7 @@ from tests.sim import stores
 from uring.api.schema import events
 from uring.keyspace import history as records
 from uring.keyspace import idempotency, sessions, state_machine
-from uring.keyspace.budget import Budget
+from uring.keyspace.metering import Budget
 from uring.node import applier, outbox, snapshot_transfer
 from uring.node.requests import command_batches as proposals
 from uring.node.requests import queries

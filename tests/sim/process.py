@@ -23,7 +23,7 @@ from uring.node.runner import ProgramTooOld
 from uring.node.settings import NodeSettings
 from uring.partitions.keeper import Keeper
 from uring.raft.rawnode import RawNode
-from uring.raft.settings import Settings
+from uring.raft.settings import RaftSettings
 from uring.store.failures import DirectoryError, StoreFailed
 
 if TYPE_CHECKING:
@@ -193,7 +193,7 @@ class Life:
     def _build(self) -> None:
         world, directory = self.world, self.directory
         chance = world.random(f"raft {self.id}.{self.number}")
-        settings = Settings(
+        settings = RaftSettings(
             node_id=self.id,
             election_ticks=ELECTION_TICKS,
             heartbeat_ticks=2,

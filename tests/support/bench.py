@@ -12,7 +12,7 @@ from uring.raft.messages import AnyMessage, Message, Vote, VoteResponse
 from uring.raft.rawnode import RawNode
 from uring.raft.read_queue import ReadState
 from uring.raft.ready import Ready
-from uring.raft.settings import Settings
+from uring.raft.settings import RaftSettings
 from uring.raft.types import ConfState, Entry, EntryKind, HardState, Role
 
 M = TypeVar("M")
@@ -55,7 +55,7 @@ class Bench:
         if term or vote or commit:
             self.storage.set_hard_state(HardState(term, vote, commit))
         merged: dict[str, Any] = {"check_quorum": False, "pre_vote": False, **settings}
-        self.settings = Settings(node_id=node, **merged)
+        self.settings = RaftSettings(node_id=node, **merged)
         self.raw = RawNode(self.settings, self.storage, Random(node))
         self.applied: list[Entry] = []
         self.read_states: list[ReadState] = []

@@ -19,7 +19,7 @@ from uring.raft.messages import AnyMessage, InstallSnapshot, Message
 from uring.raft.rawnode import RawNode
 from uring.raft.read_queue import ReadState
 from uring.raft.ready import Ready, StorageAppend, StorageApply
-from uring.raft.settings import Settings
+from uring.raft.settings import RaftSettings
 from uring.raft.types import ConfState, Entry, EntryKind, HardState, Role, Snapshot, SnapshotMeta
 
 SEPARATOR = b"\0"
@@ -42,7 +42,7 @@ class Host:
 
     def __init__(
         self,
-        settings: Settings,
+        settings: RaftSettings,
         storage: LiveStorage,
         seed: int,
     ) -> None:
@@ -190,7 +190,7 @@ class Cluster:
             storage.set_hard_state(HardState(term=1, commit=1))
         merged: dict[str, Any] = {**self._settings, **settings}
         host = Host(
-            Settings(node_id=node, **merged),
+            RaftSettings(node_id=node, **merged),
             storage,
             self.seed * 1000 + node,
         )

@@ -17,7 +17,7 @@ from uring.node.node import Node
 from uring.node.settings import NodeSettings
 from uring.peers.codec import PeerMessage
 from uring.raft.rawnode import RawNode
-from uring.raft.settings import Settings
+from uring.raft.settings import RaftSettings
 from uring.store.directory import DataDirectory, open_directory
 
 TICK = 0.05
@@ -113,7 +113,7 @@ class Bench:
 
 def make_core(directory: DataDirectory) -> RawNode:
     """Return a Raft core that starts from ``directory``."""
-    settings = Settings(
+    settings = RaftSettings(
         node_id=directory.identity.node_id,
         election_ticks=20,
         heartbeat_ticks=2,

@@ -1,4 +1,4 @@
-"""What the calls and recipes of one client share: its runtime, transport and witness."""
+"""The runtime, transport and witness of one client, which its calls and recipes share."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keys that one process holds at a time.  Their create revision is its fencing token."""
+"""Fencing for locks, partitions and runs: the token is the create revision of the holder's key."""
 
 from __future__ import annotations
 

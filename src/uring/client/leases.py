@@ -44,7 +44,7 @@ class HeldLease:
     id: int = field(default=0, init=False)
     is_lost: bool = field(default=False, init=False)
     _times: MutableSequence[float] = field(factory=lambda: [0.0] * 3, init=False)
-    """See :data:`uring.client.witness.program.BY_WORKER`."""
+    """The deadlines that the witness shares; see :data:`uring.client.witness.program.BY_WORKER`."""
     _kill_times: list[float] = field(factory=list, init=False)
     _watched: WatchedLease | None = field(default=None, init=False)
     _renewing: Cancellable | None = field(default=None, init=False)

@@ -143,7 +143,7 @@ class PeerReport:
 
 
 @define
-class Member:
+class MemberView:
     id: int
     address: str
     is_voter: bool
@@ -217,7 +217,7 @@ class Cluster:
     id: str
     results: list[ProbeResult]
     """The nodes that answered, the most up-to-date first, and those that have diverged last."""
-    members: dict[int, Member] = field(factory=dict, init=False)
+    members: dict[int, MemberView] = field(factory=dict, init=False)
 
     def __attrs_post_init__(self) -> None:
         self.results.sort(
@@ -229,7 +229,7 @@ class Cluster:
         return f"cluster {self.id[:8]}"
 
     @property
-    def voters(self) -> list[Member]:
+    def voters(self) -> list[MemberView]:
         return [member for member in self.members.values() if member.is_voter]
 
     @property
@@ -243,7 +243,7 @@ class Cluster:
         return max(map(int, known), default=0)
 
     @property
-    def leader(self) -> Member | None:
+    def leader(self) -> MemberView | None:
         known = [(each.status.get("term", 0), each.status.get("leader")) for each in self.results]
         _, found = max([each for each in known if each[1]], default=(0, None))
         return self.members.get(int(found)) if found else None
@@ -273,7 +273,7 @@ class Cluster:
         """The option for nodes that are to join this cluster."""
         return f"--peer {plain(self.contact.address)}"
 
-    def connected_voters(self) -> list[Member]:
+    def connected_voters(self) -> list[MemberView]:
         """Return the largest set of voters that are connected to one of them."""
         groups = [
             [voter for voter in self.voters if self._is_connected(result, voter)]
@@ -281,7 +281,7 @@ class Cluster:
         ]
         return max(groups, key=len, default=[])
 
-    def _is_connected(self, result: ProbeResult, member: Member) -> bool:
+    def _is_connected(self, result: ProbeResult, member: MemberView) -> bool:
         """Tell whether a node is connected to ``member``, which may be the node itself."""
         if member.answer is result:
             return True
@@ -329,7 +329,7 @@ class ClusterView:
         wanted = plain(address)
         return next((each for each in self.results if plain(each.address) == wanted), None)
 
-    def member_at(self, result: ProbeResult) -> Member | None:
+    def member_at(self, result: ProbeResult) -> MemberView | None:
         """Return the member that has the address of ``result``."""
         where = plain(result.address)
         members = [m for cluster in self.clusters for m in cluster.members.values()]
@@ -347,7 +347,7 @@ class ClusterView:
                 ):
                     continue
                 address, instance = str(entry.get("address", "")), str(entry.get("instance", ""))
-                new = Member(node_id, address, bool(entry.get("voter")), instance)
+                new = MemberView(node_id, address, bool(entry.get("voter")), instance)
                 member = members.setdefault(node_id, new)
                 if result.id != node_id:
                     member.reports.append(PeerReport(result, entry))

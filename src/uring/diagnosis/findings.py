@@ -9,7 +9,7 @@ from typing import Any
 
 from attrs import field, frozen
 
-from uring.diagnosis.cluster_view import Cluster, Member, plain
+from uring.diagnosis.cluster_view import Cluster, MemberView, plain
 from uring.diagnosis.procfs import Process
 
 
@@ -123,21 +123,21 @@ def start_again(entry: Mapping[str, Any]) -> str:
     return f"ls {shlex.quote(data_dir)}/journal && {command}  # on {entry.get('host')}"
 
 
-def check_connection(cluster: Cluster, member: Member) -> str:
+def check_connection(cluster: Cluster, member: MemberView) -> str:
     """Return how to test whether another node reaches ``member``."""
     contact = cluster.contact
     other = plain(contact.address) if contact.id != member.id else "each other member"
     return f"curl -v http://{member.address}/livez  # on the machine of {other}: is it a firewall?"
 
 
-def bring_back(cluster: Cluster, member: Member) -> str:
+def bring_back(cluster: Cluster, member: MemberView) -> str:
     """Return what to do about a member that the others do not reach."""
     if member.stopped is not None:
         return f"kill -CONT {member.stopped.pid}"
     return start_again(member.latest) if member.is_gone else check_connection(cluster, member)
 
 
-def replace_member(cluster: Cluster, member: Member) -> list[str]:
+def replace_member(cluster: Cluster, member: MemberView) -> list[str]:
     """Return how to replace a member that has lost its data."""
     if not cluster.has_quorum:
         return ["start the other voters first", last_resort(cluster)]

@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterator
 from statistics import median
 
-from uring.diagnosis.cluster_view import NEVER, SECURE, Cluster, ClusterView, Member, Outcome
+from uring.diagnosis.cluster_view import NEVER, SECURE, Cluster, ClusterView, MemberView, Outcome
 from uring.diagnosis.findings import (
     Finding,
     Kind,
@@ -69,7 +69,7 @@ def check_quorum(cluster: Cluster, wiped: set[int]) -> Finding | None:
     return Finding(Kind.NO_QUORUM, cluster.name, text, [*reasons, *errors], advice)
 
 
-def _why_missing(member: Member) -> str:
+def _why_missing(member: MemberView) -> str:
     """Return why the other members do not reach ``member``."""
     if member.answer is not None:
         return "it runs, but the others do not reach it"
@@ -80,7 +80,9 @@ def _why_missing(member: Member) -> str:
     return f"not heard of for {member.age:.0f} s" if member.age < NEVER else "not heard of"
 
 
-def check_member(view: ClusterView, cluster: Cluster, member: Member) -> Iterator[Finding | None]:
+def check_member(
+    view: ClusterView, cluster: Cluster, member: MemberView
+) -> Iterator[Finding | None]:
     """Yield the findings about one member."""
     if member.is_alive:
         yield _behind(view, cluster, member) or _isolated(cluster, member)
@@ -99,7 +101,7 @@ def check_member(view: ClusterView, cluster: Cluster, member: Member) -> Iterato
         yield disk_full(member.name, free, total, reserve, data_dir)
 
 
-def _down(cluster: Cluster, member: Member) -> Finding | None:
+def _down(cluster: Cluster, member: MemberView) -> Finding | None:
     if member.outcome == Outcome.FOREIGN:
         return None  # this is a "port taken"
     behind = _entries_behind(cluster, member)
@@ -116,7 +118,7 @@ def _down(cluster: Cluster, member: Member) -> Finding | None:
     return Finding(kind, member.name, text, evidence, [bring_back(cluster, member)])
 
 
-def _behind(view: ClusterView, cluster: Cluster, member: Member) -> Finding | None:
+def _behind(view: ClusterView, cluster: Cluster, member: MemberView) -> Finding | None:
     """Compare with the commit index of a moment ago, because a busy cluster is always ahead."""
     behind = _entries_behind(cluster, member)
     before = view.earlier.cluster(cluster.id) if view.earlier is not None else None
@@ -135,7 +137,7 @@ def _behind(view: ClusterView, cluster: Cluster, member: Member) -> Finding | No
     return Finding(Kind.LAGGING, member.name, text, evidence, (advice, "uring doctor"))
 
 
-def _isolated(cluster: Cluster, member: Member) -> Finding | None:
+def _isolated(cluster: Cluster, member: MemberView) -> Finding | None:
     """Report members that will be behind after the next write."""
     if not cluster.has_quorum or not _is_isolated(cluster, member):
         return None
@@ -143,7 +145,7 @@ def _isolated(cluster: Cluster, member: Member) -> Finding | None:
     return Finding(Kind.MEMBER_DOWN, member.name, text, _peer_problems(member), [advice])
 
 
-def _is_isolated(cluster: Cluster, member: Member) -> bool:
+def _is_isolated(cluster: Cluster, member: MemberView) -> bool:
     """Tell whether no other member is connected to one that answers us."""
     connected = {each.id for each in cluster.connected_voters()}
     reports = [report for report in member.reports if report.by.id in connected]
@@ -154,21 +156,21 @@ def _is_isolated(cluster: Cluster, member: Member) -> bool:
     )
 
 
-def _peer_problems(member: Member) -> list[str]:
+def _peer_problems(member: MemberView) -> list[str]:
     return [f"it says of {each}" for each in (member.answer.problems if member.answer else ())]
 
 
-def _entries_behind(cluster: Cluster, member: Member) -> int:
+def _entries_behind(cluster: Cluster, member: MemberView) -> int:
     """Return by how many entries a member is behind; 0 if unknown."""
     known = member.known_index
     return max(0, cluster.commit - known) if known else 0
 
 
-def _positions(cluster: Cluster, member: Member) -> str:
+def _positions(cluster: Cluster, member: MemberView) -> str:
     return f"it is at {member.known_index}, the cluster at {cluster.commit}"
 
 
-def _slow_disk(cluster: Cluster, member: Member) -> Finding | None:
+def _slow_disk(cluster: Cluster, member: MemberView) -> Finding | None:
     evidence = _slowness(member)
     if not evidence:
         return None
@@ -183,7 +185,7 @@ def _slow_disk(cluster: Cluster, member: Member) -> Finding | None:
     return Finding(Kind.SLOW_DISK, member.name, "its disk is slow", evidence, advice)
 
 
-def _slowness(member: Member) -> list[str]:
+def _slowness(member: MemberView) -> list[str]:
     """Return the evidence that the disk of a member is slow."""
     entry, answer = member.latest, member.answer
     evidence = []
@@ -201,14 +203,14 @@ def _slowness(member: Member) -> list[str]:
     return evidence
 
 
-def _space(member: Member) -> tuple[int, int, int]:
+def _space(member: MemberView) -> tuple[int, int, int]:
     """Return free, total, and reserved bytes of the member's disk; negative if unknown."""
     entry = member.latest
     free, total = int(entry.get("disk_free", -1)), int(entry.get("disk_total", -1))
     return free, total, int(entry.get("disk_reserve", 0))
 
 
-def _is_full(member: Member) -> bool:
+def _is_full(member: MemberView) -> bool:
     return "space" in (member.latest.get("fault_codes") or ()) or is_nearly_full(*_space(member))
 
 

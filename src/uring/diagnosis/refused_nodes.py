@@ -9,7 +9,7 @@ from attrs import define, field
 from uring.diagnosis.cluster_view import (
     Cluster,
     ClusterView,
-    Member,
+    MemberView,
     PeerProblem,
     ProbeResult,
     plain,
@@ -76,7 +76,7 @@ class RefusedNodes:
     def _wiped(
         self,
         cluster: Cluster,
-        member: Member,
+        member: MemberView,
         why: str,
         address: str,
         advice: list[str] | None = None,
@@ -112,7 +112,7 @@ class RefusedNodes:
             self._id_or_trust(result, problem)
 
     def _other_directory(
-        self, cluster: Cluster, member: Member, address: str, reason: str, why: str
+        self, cluster: Cluster, member: MemberView, address: str, reason: str, why: str
     ) -> None:
         """Report a node at ``address`` that has a member's ID, and another data directory."""
         if member.is_alive or (address != member.address and not member.is_gone):
@@ -244,7 +244,7 @@ class RefusedNodes:
         self._add(Kind.NOT_A_MEMBER, name, text, map(str, result.problems), advice)
 
 
-def _is_in_place_of(result: ProbeResult, member: Member, cluster: Cluster) -> bool:
+def _is_in_place_of(result: ProbeResult, member: MemberView, cluster: Cluster) -> bool:
     """Tell whether a node of another cluster runs where ``member`` belongs.
 
     Nodes of several clusters may have equal IDs, and equal addresses such as 127.0.0.1:8080.

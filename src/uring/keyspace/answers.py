@@ -8,7 +8,6 @@ from typing import Any
 from attrs import define
 
 from uring.keyspace import comparisons, history, keys, leases, validation
-from uring.keyspace.budget import Budget, Metered, OverBudget
 from uring.keyspace.commands import (
     GetLease,
     GetLeases,
@@ -25,6 +24,7 @@ from uring.keyspace.limits import (
     RANGE_BYTES_MAX,
     TXN_PARTS_MAX,
 )
+from uring.keyspace.metering import Budget, Metered, OverBudget
 from uring.keyspace.paging import Cursors, is_page
 from uring.keyspace.state import Readable
 

@@ -8,7 +8,6 @@ from operator import attrgetter
 from msgspec import Struct
 
 from uring.keyspace import leases
-from uring.keyspace.budget import Work
 from uring.keyspace.changes import Change, Event
 from uring.keyspace.commands import (
     KEEP_LEASE,
@@ -26,6 +25,7 @@ from uring.keyspace.limits import (
     RANGE_BYTES_MAX,
     VALUE_BYTES_MAX,
 )
+from uring.keyspace.metering import Work
 from uring.keyspace.records import (
     KEY_SPACES,
     LEASED,

@@ -18,7 +18,6 @@ from collections.abc import Iterator, Sequence
 from itertools import islice, repeat
 from operator import attrgetter
 
-from uring.keyspace.budget import CHECKED_BYTES, Work
 from uring.keyspace.commands import (
     GetLeases,
     Grant,
@@ -37,6 +36,7 @@ from uring.keyspace.limits import (
     LEASES_MAX,
     LEASES_SHOWN,
 )
+from uring.keyspace.metering import CHECKED_BYTES, Work
 from uring.keyspace.records import SYSTEM, KeyValue
 from uring.keyspace.state import Readable, Transaction, read_all
 

@@ -18,7 +18,6 @@ from attrs import field, frozen
 from msgspec import Struct
 
 from uring.keyspace import answers, history, idempotency, keys, leases, sessions, txn, version_1
-from uring.keyspace.budget import OverBudget, Work
 from uring.keyspace.changes import Change, Event
 from uring.keyspace.commands import (
     Command,
@@ -56,6 +55,7 @@ from uring.keyspace.limits import (
     KEY_BYTES_MAX,
     LEASE_PART_BYTES,
 )
+from uring.keyspace.metering import OverBudget, Work
 from uring.keyspace.records import CLIENT, LEASED, SYSTEM, KeyValue, lease_of, new_record
 from uring.keyspace.state import Readable, Transaction, read_all
 

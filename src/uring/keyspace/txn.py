@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from attrs import define, field
 
 from uring.keyspace import comparisons, keys, leases, single_key, validation
-from uring.keyspace.budget import Budget, Metered, OverBudget
 from uring.keyspace.changes import FailedTxn
 from uring.keyspace.commands import (
     CAS,
@@ -36,6 +35,7 @@ from uring.keyspace.limits import (
     TXN_KEYS_MAX,
     TXN_PARTS_MAX,
 )
+from uring.keyspace.metering import Budget, Metered, OverBudget
 from uring.keyspace.omitted_values import Omitter
 from uring.keyspace.records import KeyValue
 from uring.keyspace.state import Transaction

@@ -14,7 +14,6 @@ from sys import maxsize
 from attrs import define
 
 from uring.keyspace import comparisons, keys, leases, txn, validation
-from uring.keyspace.budget import Budget, Metered, OverBudget
 from uring.keyspace.commands import (
     KEEP_LEASE,
     DeleteRange,
@@ -30,6 +29,7 @@ from uring.keyspace.commands import (
     TxnResult,
 )
 from uring.keyspace.keys import Batch
+from uring.keyspace.metering import Budget, Metered, OverBudget
 from uring.keyspace.records import KeyValue
 from uring.keyspace.state import Readable, Transaction
 

@@ -29,7 +29,7 @@ STABLE_SECONDS, FORGOTTEN_SECONDS = 60.0, 900.0
 PROGRAMS_MAX = 1000
 
 
-class Member(Struct, frozen=True, array_like=True):
+class RunningWorker(Struct, frozen=True, array_like=True):
     """A running worker."""
 
     program: str
@@ -54,7 +54,7 @@ class Crashed(Struct, frozen=True, array_like=True):
 class _Note(Struct, frozen=True, omit_defaults=True):
     """The value of the key ``keeper/crashes``.  Times are those of the wall clock."""
 
-    members: dict[int, Member] = {}
+    members: dict[int, RunningWorker] = {}
     programs: dict[str, Crashed] = {}
     count: int = 0
     """The number of partitions that ``suspects`` refers to."""
@@ -79,7 +79,7 @@ class Crashes:
 
     _found: Partitions
     _now: float
-    members: dict[int, Member] = field(init=False)
+    members: dict[int, RunningWorker] = field(init=False)
     programs: dict[str, Crashed] = field(init=False)
     suspects: Suspects = field(init=False)
     new: dict[int, str] = field(factory=dict, init=False)
@@ -138,12 +138,12 @@ class Crashes:
                 self._ended(worker, member, lost[worker])
         suspects.advance(served)
         for worker, about in found.workers.items():
-            member = self.members.get(worker) or Member(program_of(about), round(now, 3))
+            member = self.members.get(worker) or RunningWorker(program_of(about), round(now, 3))
             is_leaving = worker in found.stopped or (about.weight <= 0 and not about.drained)
             self.members[worker] = replace(member, is_leaving=is_leaving)
         self._forget()
 
-    def _ended(self, worker: int, member: Member, ages: dict[int, float]) -> None:
+    def _ended(self, worker: int, member: RunningWorker, ages: dict[int, float]) -> None:
         """Note the end of a worker that has not said that it leaves."""
         before = self.programs.get(member.program)
         count = 0 if before is None else before.count
@@ -182,7 +182,7 @@ class Crashes:
                 del self.programs[program]
 
     @staticmethod
-    def _is_successor(member: Member, crashed: Crashed) -> bool:
+    def _is_successor(member: RunningWorker, crashed: Crashed) -> bool:
         """Tell whether a worker may replace the one that crashed, whose lease may end later."""
         return member.joined_at > crashed.at - crashed.uptime
 

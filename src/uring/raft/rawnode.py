@@ -14,7 +14,7 @@ from uring.raft.messages import (
 )
 from uring.raft.progress import ProgressState
 from uring.raft.ready import Ready, Status, StorageAppend, StorageApply
-from uring.raft.settings import Settings
+from uring.raft.settings import RaftSettings
 from uring.raft.state import initial
 from uring.raft.storage import Storage, entries_size
 from uring.raft.types import NOBODY, ConfChange, ConfState, EntryKind, Role
@@ -27,7 +27,7 @@ class RawNode:
     then the node must stop.
     """
 
-    def __init__(self, settings: Settings, storage: Storage, random: Random) -> None:
+    def __init__(self, settings: RaftSettings, storage: Storage, random: Random) -> None:
         state = initial(settings, storage, random)
         election.become_follower(state, state.term, NOBODY)
         self._state = state

@@ -1,40 +1,14 @@
-"""Heartbeats (paper, 5.2), and the linearizable reads that they confirm (thesis 6.4)."""
+"""Linearizable reads, which a round of heartbeats confirms (thesis 6.4)."""
 
 from __future__ import annotations
 
 from msgspec.structs import replace
 
-from uring.raft.messages import Heartbeat, HeartbeatResponse, ReadIndex, ReadIndexResponse
+from uring.raft.heartbeats import broadcast_heartbeat
+from uring.raft.messages import HeartbeatResponse, ReadIndex, ReadIndexResponse
 from uring.raft.read_queue import ReadState
 from uring.raft.state import State
 from uring.raft.types import NOBODY
-
-
-def broadcast_heartbeat(state: State) -> None:
-    """Send a heartbeat to every member, which also confirms the waiting reads."""
-    context = state.reads.context()
-    committed = state.log.committed
-    for peer in state.peers:
-        # Not past the matching index: later entries of the follower may differ from this log.
-        commit = min(peer.match, committed)
-        state.send(
-            Heartbeat(to=peer.id, from_=state.id, term=state.term, commit=commit, context=context)
-        )
-        peer.sent_commit = commit
-
-
-def on_heartbeat(state: State, message: Heartbeat) -> None:
-    """As a follower: advance the commit index and respond."""
-    state.log.commit_to(message.commit)
-    state.send(
-        HeartbeatResponse(
-            to=message.from_,
-            from_=state.id,
-            term=state.term,
-            context=message.context,
-            committed=state.log.committed,
-        )
-    )
 
 
 def on_read_as_leader(state: State, request: ReadIndex) -> None:

@@ -9,7 +9,7 @@ NO_LIMIT = 2**64 - 1
 
 
 @frozen(kw_only=True)
-class Settings:
+class RaftSettings:
     """The settings of one core.  Raises :exc:`ValueError`.  Times are in ticks, sizes in bytes."""
 
     node_id: int = field(validator=gt(0))

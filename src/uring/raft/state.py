@@ -16,7 +16,7 @@ from uring.raft.log import RaftLog
 from uring.raft.messages import Message, ReadIndex
 from uring.raft.progress import Progress
 from uring.raft.read_queue import ReadQueue, ReadState
-from uring.raft.settings import Settings
+from uring.raft.settings import RaftSettings
 from uring.raft.storage import Storage
 from uring.raft.types import NOBODY, ConfState, HardState, Role, SoftState
 
@@ -31,7 +31,7 @@ class State:
     an estimate.  ``may_campaign`` is described at :attr:`RawNode.may_campaign`.
     """
 
-    settings: Settings
+    settings: RaftSettings
     log: RaftLog
     random: Random
 
@@ -142,7 +142,7 @@ class State:
         return self.log.committed >= self.term_start
 
 
-def initial(settings: Settings, storage: Storage, random: Random) -> State:
+def initial(settings: RaftSettings, storage: Storage, random: Random) -> State:
     """Return the state of a core that starts from ``storage``.
 
     Raises :exc:`InvariantViolation` or :exc:`ConfChangeError` if the storage is inconsistent.

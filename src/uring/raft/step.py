@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from uring.raft import divergence, election, membership, reads, replication, snapshots
+from uring.raft import divergence, election, heartbeats, membership, reads, replication, snapshots
 from uring.raft.errors import ProposalDropped
 from uring.raft.invariants import LogDiverged, violated
 from uring.raft.messages import (
@@ -40,7 +40,7 @@ _TERMLESS = (ReadIndex, StorageApplyResponse, TransferLeader)
 
 _FROM_LEADER: dict[type, Rule] = {
     Append: replication.on_append,
-    Heartbeat: reads.on_heartbeat,
+    Heartbeat: heartbeats.on_heartbeat,
     InstallSnapshot: snapshots.on_install_snapshot,
 }
 
@@ -202,4 +202,4 @@ def _tick_leader(state: State) -> None:
             return
     if state.heartbeat_elapsed >= settings.heartbeat_ticks:
         state.heartbeat_elapsed = 0
-        reads.broadcast_heartbeat(state)
+        heartbeats.broadcast_heartbeat(state)

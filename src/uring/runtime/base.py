@@ -1,4 +1,4 @@
-"""The runtime protocol: time, futures, tasks, threads and connections.
+"""The interface of an event loop: time, futures, tasks, threads and connections.
 
 Code that uses it must be correct in all runtimes:
 

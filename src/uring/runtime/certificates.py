@@ -66,7 +66,7 @@ def own_certificate(certificate: str | None, key: str | None) -> tuple[str, str]
         return None
     key = key or certificate
     _present(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), certificate, key)
-    # They are read again for connections, perhaps after a chdir.
+    # The files are read again for connections, perhaps after a chdir.
     return os.path.abspath(expand(certificate)), os.path.abspath(expand(key))
 
 

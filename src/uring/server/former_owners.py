@@ -15,10 +15,10 @@ import msgspec
 from attrs import define, field
 
 from uring.keyspace import keys, leases
-from uring.keyspace.budget import Work
 from uring.keyspace.commands import Grant, Lease, Put
 from uring.keyspace.keys import Batch, after
 from uring.keyspace.limits import LEASES_MAX
+from uring.keyspace.metering import Work
 from uring.keyspace.records import CLIENT, KeyValue
 from uring.keyspace.state import Readable, Transaction
 from uring.keyspace.state_machine import RULES

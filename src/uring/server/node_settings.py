@@ -8,7 +8,7 @@ from pathlib import Path
 import uring
 from uring.node.members.cluster_version import VERSION
 from uring.node.settings import NodeSettings
-from uring.raft.settings import Settings as RaftSettings
+from uring.raft.settings import RaftSettings
 from uring.server.options import Settings
 from uring.server.start_command import shown
 from uring.store.directory import DataDirectory

@@ -18,7 +18,7 @@ from twisted.python.usage import UsageError
 
 from uring.cli.doctor.probe import is_address
 from uring.cli.local.cluster import PortTaken, require_free
-from uring.diagnosis.cluster_view import SECURE, Cluster, ClusterView, Member, Outcome, plain
+from uring.diagnosis.cluster_view import SECURE, Cluster, ClusterView, MemberView, Outcome, plain
 from uring.diagnosis.findings import Finding, Kind, data_exposed, port_taken, start_again
 from uring.diagnosis.members import MIB, SLOW_MS, disk_full, is_nearly_full
 from uring.diagnosis.procfs import Machine, Process, is_here
@@ -204,7 +204,7 @@ class LocalNode:
             text, _, advice = why.partition("; ")
             yield Finding(Kind.DIRECTORY, self.name, text, next=[advice])
 
-    def _lost_data(self, cluster: Cluster, member: Member) -> Finding:
+    def _lost_data(self, cluster: Cluster, member: MemberView) -> Finding:
         host, data_dir = member.location
         if host and data_dir and member.location != (socket.gethostname(), str(self.path)):
             return Finding(

@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from uring.cli.run import Settings, fields, one_line, show_json, show_table
-from uring.diagnosis.cluster_view import NEVER, Cluster, ClusterView, Member, plain
+from uring.diagnosis.cluster_view import NEVER, Cluster, ClusterView, MemberView, plain
 from uring.diagnosis.conclusions import clocks
 from uring.diagnosis.findings import Finding
 
@@ -91,7 +91,9 @@ def _show_text(view: ClusterView, findings: list[Finding]) -> None:
     click.echo(f"{count} finding{'s' * (count != 1)}" if findings else "healthy")
 
 
-def _row(cluster: Cluster, member: Member, clock: tuple[float, float] | None) -> tuple[Any, ...]:
+def _row(
+    cluster: Cluster, member: MemberView, clock: tuple[float, float] | None
+) -> tuple[Any, ...]:
     entry = member.latest
     applied, free = entry.get("applied_index"), entry.get("disk_free", -1)
     writes_ms = member.answer.writes_ms if member.answer is not None else ()

@@ -1,4 +1,4 @@
-"""Choice of the node that a request is sent to, and retries at other nodes."""
+"""Fail-over: the choice of the node for a call, its retries, and the pauses between them."""
 
 from __future__ import annotations
 
@@ -138,7 +138,7 @@ class Transport(ABC):
             self.move_on()
 
     def idempotency_key(self) -> str:
-        """Return a new key.  They ascend, because nodes store such keys faster."""
+        """Return a new idempotency key.  Keys ascend, because nodes store such keys faster."""
         self._keys += 1
         self._key_prefix = self._key_prefix or os.urandom(12).hex()
         return f"{self._key_prefix}{self._keys:08x}"
@@ -151,7 +151,7 @@ class Transport(ABC):
         return Limits(timeout, attempt, True, own.wait_for_ready)
 
     async def ask_once(self, request: Call, limits: Limits, read_stamp: Call) -> Answer:
-        """Do what :meth:`ask` does, so that no copy takes effect later, however late it arrives.
+        """Send a write as :meth:`ask` does; it takes effect once, however late a copy arrives.
 
         All attempts have the same stamp, which ``read_stamp`` gets from the cluster.  Earlier
         releases and etcd have none.

@@ -20,7 +20,7 @@ class Feed:
     ) -> None:
         self.on_message, self._on_end = on_message, on_end
         self.can_move = True
-        """Whether it can continue at another node without loss, when the client moves on."""
+        """Whether the feed can continue at another node without loss, when the client moves on."""
         self._stop: Callable[[], object] | None = None
 
     @property

@@ -1,7 +1,7 @@
 """The JSON of requests and answers.
 
-It is left to the standard library, because importing msgspec would take longer than importing the
-rest of what a first call needs.
+This module uses the standard library, because importing msgspec would take longer than all other
+imports of a first call.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ from uring.runtime.errors import unreachable
 from uring.runtime.network import Http, Network, NoResponse
 
 COMMAND_BYTES_MAX = 2 * 2**20 - 64
-"""A node closes the WebSocket after a larger message."""
+"""Larger commands go by REST: nodes of earlier releases would close the WebSocket."""
 HEDGE_SECONDS = 0.25
 """A renewal that has no answer after this time is also sent on a spare connection."""
 _REFUSALS = (Unauthorized.status, TooManyFailures.status, Unavailable.status)
@@ -27,7 +27,7 @@ _REFUSALS = (Unauthorized.status, TooManyFailures.status, Unavailable.status)
 
 
 class _Fallback(NamedTuple):
-    """The knowledge that a node must be asked by REST, which holds ``until`` some time."""
+    """A note that a node must be asked by REST ``until`` some time."""
 
     until: float
     has_websocket: bool

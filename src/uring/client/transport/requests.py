@@ -66,13 +66,13 @@ class Request(NamedTuple):
     body: bytes | None = None
     headers: Mapping[str, str] = {}
     repeatable: bool = False
-    """Whether it may be sent again although its outcome is unknown."""
+    """Whether the request may be sent again although its outcome is unknown."""
     accepts: int = 0
     """An error status that is a valid answer: no other node is asked."""
 
     @property
     def is_read(self) -> bool:
-        """Whether it changes nothing, however often it is sent."""
+        """Whether the request changes nothing, however often it is sent."""
         return self.method == "GET"
 
     def unanswered(self, reason: str) -> UringError:

@@ -78,7 +78,7 @@ class WebSocket:
     ) -> None:
         self.on_text, self.on_close = on_text, on_close
         self.subprotocol = ""
-        """The one that the server has accepted."""
+        """The subprotocol that the server has accepted."""
         self.is_open = False
         self.is_connected = False
         self._runtime = runtime

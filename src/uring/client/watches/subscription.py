@@ -1,4 +1,4 @@
-"""Events that wait for their reader."""
+"""A buffer of events that a program iterates over: the base of watches."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ REJECTED_SECONDS = 5.0
 """Nodes that are behind reject a new token, and another node may be able to send a change at which
 one has failed.  After this time without progress, the error counts."""
 WAITING_MAX = 1000
-"""News that wait for a slow reader; then the subscription ends until half of them are read."""
+"""The buffer for a slow reader.  When it is full, the subscription pauses until half is read."""
 
 
 @frozen
@@ -64,7 +64,7 @@ class Watch(Subscription[News]):
     _received_of_next: int = field(default=0, init=False)
     """Changes of the revision ``_next`` that were received already."""
     _repeated: int = field(default=0, init=False)
-    """How many of them the present subscription still repeats."""
+    """The number of those changes that the present subscription still repeats."""
     _end: Exception | None = field(factory=StopAsyncIteration, init=False)  # until it is started
     _running: Task[None] | None = field(default=None, init=False)
     _feed: Feed = field(init=False)
@@ -233,7 +233,7 @@ class Watch(Subscription[News]):
                 self._refused(error, is_final=not isinstance(error, Unavailable))
 
     def _advance(self) -> None:
-        """Resume from the revision that was received, if all news were read."""
+        """Move :attr:`next` up to the last received revision, if the reader has read everything."""
         if not self._queue:
             self.next = self._next
 

@@ -28,8 +28,8 @@ from twisted.python.failure import Failure
 from uring.engine.callbacks import Check, Done, call_back
 from uring.errors import OutcomeUnknown, Overloaded, Unavailable
 from uring.keyspace.answers import answer, answer_within
-from uring.keyspace.budget import Budget, OverBudget
 from uring.keyspace.commands import Op, Query, Range, RangeResult, Txn, TxnResult
+from uring.keyspace.metering import Budget, OverBudget
 from uring.keyspace.omitted_values import complete, is_incomplete
 from uring.keyspace.paging import Cursors
 from uring.keyspace.validation import count_parts
