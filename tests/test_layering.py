@@ -31,7 +31,7 @@ PACKAGES: dict[str, str] = {
     "watch": "errors keyspace",
     "auth": "errors keyspace",
     "engine": "auth errors keyspace watch",
-    "recipes": "keyspace",
+    "recipes": "errors",
     "partitions": "engine errors keyspace placement watch",
     "ring": "auth engine errors keyspace placement watch",
     "node": "auth engine errors keyspace peers raft recipes store watch",
@@ -40,7 +40,7 @@ PACKAGES: dict[str, str] = {
         ring watch""",
     "etcd_engine": """api auth engine errors etcd_protocol inputs keyspace net partitions recipes
         ring runtime watch""",
-    "client": "errors inputs recipes.locks runtime",
+    "client": "errors inputs recipes runtime",
     "server": """api auth diagnosis engine errors etcd_engine format1 inputs keyspace net node
         partitions peers raft recipes ring store""",
     "cli": """auth.tokens client diagnosis errors etcd_engine.address etcd_engine.grpc etcd_protocol
@@ -76,6 +76,9 @@ PURE = (
     "uring.ring.plans",
 )
 """Packages without input, output and time."""
+
+CALENDAR = ("uring.recipes.schedules.timetable", "datetime")
+"""A pure module that computes with dates, and is given the time."""
 
 IMPURE = frozenset(
     (
@@ -279,6 +282,7 @@ class LayeringTests(SynchronousTestCase):
             for module in self.modules
             for target in sorted(self.imported(module))
             if below(module, PURE) and target.partition(".")[0] in IMPURE
+            if (module, target) != CALENDAR
         ]
         self.assertEqual(wrong, [])
 

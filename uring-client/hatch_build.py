@@ -13,8 +13,7 @@ FILES = (
     "uring/py.typed",
     "uring/errors.py",
     "uring/inputs",
-    "uring/recipes/__init__.py",
-    "uring/recipes/locks.py",
+    "uring/recipes",
     "uring/runtime",
     "uring/client",
 )

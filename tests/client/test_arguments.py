@@ -6,9 +6,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from uring.client import arguments
 from uring.client.errors import InvalidType, InvalidValue
-from uring.client.schedules.state import STATE, history_key
 from uring.client.sync import Client
 from uring.keyspace.limits import KEY_BYTES_MAX
+from uring.recipes.schedules.keys import STATE, history_key
 
 
 class ArgumentTests(SynchronousTestCase):

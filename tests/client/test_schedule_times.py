@@ -5,8 +5,8 @@ from datetime import datetime
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.client.schedules.state import State, encode
 from uring.client.schedules.timetable import make_timetable
+from uring.recipes.schedules.state import State, encode
 
 
 def ms(text):

@@ -6,11 +6,12 @@ from collections import Counter
 from tests.client.test_locks import TTL, NearbyTestCase
 from uring.client import compare, put_op
 from uring.client.results import Item
-from uring.client.schedules.state import STATE, State, encode
 from uring.client.schedules.timetable import make_timetable
 from uring.client.schedules.turns import Offer, Turns, digest, encode_offers
 from uring.client.schedules.writes import Writer
 from uring.errors import BadRequest
+from uring.recipes.schedules.keys import STATE
+from uring.recipes.schedules.state import State, encode
 
 
 class SchedulesTestCase(NearbyTestCase):

@@ -21,8 +21,8 @@ from uring.cli.executable import BY_SIGNAL, require_executable
 from uring.cli.locks import NAME, TTL
 from uring.cli.run import Settings, with_client
 from uring.client import Client, Run
-from uring.client.schedules.state import Missed
 from uring.inputs.units import parse_duration
+from uring.recipes.schedules.state import Missed
 
 _STOPPED = {BY_SIGNAL + each for each in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)}
 """Exit codes of a command that has got the signal which also ends this process."""

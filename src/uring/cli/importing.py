@@ -17,7 +17,8 @@ from uring.client.values import key_bytes, key_to_json
 from uring.errors import BadRequest, Conflict, Forbidden, NotFound, UringError
 from uring.inputs.files import InputError
 from uring.keyspace.limits import TXN_OPERATIONS_MAX
-from uring.recipes import running_keys, schedule_views
+from uring.recipes import running_keys
+from uring.recipes.schedules import state as schedule_state
 
 BATCH_BYTES_MAX = 256 * 1024
 """As JSON, a text can be six times as long, and the limit of a request is 2 MiB."""
@@ -76,7 +77,7 @@ class Import:
             if self._includes_running:
                 await self._send_group()
             self._count(self._includes_running and await self._store_running(record))
-        elif (progress := schedule_views.progress(record.key, record.value)) is not None:
+        elif (progress := schedule_state.progress(record.key, record.value)) is not None:
             self._count(await self._store_progress(record, progress))
         elif (used := await self._used_by_workers(record)) is not None:
             self._count(used.value == record.value)
@@ -120,7 +121,7 @@ class Import:
             if done.succeeded:
                 return True
             present = done.results[0]
-            if present and (schedule_views.progress(present.key, present.value) or ()) > progress:
+            if present and (schedule_state.progress(present.key, present.value) or ()) > progress:
                 return False
             revision = present.revision if present else 0
 

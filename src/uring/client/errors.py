@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from uring.errors import BadRequest, Forbidden, Unauthorized, UringError, error_class
+from uring.recipes.errors import InvalidValue as InvalidValue
 from uring.runtime.errors import CertificateExpired as CertificateExpired
 from uring.runtime.errors import CertificateRefused as CertificateRefused
 from uring.runtime.errors import TlsFailed as TlsFailed
@@ -16,10 +17,6 @@ from uring.runtime.errors import WrongCertificate as WrongCertificate
 
 RETRY_SECONDS = 0.25
 """The pause after a transient error."""
-
-
-class InvalidValue(BadRequest, ValueError):
-    """An argument has a value that is not allowed; nothing was sent."""
 
 
 class InvalidType(BadRequest, TypeError):

@@ -1,8 +1,4 @@
-"""Groups: the running processes of a service, each with a value such as its address.
-
-A member has the key ``groups/NAME/<lease in 16 hexadecimal digits>``.  This is the form of a lock's
-key, so that export, copy and restore know that it stands for a process.
-"""
+"""Groups: the running processes of a service, each with a value such as its address."""
 
 from __future__ import annotations
 
@@ -19,6 +15,7 @@ from uring.client.locks.queue import check_name, read_queue
 from uring.client.values import Value, check_value
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import UringError
+from uring.recipes.groups import PREFIX
 from uring.recipes.locks import SUFFIX_LENGTH, lock_key
 from uring.runtime.base import Cancellable
 
@@ -128,11 +125,11 @@ class Group:
 
     def __init__(self, context: Context, name: str, ttl: float, witness: bool) -> None:
         check_length(
-            "the name of a group", check_text("the name", name), len("groups/") + SUFFIX_LENGTH
+            "the name of a group", check_text("the name", name), len(PREFIX) + SUFFIX_LENGTH
         )
         self._context, self.name = context, check_name(name)
         self._ttl, self._uses_witness = check_ttl(ttl), check_flag("witness", witness)
-        self._folder = f"groups/{name}"
+        self._folder = PREFIX + name
 
     def join(self, value: Value) -> Member:
         """Return a membership: ``async with group.join("10.0.0.7:9000")``."""

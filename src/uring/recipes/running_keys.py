@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import re
 
+from uring.recipes import groups
 from uring.recipes.locks import is_lock_key
+from uring.recipes.schedules.keys import LIVE, RUN
 
 _WORKER = re.compile(
     rb"(?s)partitions/[^/]+/(?:(?:workers|reports)/\d+|owners/\d+/\d+|stopped/.+)",
@@ -29,9 +31,9 @@ def purpose_of(key: bytes, lease: int) -> str | None:
         return "worker"
     if not is_running(key, lease):
         return None
-    if key.startswith(b"schedules/live/"):
+    if key.startswith(LIVE.encode()):
         return "schedule"
-    return "group" if key.startswith(b"groups/") else "lock"
+    return "group" if key.startswith(groups.PREFIX.encode()) else "lock"
 
 
 def is_worker_key(key: bytes) -> bool:
@@ -49,7 +51,7 @@ def is_run_key(key: bytes) -> bool:
 
     The processes of schedules, and the members of groups, have keys in the form of a lock's.
     """
-    return key.startswith(b"schedules/live/run/")
+    return key.startswith(RUN.encode())
 
 
 def workers_that_use(key: bytes) -> bytes | None:

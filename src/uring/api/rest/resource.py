@@ -29,9 +29,8 @@ from uring.api.rest.server_sent_events import serve_events
 from uring.api.schema import replies
 from uring.api.schema.arguments import Revision
 from uring.api.schema.asyncapi import asyncapi
-from uring.engine.requests import read
+from uring.api.schema.schedules import GetSchedules
 from uring.errors import MethodNotAllowed, NotFound, UringError
-from uring.recipes import schedule_views
 
 _log = Logger(namespace="uring.rest")
 
@@ -152,8 +151,8 @@ class Rest(KeyspaceRoutes, LockRoutes, RingRoutes, PartitionRoutes, ClusterRoute
         status = self.engine.status()
         if status["role"] in ("Leader", "Gateway") and not status["unavailable"]:
             with suppress(UringError):  # the token has prefixes, for example
-                (keys,) = await read(self.engine, schedule_views.KEYS, stale=True)
-                return await self.view_schedules(keys.items)
+                _, schedules, _ = await GetSchedules(is_stale=True).run(self.engine)
+                return list(schedules)
         return []
 
     @app.route("/livez", methods=["GET"])

@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Sequence
-from typing import Any
-
 from attrs import define
 from twisted.internet.defer import Deferred
 from twisted.web.http import Request
@@ -16,9 +12,8 @@ from uring.api.rest.routes import Routes, as_json, body, refuse, respond, shield
 from uring.api.schema import ring, transfers
 from uring.api.schema.arguments import Outcome
 from uring.api.schema.decode import convert
+from uring.api.schema.schedules import GetSchedules
 from uring.errors import NotFound
-from uring.keyspace.records import KeyValue
-from uring.recipes import schedule_views
 
 
 @define(eq=False, slots=False)
@@ -31,14 +26,8 @@ class RingRoutes(Routes):
 
     @app.route("/schedules", methods=["GET"])
     async def schedules(self, request: Request) -> bytes:
-        keys = await self.query(request, schedule_views.KEYS)
-        return as_json(request, 200, await self.view_schedules(keys.items))
-
-    async def view_schedules(self, items: Sequence[KeyValue]) -> list[dict[str, Any]]:
-        if not items:
-            return []
-        now = time.time()
-        return await self.engine.compute(lambda: schedule_views.view_all(items, now))
+        is_stale = parse_query(request.uri, ReadParameters).is_stale()
+        return await self.run(request, GetSchedules(is_stale))
 
     @app.route("/mring", methods=["GET"])
     async def ring_size(self, request: Request) -> bytes:

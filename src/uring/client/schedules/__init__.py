@@ -2,7 +2,7 @@
 
 Start with ``schedule.py``, the recipe: wait until a run is due, claim it, call the job, record it.
 
-- ``timetable`` computes due times, and ``state`` is what the cluster stores.
+- :mod:`uring.recipes.schedules` has the due times, and what the cluster stores.
 - ``scheduler`` has the lease and the watch that the schedules of a client share.  ``turns`` spreads
   them over the processes, and ``writes`` joins their transactions.
 - ``control`` changes a schedule from outside.

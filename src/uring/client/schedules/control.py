@@ -9,17 +9,10 @@ from attrs import evolve, frozen
 
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
-from uring.client.schedules.state import (
-    HISTORY_LENGTH,
-    RUN,
-    STATE,
-    State,
-    decode_attempt,
-    encode,
-    history_key,
-)
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.errors import Conflict, NotFound
+from uring.recipes.schedules.keys import HISTORY_LENGTH, RUN, STATE, history_key
+from uring.recipes.schedules.state import State, decode_attempt, encode
 
 
 @frozen

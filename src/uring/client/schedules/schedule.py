@@ -22,12 +22,13 @@ from uring.client.results import Item
 from uring.client.schedules import control
 from uring.client.schedules.control import PastRun
 from uring.client.schedules.scheduler import Scheduler
-from uring.client.schedules.state import RUN, STATE, Attempt, Missed, State, encode, history_key
 from uring.client.schedules.timetable import make_timetable
-from uring.client.schedules.turns import Offer, Order, digest
+from uring.client.schedules.turns import Order, digest
 from uring.client.schedules.writes import Outcome
 from uring.client.transactions import compare, delete_op, put_op
 from uring.errors import UringError
+from uring.recipes.schedules.keys import RUN, STATE, history_key
+from uring.recipes.schedules.state import Attempt, Missed, Offer, State, encode
 from uring.runtime.base import Condition, Runtime, Task
 
 if TYPE_CHECKING:

@@ -10,13 +10,13 @@ from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.leases import HeldLease
 from uring.client.locks.lock import RELEASE_SECONDS
 from uring.client.results import Item
-from uring.client.schedules.state import LIVE, RUN, STATE, WORKER
-from uring.client.schedules.turns import Offer, Order, Turns, encode_offers
+from uring.client.schedules.turns import Order, Turns, encode_offers
 from uring.client.schedules.writes import Writer
 from uring.client.transactions import put_op
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import Conflict, UringError
-from uring.recipes.locks import lock_key
+from uring.recipes.schedules.keys import LIVE, RUN, STATE, WORKER, worker_key
+from uring.recipes.schedules.state import Offer
 from uring.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
@@ -176,7 +176,7 @@ class Scheduler:
     @property
     def key(self) -> str:
         """The key with the offers of this client; empty while it has no lease."""
-        return "" if self.lease is None else lock_key(WORKER.removesuffix("/"), self.lease.id)
+        return "" if self.lease is None else worker_key(self.lease.id)
 
     async def _stay_joined(self) -> None:
         has_failed = False

@@ -1,15 +1,13 @@
-"""The due times of a schedule.  All times are milliseconds since 1970."""
+"""The arguments of a schedule that say when it is due: ``cron``, ``every`` and ``zone``."""
 
 from __future__ import annotations
 
-from datetime import UTC, datetime, timedelta, timezone, tzinfo
-from functools import lru_cache
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
-
-from attrs import frozen
+from datetime import timedelta
+from zoneinfo import ZoneInfo
 
 from uring.client.arguments import check_seconds, check_text
 from uring.client.errors import InvalidValue
+from uring.recipes.schedules.timetable import Timetable, find_zone
 
 EVERY_SECONDS_MIN, EVERY_SECONDS_MAX = 0.01, 366 * 24 * 3600
 _NICKNAMES = {
@@ -23,30 +21,6 @@ _NICKNAMES = {
 }
 
 
-@frozen
-class Timetable:
-    """A cron expression in a time zone, or the multiples of ``every`` milliseconds."""
-
-    cron: str | None
-    every: int | None
-    zone: str
-
-    def after(self, time: int) -> int:
-        """Return the first due time after ``time``.  Raises InvalidValue if there is none."""
-        if self.every is not None:
-            return (time // self.every + 1) * self.every
-        assert self.cron is not None
-        return _cron_after(self.cron, self.zone, time // 1000) * 1000
-
-    def as_datetime(self, time: int) -> datetime:
-        """Return the local time with a fixed offset.
-
-        With a ZoneInfo, the two times 02:30 of a night in autumn would compare as equal.
-        """
-        exact = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=time)
-        return exact.astimezone(_offset(_zone(self.zone), time // 1000))
-
-
 def make_timetable(
     cron: str | None, every: float | timedelta | None, zone: str | ZoneInfo, now: int
 ) -> Timetable:
@@ -54,7 +28,7 @@ def make_timetable(
     if (cron is None) == (every is None):
         raise InvalidValue('a schedule needs either cron, as in cron="0 3 * * *", or every=SECONDS')
     name = check_text("zone", zone.key if isinstance(zone, ZoneInfo) else zone)
-    _zone(name)
+    find_zone(name)
     if cron is None:
         seconds = every.total_seconds() if isinstance(every, timedelta) else every
         seconds = check_seconds("every", seconds, EVERY_SECONDS_MIN, EVERY_SECONDS_MAX)
@@ -71,49 +45,3 @@ def make_timetable(
             "minute, hour, day of the month, month and day of the week, as in '0 3 * * MON-FRI'"
         ) from None
     return timetable
-
-
-@lru_cache(maxsize=256)  # many schedules have the same expression
-def _cron_after(cron: str, zone: str, time: int) -> int:
-    """Return the first due time after ``time``, both in seconds."""
-    local = _zone(zone)
-    due = _first_match(cron, local, time)
-    if any(field.startswith("*") for field in cron.split()[-5:-3]):
-        # cronsim steps by whole hours, and misses times after a clock change of half an hour.
-        offsets = {_offset(local, time), _offset(local, due)}
-        for offset in offsets if len(offsets) > 1 else ():
-            match = time
-            while (match := _first_match(cron, offset, match)) < due:
-                if _offset(local, match) == offset:
-                    due = match
-    return due
-
-
-def _first_match(cron: str, zone: tzinfo, time: int) -> int:
-    from cronsim import CronSim  # every blocking client imports this module
-
-    # cronsim runs a job once on the days on which clocks change, but only with five fields.
-    before = datetime.fromtimestamp(time // 60 * 60 - 1, zone)
-    seconds = sorted(CronSim(cron, before).seconds)
-    for minute in CronSim(" ".join(cron.split()[-5:]), before):
-        for second in seconds:
-            if (due := int(minute.timestamp()) + second) > time:
-                return due
-    raise InvalidValue(f"the cron expression {cron!r} matches no date")
-
-
-def _offset(zone: tzinfo, time: float) -> timezone:
-    """Return a zone that always has the offset that ``zone`` has at ``time``, in seconds."""
-    return timezone(datetime.fromtimestamp(time, zone).utcoffset() or timedelta())
-
-
-def _zone(name: str) -> tzinfo:
-    if name == "UTC":  # which needs no database
-        return UTC
-    try:
-        return ZoneInfo(name)
-    except (ZoneInfoNotFoundError, ValueError, OSError):
-        raise InvalidValue(
-            f"the time zone {name!r} is unknown; use a name such as 'Europe/Berlin', and install "
-            "the package tzdata if this machine has no time zones"
-        ) from None

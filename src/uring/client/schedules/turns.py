@@ -8,32 +8,18 @@ saves requests: a transaction decides who runs.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from contextlib import suppress
 from hashlib import blake2b
 from typing import NamedTuple
 
-import msgspec
-
 from uring.client.context import process_name
 from uring.client.results import Item
+from uring.recipes.schedules.state import Offer, Worker, decode_offers, encode
 
 TURN_SECONDS = 1.0
 """The time that each process has for starting a run, before the next one tries as well."""
 STAND_INS_MAX = 20
 """How often within that time a process acts in place of others."""
 STAND_IN_WAIT_MAX = 10.0
-
-
-class Offer(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """A process runs a schedule ``since`` some time, with the timetable that has this digest."""
-
-    digest: str
-    since: int
-
-
-class _Worker(msgspec.Struct):
-    process: str
-    schedules: dict[str, Offer]
 
 
 class Order(NamedTuple):
@@ -65,8 +51,7 @@ class Turns:
         self._orders.clear()
         self._offers.pop(key, None)
         if item is not None:
-            with suppress(msgspec.DecodeError, UnicodeError):  # a foreign key
-                self._offers[key] = msgspec.json.decode(item.value, type=_Worker).schedules
+            self._offers[key] = decode_offers(item.value)
 
     def order(self, name: str, own: str) -> Order | None:
         """Return the order of a schedule; None until the process with the key ``own`` is in it.
@@ -95,7 +80,7 @@ class Turns:
 
 
 def encode_offers(offers: dict[str, Offer]) -> str:
-    return msgspec.json.encode(_Worker(process_name(), offers)).decode()
+    return encode(Worker(process_name(), offers))
 
 
 def digest(text: str) -> str:

@@ -1,21 +1,17 @@
-"""The stored state of a schedule, and its transitions.  Times are in milliseconds."""
+"""The stored values of a schedule, and their transitions.  Times are in milliseconds."""
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Literal, Self
 
 import msgspec
 from attrs import evolve, frozen
 
-from uring.client.errors import InvalidValue
-from uring.client.schedules.timetable import Timetable
-from uring.client.values import Value
+from uring.recipes.errors import InvalidValue
+from uring.recipes.schedules.keys import HISTORY, STATE
+from uring.recipes.schedules.timetable import Timetable
 
-LIVE = "schedules/live/"
-"""The keys that all processes watch."""
-STATE, RUN, WORKER = f"{LIVE}state/", f"{LIVE}run/", f"{LIVE}worker/"
-HISTORY = "schedules/history/"
-HISTORY_LENGTH = 20
 FORMER_MAX = 20
 """The number of replaced timetables whose due times can wait to be run."""
 RETRY_MS, RETRY_MS_MAX = 1000, 60_000
@@ -62,7 +58,7 @@ class State:
     """The number of attempts that were started; it selects the key in the history."""
 
     @classmethod
-    def decode(cls, value: Value) -> Self:
+    def decode(cls, value: str | bytes) -> Self:
         """Ignores the fields of later releases.  Raises InvalidValue."""
         try:
             return msgspec.json.decode(value, type=cls)
@@ -145,14 +141,45 @@ class State:
         return latest
 
 
-def encode(value: State | Attempt) -> str:
+class Offer(msgspec.Struct, array_like=True, frozen=True, gc=False):
+    """A process runs a schedule ``since`` some time, with the timetable that has this digest."""
+
+    digest: str
+    since: int
+
+
+class Worker(msgspec.Struct):
+    """A process, and its offers by the name of the schedule."""
+
+    process: str
+    schedules: dict[str, Offer]
+
+
+def encode(value: State | Attempt | Worker) -> str:
     return msgspec.json.encode(value).decode()
 
 
-def decode_attempt(value: Value) -> Attempt:
+def decode_attempt(value: str | bytes) -> Attempt:
     return msgspec.json.decode(value, type=Attempt)
 
 
-def history_key(name: str, count: int) -> str:
-    """Return the key of an attempt, which a later one overwrites."""
-    return f"{HISTORY}{name}/{count % HISTORY_LENGTH:02}"
+def decode_offers(value: str | bytes) -> dict[str, Offer]:
+    """Return the offers of a :class:`Worker`; none if somebody has stored something else."""
+    with suppress(msgspec.DecodeError, UnicodeError):
+        return msgspec.json.decode(value, type=Worker).schedules
+    return {}
+
+
+def progress(key: str, value: str | bytes) -> tuple[int, ...] | None:
+    """Return how far a schedule has come by a key of its state or history; None for other keys.
+
+    A value must not replace one with a greater result, or runs that are over would be repeated.
+    """
+    with suppress(ValueError, msgspec.DecodeError):
+        if key.startswith(HISTORY):
+            return (decode_attempt(value).started,)
+        if key.startswith(STATE):
+            state = State.decode(value)
+            has_ended = state.current is None or state.current.ended is not None
+            return state.begun, state.count, has_ended
+    return None

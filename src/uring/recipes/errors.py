@@ -1,0 +1,7 @@
+"""The error of the recipes' rules, which programs import from :mod:`uring.client.errors`."""
+
+from uring.errors import BadRequest
+
+
+class InvalidValue(BadRequest, ValueError):
+    """An argument has a value that is not allowed; nothing was sent."""

@@ -1,0 +1,5 @@
+"""The keys of schedules, their values, and the rules by which these change.
+
+Start with ``state.py``.  ``timetable.py`` computes due times, ``keys.py`` has the names of the
+keys, and ``views.py`` has what the API shows.  :mod:`uring.client.schedules` runs the jobs.
+"""

@@ -1,0 +1,21 @@
+"""The names of the keys of schedules, which docs/RECIPES.md describes."""
+
+from __future__ import annotations
+
+from uring.recipes.locks import lock_key
+
+LIVE = "schedules/live/"
+"""The keys that all processes watch."""
+STATE, RUN, WORKER = f"{LIVE}state/", f"{LIVE}run/", f"{LIVE}worker/"
+HISTORY = "schedules/history/"
+HISTORY_LENGTH = 20
+
+
+def history_key(name: str, count: int) -> str:
+    """Return the key of an attempt, which a later one overwrites."""
+    return f"{HISTORY}{name}/{count % HISTORY_LENGTH:02}"
+
+
+def worker_key(lease: int) -> str:
+    """Return the key with the offers of the process that has ``lease``."""
+    return lock_key(WORKER.removesuffix("/"), lease)
