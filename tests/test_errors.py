@@ -27,7 +27,6 @@ _ROW = re.compile(r"\| `([a-z_]+)` \| ([0-9]{3}) \| `([A-Za-z]+)` \| (no|perhaps
 WITHOUT_CODES = {
     "api/schema/decode.py": "msgspec",
     "cli/json_input.py": "msgspec",
-    "cli/short_client.py": "OpenSSL",
     "client/transport/treq_client.py": "OpenSSL",
     "etcd_engine/grpc/connection.py": "OpenSSL",
     "etcd_engine/health.py": "etcd",

@@ -13,14 +13,16 @@ from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib import SOURCE
-from uring.cli import backups, exit_codes, run
+from uring.cli import backups, exit_codes, output
 from uring.cli.backups import by_progress
+from uring.cli.exit_codes import Stop
 from uring.cli.main import main
 from uring.cli.ring import ranges
-from uring.cli.settings import Settings, Stop
-from uring.cli.short_client import BlockingTransport, RestClient
+from uring.cli.settings import Settings
 from uring.client import discovery
 from uring.client.errors import ProtocolError
+from uring.client.key_calls import KeyCalls
+from uring.client.transport.nodes import NodeTransport
 from uring.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.errors import (
     BadRequest,
@@ -71,11 +73,11 @@ class UseTests(SynchronousTestCase):
         """Any bytes can be stored."""
         stored = []
 
-        async def store(client: RestClient, key: str, value: bytes, **more: object) -> int:
+        async def store(client: KeyCalls, key: str, value: bytes, **more: object) -> int:
             stored.append(value)
             return 1
 
-        self.patch(RestClient, "store", store)
+        self.patch(KeyCalls, "store", store)
         CliRunner().invoke(main, ["-e", "127.0.0.1:1", "put", "a", "\udcff"])
         self.assertEqual(stored, [b"\xff"])
 
@@ -170,7 +172,7 @@ class OptionTests(SynchronousTestCase):
             attempts.append(limit)
             raise Unavailable("no leader")
 
-        self.patch(BlockingTransport, "_send", send)
+        self.patch(NodeTransport, "_deliver", send)
         words = ["-e", "a:1,b:1", "--timeout=30", "--patience=0", "get", "k"]
         self.assertEqual(CliRunner().invoke(main, words).exit_code, exit_codes.UNAVAILABLE)
         self.assertEqual([round(limit) for limit in attempts], [30, 30])
@@ -249,7 +251,7 @@ class ReactorTests(SynchronousTestCase):
             "import os, signal, click",
             "from twisted.internet.defer import Deferred",
             "from twisted.internet.task import deferLater",
-            "from uring.cli.run import in_reactor",
+            "from uring.cli.runner import in_reactor",
             "signal.signal(signal.SIGHUP, signal.SIG_DFL)",
             "async def work(reactor):",
             *(f"    {line}" for line in lines),
@@ -336,7 +338,7 @@ class ShownTests(SynchronousTestCase):
     def shown(self, *rows: tuple[object, ...]) -> list[str]:
         lines: list[str] = []
         self.patch(click, "echo", lines.append)
-        run.show_table(rows, "name", "n")
+        output.show_table(rows, "name", "n")
         return lines
 
     def test_table(self) -> None:

@@ -12,14 +12,14 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import uring
 from tests.inputs.forms import saved_forms
-from uring.cli import exit_codes, run
+from uring.cli import exit_codes, output
 from uring.cli.init.certificates import new_authority
 from uring.cli.main import main
 from uring.cli.progress import progress_bar
 from uring.cli.settings import OPTIONS, Settings
-from uring.cli.short_client import RestClient
 from uring.client import discovery
 from uring.client.configuration import configure
+from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.errors import Unauthorized
 from uring.inputs.names import VARIABLES, unknown_variables
@@ -50,7 +50,7 @@ class CommandTestCase(SynchronousTestCase):
             return Item(key, ODD, 1, 1)
 
         self.patch(Settings, "blocking_client", blocking_client)
-        self.patch(RestClient, "look", look)
+        self.patch(KeyCalls, "look", look)
 
     def uring(self, *words, code=0, stdin=None, **env):
         result = CliRunner().invoke(main, words, stdin, env=env, catch_exceptions=False)
@@ -169,7 +169,7 @@ class TokenTests(CommandTestCase):
         async def look(client, key, **options):
             raise Unauthorized("a token is required")
 
-        self.patch(RestClient, "look", look)
+        self.patch(KeyCalls, "look", look)
         code = exit_codes.code_of(Unauthorized(""))
         self.assertIn("only for its endpoints", self.uring("get", "k", "-e", "c:1", code=code))
         self.assertNotIn("only for its endpoints", self.uring("get", "k", code=code))
@@ -252,13 +252,13 @@ class TerminalTests(SynchronousTestCase):
     def test_text(self):
         """Control characters are escaped, but lines, tabs and letters remain."""
         escaped = "a\\x1b[31m\\x1b]0;title\\x07\\r\\x9b\\u202eé\tb\nc\n"
-        self.assertEqual(self.shown(run.show_text, ODD), escaped)
-        self.assertEqual(self.shown(run.show, Settings(), {}, ODD), escaped)
-        self.assertEqual(self.shown(run.show_text, b"\xff\x1b"), "\\xff\\x1b\n")
+        self.assertEqual(self.shown(output.show_text, ODD), escaped)
+        self.assertEqual(self.shown(output.show, Settings(), {}, ODD), escaped)
+        self.assertEqual(self.shown(output.show_text, b"\xff\x1b"), "\\xff\\x1b\n")
 
     def test_json(self):
         """JSON also escapes the control characters that its strings may contain."""
-        self.assertEqual(self.shown(run.show_json, "\x9b\x7fé"), '"\\u009b\\u007fé"\n')
+        self.assertEqual(self.shown(output.show_json, "\x9b\x7fé"), '"\\u009b\\u007fé"\n')
 
     def test_progress(self):
         """Progress ends with the whole count and a line end, also after an error."""

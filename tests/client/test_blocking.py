@@ -1,4 +1,4 @@
-"""Requests without Twisted, against servers that behave badly."""
+"""Requests of the blocking client by HTTP, against servers that behave badly."""
 
 from __future__ import annotations
 
@@ -12,12 +12,15 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.certificates import Authority
-from uring.cli.short_client import BlockingTransport, RestClient, run
 from uring.client.errors import TlsFailed
+from uring.client.key_calls import KeyCalls
 from uring.client.transport.failover import Limits
+from uring.client.transport.nodes import NodeTransport
 from uring.client.transport.requests import Request
 from uring.errors import OutcomeUnknown, Unavailable
 from uring.runtime.certificates import authorities
+from uring.runtime.http import HttpClient
+from uring.runtime.threaded import ThreadedRuntime, run
 
 SECONDS = 30.0
 Answer = Callable[[bytes], bytes]
@@ -87,8 +90,14 @@ class BlockingTests(SynchronousTestCase):
         self.addCleanup(server.close)
         return server
 
-    def transport(self, *endpoints: str, retry: bool = False) -> BlockingTransport:
-        transport = BlockingTransport(endpoints, Limits(SECONDS, SECONDS, retry, True))
+    def transport(
+        self, *endpoints: str, retry: bool = False, ca: str | None = None
+    ) -> NodeTransport:
+        runtime, limits = ThreadedRuntime(), Limits(SECONDS, SECONDS, retry, True)
+        network = runtime.network(ca)
+        transport = NodeTransport(
+            runtime, network, endpoints, limits, http=HttpClient(runtime, network)
+        )
         self.addCleanup(lambda: run(transport.close()))
         return transport
 
@@ -132,7 +141,7 @@ class BlockingTests(SynchronousTestCase):
         server = self.server(lambda _: answers.pop(0))
         transport, told = self.transport(server.address, retry=True), list[str]()
         transport.on_wait = lambda: told.append("waiting")
-        self.assertEqual(run(RestClient(transport).get("a")), "1")
+        self.assertEqual(run(KeyCalls(transport).get("a")), "1")
         self.assertEqual((len(server.requests), told), (3, ["waiting"]))
 
     def test_tls(self) -> None:
@@ -146,8 +155,7 @@ class BlockingTests(SynchronousTestCase):
 
         def ask(host: str, ca: Path | None) -> int:
             file = None if ca is None else str(ca)
-            limits = Limits(SECONDS, SECONDS, retry=False, wait_for_ready=True)
-            transport = BlockingTransport([f"https://{host}:{port}"], limits, file)
+            transport = self.transport(f"https://{host}:{port}", ca=file)
             return run(transport.ask(Request("PUT", "/kv/a", b"1"))).code
 
         self.assertEqual(ask("localhost", authority.path), 200)

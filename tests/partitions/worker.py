@@ -12,6 +12,7 @@ import sys
 import threading
 import time
 import zlib
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -22,7 +23,6 @@ from twisted.internet.task import deferLater
 
 from tests.partitions.journal import JournalWriter, now
 from tests.partitions.store import Store
-from uring.cli import short_client as blocking
 from uring.client import Client, LockLost, Partition, sync
 from uring.client import asyncio as for_asyncio
 from uring.client.partitions import loads, reports
@@ -197,7 +197,8 @@ def _with_threads(options: Options) -> None:
             if part.wait_lost(seconds):
                 raise LockLost
 
-        blocking.run(Work(sleep, journal, _store(options), options).run(part))
+        with suppress(StopIteration):  # the coroutine blocks, so its first step is its last
+            Work(sleep, journal, _store(options), options).run(part).send(None)
 
     def take_part(member: int) -> None:
         own_work = partial(work, _journal(options, member))

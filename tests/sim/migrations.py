@@ -25,10 +25,10 @@ from tests.sim.replicas import Replicas
 from tests.sim.stores import open_files
 from tests.sim.versions import NEWER
 from uring.cli.copy import Copy
+from uring.cli.exit_codes import Stop
 from uring.cli.import_export import Export
 from uring.cli.importing import Import
 from uring.cli.records import read_records
-from uring.cli.settings import Stop
 from uring.client.transactions import delete_op
 from uring.engine.callbacks import single
 from uring.errors import UringError

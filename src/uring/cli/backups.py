@@ -12,9 +12,12 @@ import click
 
 from uring.cli import exit_codes
 from uring.cli.doctor.probe import probe_all
+from uring.cli.exit_codes import Stop
+from uring.cli.output import show
 from uring.cli.parameters import UserPath
 from uring.cli.progress import progress_bar
-from uring.cli.run import Settings, Stop, show, with_client
+from uring.cli.runner import with_twisted_client
+from uring.cli.settings import Settings
 from uring.client import Client
 from uring.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.errors import Conflict, NotSupported, Unauthorized, Unavailable, UringError
@@ -48,7 +51,7 @@ def _file_errors(path: Path) -> Iterator[None]:
 @click.command()
 @click.argument("file", type=UserPath(dir_okay=False, path_type=Path))
 @click.option("--force", is_flag=True, help="Replace FILE whatever it holds.")
-@with_client
+@with_twisted_client
 async def backup(client: Client, settings: Settings, file: Path, force: bool) -> None:
     """Write everything the cluster knows to FILE, while it goes on.
 
@@ -63,7 +66,7 @@ async def backup(client: Client, settings: Settings, file: Path, force: bool) ->
         for endpoint in members:
             draft = Draft.beside(target)
             try:
-                async with settings.client(endpoint, retry=False) as node:
+                async with settings.twisted_client(endpoint, retry=False) as node:
                     with progress_bar("receiving", None, "bytes") as advance:
                         await node.backup(draft.file, size_counter(target.parent, advance))
                 manifest = draft.verified()

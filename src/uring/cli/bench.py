@@ -12,15 +12,18 @@ from random import random, randrange
 import click
 
 from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop
 from uring.cli.keys import remove_all
 from uring.cli.load.connection import Connection, Request
 from uring.cli.load.generator import PROGRESS_STEPS, Connect, Load
 from uring.cli.load.latencies import PERCENTILES
 from uring.cli.load.websocket import WebSocketConnection
+from uring.cli.output import show_json, show_table
 from uring.cli.parameters import Duration, Size
 from uring.cli.progress import progress_bar
-from uring.cli.run import Settings, Stop, show_json, show_table, with_blocking_client
-from uring.cli.short_client import RestClient
+from uring.cli.runner import with_blocking_client
+from uring.cli.settings import Settings
+from uring.client.sync import Client
 from uring.client.transport.requests import authorization
 from uring.errors import UringError
 from uring.runtime import threaded
@@ -52,8 +55,8 @@ PREFIX = "uring-bench/"
 )  # fmt: skip
 @click.option("--clean", is_flag=True, help="Only remove what a run has left there.")
 @with_blocking_client
-async def bench(
-    client: RestClient,
+def bench(
+    client: Client,
     settings: Settings,
     /,
     clients: int,
@@ -73,7 +76,7 @@ async def bench(
     if not prefix:
         raise click.UsageError("--prefix is empty: that would be every key")
     if clean:
-        click.echo(f"{await remove_all(client, prefix)} keys removed")
+        click.echo(f"{threaded.run(remove_all(client._core, prefix))} keys removed")
         return
     prefix += f"{os.urandom(6).hex()}/"
     load = Load(
@@ -93,7 +96,7 @@ async def bench(
         with progress_bar("measuring", PROGRESS_STEPS) as load.advance:
             threaded.run(load.run(everybody))
     finally:
-        await _remove(client, prefix)
+        _remove(client, prefix)
     _show(settings, load, clients, size)
     if not load.answered:
         raise Stop(exit_codes.FAILED, "no request succeeded")
@@ -118,9 +121,9 @@ def _client(runtime: Runtime, settings: Settings, nodes: Sequence[str]) -> Conne
     return connect
 
 
-async def _remove(client: RestClient, prefix: str) -> None:
+def _remove(client: Client, prefix: str) -> None:
     try:
-        await remove_all(client, prefix)
+        threaded.run(remove_all(client._core, prefix))
     except UringError:
         click.echo(f"uring: keys are left; uring bench --clean --prefix {prefix}", err=True)
         raise

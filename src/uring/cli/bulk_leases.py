@@ -8,7 +8,7 @@ from typing import Any
 
 from attrs import define, field
 
-from uring.cli.short_client import RestClient
+from uring.client.base import BaseClient
 from uring.errors import NotFound, UringError
 
 _REMEMBERED_MAX = 10_000
@@ -18,7 +18,7 @@ _REMEMBERED_MAX = 10_000
 class BulkLeases:
     """Each call takes at most 1024 leases, which is the limit of a list of commands."""
 
-    _client: RestClient
+    _client: BaseClient
     _ttls: dict[int, float] = field(factory=dict, init=False)
 
     async def grant(self, ttls: Iterable[float]) -> dict[float, int]:

@@ -14,9 +14,11 @@ from twisted.internet.threads import deferToThread
 
 from uring.cli import exit_codes
 from uring.cli.executable import BY_SIGNAL, NOT_EXECUTABLE, require_executable
+from uring.cli.exit_codes import Stop
 from uring.cli.orphan_guard import guarded
+from uring.cli.output import show
 from uring.cli.process_tree import ProcessTree
-from uring.cli.run import Settings, Stop, show
+from uring.cli.settings import Settings
 from uring.client import Lock, LockLost
 from uring.client.fencing import FencedKey
 from uring.client.witness.program import is_from_terminal

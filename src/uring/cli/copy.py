@@ -11,8 +11,11 @@ from attrs import define, field
 
 from uring.cli import exit_codes
 from uring.cli.etcd_client import PAGE_KEYS, EtcdClient
+from uring.cli.exit_codes import Stop
+from uring.cli.output import show
 from uring.cli.progress import progress_bar
-from uring.cli.run import Settings, Stop, errors_as_exits, show
+from uring.cli.runner import errors_as_exits
+from uring.cli.settings import Settings
 from uring.errors import BadRequest, Forbidden
 from uring.etcd_engine.address import Login
 from uring.etcd_protocol.messages import KeyValue

@@ -18,8 +18,9 @@ from twisted.logger import (
 
 from uring.cli.command_under_lock import run_command
 from uring.cli.executable import BY_SIGNAL, require_executable
-from uring.cli.locks import NAME, TTL
-from uring.cli.run import Settings, with_client
+from uring.cli.lock_and_elect import NAME, TTL
+from uring.cli.runner import with_twisted_client
+from uring.cli.settings import Settings
 from uring.client import Client, Run
 from uring.inputs.units import parse_duration
 from uring.recipes.schedules.state import Missed
@@ -48,7 +49,7 @@ class CommandFailed(Exception):
     "--retries", type=click.IntRange(0), default=0, help="How often a failed run is repeated."
 )
 @TTL
-@with_client
+@with_twisted_client
 async def cron(
     client: Client,
     settings: Settings,

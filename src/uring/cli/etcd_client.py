@@ -14,7 +14,8 @@ from attrs import evolve
 from msgspec.structs import replace
 
 from uring.cli import exit_codes
-from uring.cli.run import Settings, Stop
+from uring.cli.exit_codes import Stop
+from uring.cli.settings import Settings
 from uring.errors import Unauthorized, UringError
 from uring.etcd_engine.address import SCHEMES, EtcdAddress, Login, parse
 from uring.etcd_engine.grpc import methods

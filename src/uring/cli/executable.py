@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 
-from uring.cli.settings import Stop
+from uring.cli.exit_codes import Stop
 
 NOT_EXECUTABLE, NO_COMMAND, BY_SIGNAL = 126, 127, 128
 """The exit codes of shells; the number of the signal is added to the last one."""

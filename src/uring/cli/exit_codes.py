@@ -1,8 +1,16 @@
-"""The exit codes of ``uring``, for scripts."""
+"""The exit codes of ``uring``, and the exception that ends a command with one."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import click
+
 from uring.errors import BadRequest, Conflict, NotFound, PreconditionFailed, Unavailable, UringError
+from uring.inputs.escaping import printable
+from uring.inputs.files import InputError
 
 OK = 0
 NOT_FOUND = 1
@@ -41,3 +49,29 @@ def code_of(error: UringError) -> int:
     if not error.definite:
         return UNKNOWN
     return next((code for kind, code in _CODES.items() if isinstance(error, kind)), FAILED)
+
+
+class Stop(click.ClickException):
+    """Ends the command with ``code``, after ``text`` on the standard error output."""
+
+    def __init__(self, code: int, text: str = "") -> None:
+        super().__init__(text)
+        self.exit_code = code  # type: ignore[misc]
+
+    def show(self, file: Any = None) -> None:
+        """Print the text, if there is one."""
+        if self.message:
+            click.echo(f"uring: {printable(self.message)}", file=file, err=True)
+
+
+@contextmanager
+def short_errors() -> Iterator[None]:
+    """Report wrong input in one line, without the usage of the command."""
+    try:
+        yield
+    except InputError as problem:
+        raise Stop(BAD_USE, str(problem)) from None
+    except click.MissingParameter:
+        raise
+    except click.BadParameter as problem:
+        raise Stop(BAD_USE, problem.format_message()) from None

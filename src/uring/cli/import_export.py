@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 import stat
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import suppress
-from typing import IO
+from typing import IO, Any, cast
 
 import click
 import msgspec
@@ -15,11 +15,14 @@ from attrs import define, evolve, field
 
 from uring.cli.bulk_leases import BulkLeases
 from uring.cli.importing import Import
+from uring.cli.output import show, show_json
 from uring.cli.parameters import UserFile, name_of
 from uring.cli.progress import progress_bar, warn
 from uring.cli.records import Record, read_records
-from uring.cli.run import Settings, show, show_json, with_blocking_client
-from uring.cli.short_client import RestClient
+from uring.cli.runner import with_blocking_client
+from uring.cli.settings import Settings
+from uring.client.base import BaseClient
+from uring.client.sync import Client
 from uring.client.values import key_bytes
 from uring.recipes import running_keys
 
@@ -40,7 +43,7 @@ _include_running = click.option(
 
 @define
 class Export:
-    _client: RestClient
+    _client: BaseClient
     _includes_running: bool = False
     left_out: int = field(default=0, init=False)
 
@@ -60,13 +63,35 @@ class Export:
             cursor = page.cursor or ""
 
 
+class _AwaitableClient:
+    """Lets a coroutine await the calls of the blocking client, in the thread of the command.
+
+    Exports and imports are coroutines, so that the simulator can run them.  They must not run in
+    the client's event loop: a pipe could block it, and Ctrl-C would have no effect.
+    """
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+
+    def __getattr__(self, name: str) -> Callable[..., Awaitable[Any]]:
+        async def call(*arguments: Any, **options: Any) -> Any:
+            return getattr(self._client, name)(*arguments, **options)
+
+        return call
+
+
+def _complete(work: Coroutine[Any, Any, None]) -> None:
+    """Run a coroutine that awaits only an :class:`_AwaitableClient`, and so never suspends."""
+    with suppress(StopIteration):
+        work.send(None)
+        raise RuntimeError("the coroutine waits for an event loop")
+
+
 @click.command("export")
 @click.argument("prefix", default="")
 @_include_running
 @with_blocking_client
-async def export(
-    client: RestClient, settings: Settings, prefix: str, include_running: bool
-) -> None:
+def export(client: Client, settings: Settings, prefix: str, include_running: bool) -> None:
     """Print all keys that begin with PREFIX, or all keys, for "uring import".
 
     Each line is one JSON object with "key" and "value".  Bytes that are not UTF-8 are printed as
@@ -76,27 +101,29 @@ async def export(
     Changes that happen during an export may or may not be included.  For an exact copy of the whole
     cluster, use "uring backup".
     """
-    exporting = Export(client, include_running)
+    exporting = Export(cast(BaseClient, _AwaitableClient(client)), include_running)
+    _complete(_print(exporting.records(prefix)))
+    if exporting.left_out:
+        click.echo(LEFT_OUT.format(count=exporting.left_out) + HOW_TO_INCLUDE, err=True)
+
+
+async def _print(records: AsyncIterator[Record]) -> None:
     is_terminal = sys.stdout.isatty()
     with progress_bar("exporting", None, "keys", hidden=is_terminal) as advance:
-        async for record in exporting.records(prefix):
+        async for record in records:
             if is_terminal:
                 show_json(record.json())
             else:  # without a system call for each line
                 sys.stdout.buffer.write(msgspec.json.encode(record.json()) + b"\n")
             advance(1)
         sys.stdout.buffer.flush()
-    if exporting.left_out:
-        click.echo(LEFT_OUT.format(count=exporting.left_out) + HOW_TO_INCLUDE, err=True)
 
 
 @click.command("import")
 @click.argument("file", type=UserFile("rb"), default="-")
 @_include_running
 @with_blocking_client
-async def import_(
-    client: RestClient, settings: Settings, file: IO[bytes], include_running: bool
-) -> None:
+def import_(client: Client, settings: Settings, file: IO[bytes], include_running: bool) -> None:
     """Store the keys in FILE, or from the standard input, as "uring export" prints them.
 
     FILE can also be a JSON array of such objects.
@@ -113,8 +140,10 @@ async def import_(
     with progress_bar(
         "importing", _size(file), "keys", position=file.tell, hidden=file.isatty()
     ) as advance:
-        importing = Import(client, include_running, name, advance)
-        await importing.run(read_records(file, name, warn))
+        importing = Import(
+            cast(BaseClient, _AwaitableClient(client)), include_running, name, advance
+        )
+        _complete(importing.run(read_records(file, name, warn)))
     stored, left_out = importing.stored, importing.left_out
     result = {"stored": stored} | ({"left_out": left_out} if left_out else {})
     show(settings, result, f"{stored} keys stored")

@@ -8,9 +8,9 @@ from attrs import define, field
 
 from uring.cli import exit_codes
 from uring.cli.bulk_leases import BulkLeases
+from uring.cli.exit_codes import Stop
 from uring.cli.records import Record
-from uring.cli.settings import Stop
-from uring.cli.short_client import RestClient
+from uring.client.base import BaseClient
 from uring.client.results import Item
 from uring.client.transactions import compare, get_op, put_op
 from uring.client.values import key_bytes, key_to_json
@@ -21,7 +21,7 @@ from uring.recipes import running_keys
 from uring.recipes.schedules import state as schedule_state
 
 BATCH_BYTES_MAX = 256 * 1024
-"""As JSON, a text can be six times as long, and the limit of a request is 2 MiB."""
+"""As JSON, a text can be six times as long, and the limit of a request is 3 MiB."""
 GROUP_RECORDS_MAX = 1024
 GROUP_BYTES_MAX = 4 * BATCH_BYTES_MAX
 """The records of a group that have the same TTL share one lease.  A lease for each key would be
@@ -32,7 +32,7 @@ slow, and a cluster allows only 100,000."""
 class Import:
     """Stores records in their order, and never disturbs a process that runs in the cluster."""
 
-    _client: RestClient
+    _client: BaseClient
     _includes_running: bool = False
     _name: str = ""
     """The file, for messages."""

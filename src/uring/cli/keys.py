@@ -8,26 +8,23 @@ from typing import IO, Any
 import click
 
 from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop
 from uring.cli.json_input import read_document
+from uring.cli.output import show, show_json, show_table, show_text
 from uring.cli.parameters import Duration, UserFile, name_of
-from uring.cli.run import (
-    Settings,
-    Stop,
-    show,
-    show_json,
-    show_table,
-    show_text,
-    with_blocking_client,
-)
-from uring.cli.short_client import RestClient
+from uring.cli.runner import with_blocking_client
+from uring.cli.settings import Settings
 from uring.client.arguments import TTL_SECONDS_MAX, TTL_SECONDS_MIN
+from uring.client.base import BaseClient
 from uring.client.results import Item
+from uring.client.sync import Client
 from uring.client.transactions import delete_op
 from uring.client.values import key_to_json, to_json
 from uring.errors import BadRequest, UringError
 from uring.inputs.files import InputError, read_limited
 from uring.inputs.names import quoted, suggestion
 from uring.keyspace.limits import VALUE_BYTES_MAX
+from uring.runtime import threaded
 
 _PAGE = 1000
 _PARTS = ("compare", "then", "else")
@@ -65,9 +62,9 @@ _at_revision = click.option(
 @click.option("--stale", is_flag=True, help="Answer faster, with a value that may be outdated.")
 @_at_revision
 @with_blocking_client
-async def get(client: RestClient, settings: Settings, key: str, stale: bool, revision: int) -> None:
+def get(client: Client, settings: Settings, key: str, stale: bool, revision: int) -> None:
     """Print the value of KEY.  As JSON, this includes its revisions and its lease."""
-    item = await client.look(key, stale=stale, revision=revision)
+    item = client.look(key, stale=stale, revision=revision)
     if item is None:
         raise Stop(exit_codes.NOT_FOUND, f"there is no key {key!r}")
     show_json(_to_json(item)) if settings.json else show_text(item.value)
@@ -87,8 +84,8 @@ async def get(client: RestClient, settings: Settings, key: str, stale: bool, rev
 @click.option("--if-absent", is_flag=True, help="Only if the key does not exist.")
 @_if_revision
 @with_blocking_client
-async def put(
-    client: RestClient,
+def put(
+    client: Client,
     settings: Settings,
     key: str,
     value: str,
@@ -107,14 +104,12 @@ async def put(
         data = read_limited(pipe, "the value in the standard input", VALUE_BYTES_MAX)
     else:
         data = os.fsencode(value)
-    attached = lease or 0 if ttl is None else await client.grant(ttl)
+    attached = lease or 0 if ttl is None else client.grant(ttl)
     try:
-        revision = await client.store(
-            key, data, revision=if_revision, absent=if_absent, lease=attached
-        )
+        revision = client.store(key, data, revision=if_revision, absent=if_absent, lease=attached)
     except UringError as error:
         if ttl is not None and error.definite:
-            await client.revoke(attached)
+            client.revoke(attached)
         raise
     show(settings, {"key": key, "revision": revision, "lease": attached})
 
@@ -124,25 +119,25 @@ async def put(
 @click.option("--prefix", is_flag=True, help="Delete all keys that begin with KEY.")
 @_if_revision
 @with_blocking_client
-async def delete(
-    client: RestClient, settings: Settings, key: str, prefix: bool, if_revision: int | None
+def delete(
+    client: Client, settings: Settings, key: str, prefix: bool, if_revision: int | None
 ) -> None:
     """Delete KEY, and print the value it had."""
     if prefix:
         if if_revision is not None:
             raise click.UsageError("--if-revision is for one key, and not for a --prefix")
-        removed = await remove_all(client, key)
+        removed = threaded.run(remove_all(client._core, key))
         show(settings, {"deleted": removed}, f"{removed} keys deleted")
         if not removed:
             raise Stop(exit_codes.NOT_FOUND, f"no key begins with {key!r}")
         return
-    old = await client.remove(key, revision=if_revision)
+    old = client.remove(key, revision=if_revision)
     if old is None:
         raise Stop(exit_codes.NOT_FOUND, f"there is no key {key!r}")
     show_json({"key": key, "value": to_json(old)}) if settings.json else show_text(old)
 
 
-async def remove_all(client: RestClient, prefix: str) -> int:
+async def remove_all(client: BaseClient, prefix: str) -> int:
     """Remove every key that begins with ``prefix``; return how many there were."""
     removed = 0
     while True:
@@ -165,12 +160,10 @@ async def remove_all(client: RestClient, prefix: str) -> int:
 @click.argument("value")
 @click.option("--check", help="The expected value.  Without it, the key must not exist.")
 @with_blocking_client
-async def cas(
-    client: RestClient, settings: Settings, key: str, value: str, check: str | None
-) -> None:
+def cas(client: Client, settings: Settings, key: str, value: str, check: str | None) -> None:
     """Store VALUE under KEY if KEY has the expected value (compare and swap)."""
     f"{check}{value}".encode()  # raises UnicodeEncodeError: the request is JSON
-    swap = await client.cas(key, check, value)
+    swap = client.cas(key, check, value)
     show(settings, {"key": key, "stored": swap.stored, "current": swap.current})
     if not swap.stored:
         there = "does not exist" if swap.current is None else f"has the value {swap.current!r}"
@@ -182,12 +175,10 @@ async def cas(
 @click.option("--keys", is_flag=True, help="Print only the keys, one on each line.")
 @_at_revision
 @with_blocking_client
-async def list_(
-    client: RestClient, settings: Settings, prefix: str, keys: bool, revision: int
-) -> None:
+def list_(client: Client, settings: Settings, prefix: str, keys: bool, revision: int) -> None:
     """List the keys that begin with PREFIX, or all keys, in order."""
     rows = []
-    async for item in client.keys(prefix, revision=revision):
+    for item in client.keys(prefix, revision=revision):
         if settings.json:
             show_json({"key": key_to_json(item.key)} if keys else _to_json(item))
         elif keys:
@@ -217,7 +208,7 @@ def _parts(body: Any, name: str) -> list[Any]:
 @click.command()
 @click.argument("transaction", type=UserFile("rb"), default="-")
 @with_blocking_client
-async def txn(client: RestClient, settings: Settings, transaction: IO[bytes]) -> None:
+def txn(client: Client, settings: Settings, transaction: IO[bytes]) -> None:
     """Run the TRANSACTION in a file, or from the standard input, and print the result as JSON.
 
     The format is that of POST /txn: {"compare": [...], "then": [...], "else": [...]}.  If the
@@ -226,7 +217,7 @@ async def txn(client: RestClient, settings: Settings, transaction: IO[bytes]) ->
     name = name_of(transaction)
     parts = _parts(read_document(transaction, name), name)
     try:
-        done = await client.txn(*parts)
+        done = client.txn(*parts)
     except BadRequest as error:
         raise InputError(name, str(error)) from None
     results = [None if item is None else _to_json(item) for item in done.results]

@@ -6,9 +6,11 @@ from typing import Any
 
 import click
 
+from uring.cli.output import show, show_json, show_table
 from uring.cli.parameters import Duration
-from uring.cli.run import Settings, show, show_json, show_table, with_blocking_client
-from uring.cli.short_client import RestClient
+from uring.cli.runner import with_blocking_client
+from uring.cli.settings import Settings
+from uring.client.sync import Client
 
 _lease_id = click.argument("lease_id", metavar="ID", type=click.IntRange(1, 2**63 - 1))
 
@@ -20,9 +22,9 @@ def lease() -> None:
 
 @lease.command("list")
 @with_blocking_client
-async def list_(client: RestClient, settings: Settings) -> None:
+def list_(client: Client, settings: Settings) -> None:
     """List all leases, with their length in seconds, their purpose, and their first key."""
-    found = await client.all_leases()
+    found = client.all_leases()
     if settings.json:
         show_json(found)
         return
@@ -43,36 +45,36 @@ async def list_(client: RestClient, settings: Settings) -> None:
 @lease.command()
 @click.argument("ttl", type=Duration(1, 30 * 24 * 3600), metavar="DURATION")
 @with_blocking_client
-async def grant(client: RestClient, settings: Settings, ttl: float) -> None:
+def grant(client: Client, settings: Settings, ttl: float) -> None:
     """Create a lease that lasts DURATION, such as 30 (seconds) or 5m, and print its ID."""
-    made = await client.grant(ttl)
+    made = client.grant(ttl)
     show(settings, {"id": made, "ttl": ttl}, made)
 
 
 @lease.command("keep-alive")
 @_lease_id
 @with_blocking_client
-async def keep_alive(client: RestClient, settings: Settings, lease_id: int) -> None:
+def keep_alive(client: Client, settings: Settings, lease_id: int) -> None:
     """Renew the lease ID once, and print how many seconds it lasts from now on."""
-    ttl = await client.keep_alive(lease_id)
+    ttl = client.keep_alive(lease_id)
     show(settings, {"id": lease_id, "ttl": ttl}, f"{ttl:g}")
 
 
 @lease.command("show")
 @_lease_id
 @with_blocking_client
-async def show_keys(client: RestClient, settings: Settings, lease_id: int) -> None:
+def show_keys(client: Client, settings: Settings, lease_id: int) -> None:
     """Print the keys of the lease ID."""
-    keys = await client.lease_keys(lease_id)
+    keys = client.lease_keys(lease_id)
     show(settings, {"id": lease_id, "keys": keys}, "\n".join(keys) if keys else None)
 
 
 @lease.command()
 @_lease_id
 @with_blocking_client
-async def revoke(client: RestClient, settings: Settings, lease_id: int) -> None:
+def revoke(client: Client, settings: Settings, lease_id: int) -> None:
     """End the lease ID now, and delete its keys."""
-    await client.revoke(lease_id)
+    client.revoke(lease_id)
     show(settings, {"id": lease_id})
 
 

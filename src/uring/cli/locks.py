@@ -1,114 +1,94 @@
-"""The commands ``uring lock`` and ``uring elect``."""
+"""The command ``uring locks``."""
 
 from __future__ import annotations
 
-from contextlib import suppress
+from collections.abc import Iterator
+from typing import Any
 
 import click
-from twisted.internet.defer import CancelledError
 
 from uring.cli import exit_codes
-from uring.cli.command_under_lock import hold
-from uring.cli.parameters import Duration
-from uring.cli.run import Settings, Stop, show, with_client
-from uring.cli.settings import Parsed
-from uring.client import Client, Leader
-from uring.client.locks.queue import check_name
+from uring.cli.exit_codes import Stop
+from uring.cli.leases import age, key_text
+from uring.cli.output import one_line, show_json, show_table
+from uring.cli.runner import with_blocking_client
+from uring.cli.settings import Settings
+from uring.client.sync import Client
+from uring.client.values import key_bytes, key_from_json
+from uring.recipes.locks import is_lock_key
 
-TTL = click.option(
-    "--ttl",
-    type=Duration(1, 30 * 24 * 3600),
-    default="10s",
-    show_default=True,
-    help="If this process dies or is cut off, release the lock after this time.",
-)
-_WAIT = click.option(
-    "--wait",
-    type=Duration(0),
-    help="How long to wait for the lock; 0: do not wait.  [default: no limit]",
-)
+_HEADS = ("state", "process", "for", "token", "limit")
 
 
-NAME = click.argument("name", type=Parsed("name", check_name))
+@click.group(invoke_without_command=True)
+@click.pass_context
+def locks(context: click.Context) -> None:
+    """Show who holds locks and leads elections, and who waits.  Break a lock."""
+    if context.invoked_subcommand is None:
+        context.invoke(list_)
 
 
-@click.command()
-@NAME
-@click.argument("command", nargs=-1, type=click.UNPROCESSED)
-@TTL
-@_WAIT
-@click.option(
-    "--limit", type=click.IntRange(1, 2**63 - 1), metavar="N", help="Allow up to N holders."
-)
-@click.option("--shared", is_flag=True, help="Hold the lock as one of any number of readers.")
-@with_client
-async def lock(
-    client: Client,
-    settings: Settings,
-    name: str,
-    command: tuple[str, ...],
-    ttl: float,
-    wait: float | None,
-    limit: int | None,
-    shared: bool,
-) -> None:
-    """Run COMMAND while holding the lock NAME.
-
-    For example: uring lock backup -- ./backup.sh
-
-    Without --limit or --shared, only one process at a time can hold a lock.  The exit code is that
-    of COMMAND.  If the lock is lost, COMMAND is stopped (SIGTERM, then SIGKILL after ten seconds),
-    and the exit code is 7.
-
-    COMMAND gets the fencing token in the variable URING_LOCK_TOKEN, and the key of the lock in
-    URING_LOCK_KEY.  Without COMMAND, both are printed, and the lock is held until Ctrl-C.
-    """
-    await hold(client.lock(name, ttl, wait=wait, limit=limit, shared=shared), command, settings)
+@locks.command("list")
+@click.argument("prefix", default="")
+@with_blocking_client
+def list_(client: Client, settings: Settings, prefix: str) -> None:
+    """List the holders and waiters of all locks whose names begin with PREFIX."""
+    found = client.all_locks(prefix)
+    if settings.json:
+        show_json(found)
+        return
+    rows = [(key_text(lock["name"]), *row) for lock in found for row in _rows(lock)]
+    show_table(rows, "lock", *_HEADS)
 
 
-@click.command()
-@NAME
-@click.argument("value", required=False)
-@click.argument("command", nargs=-1, type=click.UNPROCESSED)
-@click.option("--listen", is_flag=True, help="Print the leader, and every change, until Ctrl-C.")
-@TTL
-@_WAIT
-@with_client
-async def elect(
-    client: Client,
-    settings: Settings,
-    name: str,
-    value: str | None,
-    command: tuple[str, ...],
-    listen: bool,
-    ttl: float,
-    wait: float | None,
-) -> None:
-    """Take part in the election NAME, and run COMMAND as the leader.
-
-    For example: uring elect main "$(hostname)" -- ./main.sh
-
-    VALUE tells others who the leader is.  COMMAND runs as it does under "uring lock".  Without
-    VALUE, print the present leader.
-    """
-    election = client.election(name, ttl)
-    if value is not None and not listen:
-        await hold(election.campaign(value, wait), command, settings)
-    elif value is not None:
-        raise click.UsageError("--listen only prints the leader: leave VALUE out")
-    elif listen:
-        with suppress(CancelledError):  # Ctrl-C is the normal end
-            async for leader in election.observe():
-                _show(leader, settings)
+@locks.command("show")
+@click.argument("name")
+@with_blocking_client
+def show_(client: Client, settings: Settings, name: str) -> None:
+    """Show the holders and waiters of the lock NAME.  The exit code is 1 if it is free."""
+    found = client.lock_queue(name)
+    if found is None:
+        raise Stop(exit_codes.NOT_FOUND, f"nobody holds the lock {name!r}")
+    if settings.json:
+        show_json(found)
     else:
-        leader = await election.leader()
-        if leader is None:
-            raise Stop(exit_codes.NOT_FOUND, f"the election {name!r} has no leader")
-        _show(leader, settings)
+        show_table(_rows(found), *_HEADS)
 
 
-def _show(leader: Leader | None, settings: Settings) -> None:
-    value = None if leader is None else leader.value
-    text = value.decode("utf-8", "replace") if isinstance(value, bytes) else value
-    token, key = (0, None) if leader is None else (leader.token, leader.key)
-    show(settings, {"value": text, "token": token, "key": key}, "-" if text is None else text)
+@locks.command("break")
+@click.argument("name")
+@click.argument("token", type=click.IntRange(1, 2**63 - 1), required=False)
+@with_blocking_client
+def break_(client: Client, settings: Settings, name: str, token: int | None) -> None:
+    """Take the lock NAME from all its holders, so that the next in the queue gets it.
+
+    With TOKEN, which "uring locks" shows, only the process with this fencing token loses its turn,
+    and nothing happens if the lock has changed hands meanwhile.
+
+    The lease of a holder is revoked, with all its keys, and its fenced writes fail from then on.
+    It is told to stop, but other work may go on for a moment, or for as long as the process hangs.
+    """
+    if not name:
+        raise click.UsageError('NAME is empty; "uring locks" lists the names')
+    removed = client.break_lock(name, token)
+    if settings.json:
+        show_json(removed)
+        return
+    for turns, what in ((removed["holders"], "the lock"), (removed["waiters"], "its place")):
+        for turn in turns:
+            who = one_line(turn["value"]) or "a process"
+            click.echo(f"{who} (token {turn['token']}) has lost {what}")
+
+
+def _rows(lock: dict[str, Any]) -> Iterator[tuple[Any, ...]]:
+    for state, turns in (("holds", lock["holders"]), ("waits", lock["waiters"])):
+        for turn in turns:
+            yield state, _process(turn), age(turn), turn["token"], turn["limit"] or "shared"
+
+
+def _process(turn: dict[str, Any]) -> str:
+    """Return the value of a turn, or its key if that may be data, or has no value."""
+    key = key_bytes(key_from_json(turn["key"]))
+    if turn["value"] and is_lock_key(key, turn["lease"] or 0):
+        return str(turn["value"])
+    return f"the key {key_text(turn['key'])}"

@@ -12,14 +12,9 @@ import click
 
 import uring
 from uring.cli import exit_codes, settings_file
+from uring.cli.exit_codes import short_errors
 from uring.cli.progress import warn
-from uring.cli.settings import (
-    OPTIONS,
-    Settings,
-    accept_everywhere,
-    keys_of_settings_file,
-    short_errors,
-)
+from uring.cli.settings import OPTIONS, Settings, accept_everywhere, keys_of_settings_file
 from uring.inputs.files import InputError
 from uring.inputs.names import PREFIX, unknown_variables
 
@@ -40,12 +35,12 @@ COMMANDS: dict[str, dict[str, tuple[str, str]]] = {
         "import": ("import_export.import_", "Store keys and values that were exported."),
     },
     "Coordination": {
-        "lock": ("locks.lock", "Run a command while holding a lock."),
-        "locks": ("lock_queues.locks", "Show who holds locks and who waits, or break one."),
-        "elect": ("locks.elect", "Run a command as the leader of an election."),
+        "lock": ("lock_and_elect.lock", "Run a command while holding a lock."),
+        "locks": ("locks.locks", "Show who holds locks and who waits, or break one."),
+        "elect": ("lock_and_elect.elect", "Run a command as the leader of an election."),
         "cron": ("cron.cron", "Run a command at fixed times, on one of several machines."),
         "schedules": ("schedules.schedules", "Show, pause, or start the runs of schedules."),
-        "run": ("workers.run", "Run a worker whose partitions move at once if it is killed."),
+        "run": ("run.run", "Run a worker whose partitions move at once if it is killed."),
         "lease": ("leases.lease", "Delete keys when their owner no longer renews them."),
         "partitions": ("partitions.partitions", "Show the work that programs share."),
         "ring": ("ring.ring", "Divide work, and its data, among nodes."),

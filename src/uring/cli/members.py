@@ -6,17 +6,11 @@ import click
 
 from uring.cli import exit_codes
 from uring.cli.doctor.probe import probe_all
-from uring.cli.run import (
-    Settings,
-    Stop,
-    show,
-    show_json,
-    show_table,
-    with_blocking_client,
-    with_client,
-)
-from uring.cli.short_client import RestClient
-from uring.client import Client
+from uring.cli.exit_codes import Stop
+from uring.cli.output import show, show_json, show_table
+from uring.cli.runner import with_blocking_client, with_twisted_client
+from uring.cli.settings import Settings
+from uring.client import Client, sync
 from uring.diagnosis.cluster_view import Cluster, ClusterView, Outcome
 from uring.inputs.addresses import without_scheme
 
@@ -32,7 +26,7 @@ def members(context: click.Context) -> None:
 
 
 @members.command("list")
-@with_client
+@with_twisted_client
 async def list_(client: Client, settings: Settings) -> None:
     """Show the members of the cluster, and which of them do not answer.
 
@@ -85,41 +79,41 @@ async def _cluster(settings: Settings) -> Cluster:
 @_node_id
 @click.argument("address", required=False)
 @with_blocking_client
-async def add(client: RestClient, settings: Settings, node_id: int, address: str | None) -> None:
+def add(client: sync.Client, settings: Settings, node_id: int, address: str | None) -> None:
     """Add the node ID as a member.  ADDRESS is needed only if the node is not running yet."""
-    await client.add_member(node_id, address and without_scheme(address))
+    client.add_member(node_id, address and without_scheme(address))
     show(settings, {"id": node_id})
 
 
 @members.command()
 @_node_id
 @with_blocking_client
-async def promote(client: RestClient, settings: Settings, node_id: int) -> None:
+def promote(client: sync.Client, settings: Settings, node_id: int) -> None:
     """Wait until the new member ID has copied all data, and has a vote.
 
     This happens by itself.  If it takes longer than --timeout, the exit code is 4.
     """
-    if not await client.is_member(node_id):
+    if not client.is_member(node_id):
         raise Stop(
             exit_codes.NOT_FOUND, f"node {node_id} is not a member; uring members add {node_id}"
         )
-    await client.add_member(node_id)
+    client.add_member(node_id)
     show(settings, {"id": node_id, "voter": True})
 
 
 @members.command()
 @_node_id
 @with_blocking_client
-async def remove(client: RestClient, settings: Settings, node_id: int) -> None:
+def remove(client: sync.Client, settings: Settings, node_id: int) -> None:
     """Remove the member ID from the cluster."""
-    await client.remove_member(node_id)
+    client.remove_member(node_id)
     show(settings, {"id": node_id})
 
 
 @members.command()
 @_node_id
 @with_blocking_client
-async def transfer(client: RestClient, settings: Settings, node_id: int) -> None:
+def transfer(client: sync.Client, settings: Settings, node_id: int) -> None:
     """Make the member ID the leader."""
-    await client.transfer(node_id)
+    client.transfer(node_id)
     show(settings, {"leader": node_id})

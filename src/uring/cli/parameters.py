@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import os
 import sys
+from collections.abc import Callable
 from typing import IO, Any
 
 import click
@@ -86,3 +87,20 @@ def name_of(file: IO[Any]) -> str:
     """Return what messages call a file that a :class:`UserFile` has opened."""
     name = getattr(file, "name", None)
     return name if isinstance(name, str) and name != "<stdin>" else "standard input"
+
+
+class Parsed(click.ParamType):  # type: ignore[type-arg]
+    """The type of options that ``parse`` converts.  It raises ValueError for wrong values."""
+
+    def __init__(self, name: str, parse: Callable[[str], Any]) -> None:
+        self.name = name
+        self._parse = parse
+
+    def convert(
+        self, value: Any, param: click.Parameter | None, context: click.Context | None
+    ) -> Any:
+        """See click.ParamType."""
+        try:
+            return self._parse(value) if isinstance(value, str) else value
+        except ValueError as problem:
+            self.fail(str(problem), param, context)

@@ -11,19 +11,15 @@ from typing import Any
 import click
 
 from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop
+from uring.cli.output import one_line, show, show_json, show_table
 from uring.cli.parameters import Duration
-from uring.cli.run import (
-    Settings,
-    Stop,
-    one_line,
-    show,
-    show_json,
-    show_table,
-    with_blocking_client,
-)
-from uring.cli.short_client import RestClient
+from uring.cli.runner import with_blocking_client
+from uring.cli.settings import Settings
 from uring.client.partitions import counting, steering
+from uring.client.sync import Client
 from uring.diagnosis.unserved_work import as_text, describe_aside, describe_heavy
+from uring.runtime import threaded
 
 POLL_SECONDS = 0.25
 RANGES_SHOWN = 12
@@ -58,9 +54,9 @@ def partitions(context: click.Context) -> None:
 
 @partitions.command("list")
 @with_blocking_client
-async def list_(client: RestClient, settings: Settings) -> None:
+def list_(client: Client, settings: Settings) -> None:
     """List all partitions by name, with the number that nobody serves."""
-    found = await client.all_partitions()
+    found = client.all_partitions()
     if settings.json:
         show_json(found)
         return
@@ -74,9 +70,9 @@ async def list_(client: RestClient, settings: Settings) -> None:
 @partitions.command("show")
 @_name
 @with_blocking_client
-async def show_(client: RestClient, settings: Settings, name: str) -> None:
+def show_(client: Client, settings: Settings, name: str) -> None:
     """Show the workers that share the partitions NAME, their processes, and their partitions."""
-    found = await steering.look(client, name)
+    found = threaded.run(steering.look(client._core, name))
     if settings.json:
         show_json(found)
         return
@@ -122,9 +118,9 @@ def _remarks(found: Mapping[str, Any]) -> Iterator[str]:
 @partitions.command()
 @_name
 @with_blocking_client
-async def moves(client: RestClient, settings: Settings, name: str) -> None:
+def moves(client: Client, settings: Settings, name: str) -> None:
     """List the recent moves of the partitions NAME with their reasons, the newest first."""
-    found = (await steering.look(client, name)).get("moves", [])
+    found = threaded.run(steering.look(client._core, name)).get("moves", [])
     if settings.json:
         show_json(found)
         return
@@ -145,9 +141,9 @@ async def moves(client: RestClient, settings: Settings, name: str) -> None:
 @_name
 @click.argument("count", type=click.IntRange(1, counting.COUNT_MAX))
 @with_blocking_client
-async def resize(client: RestClient, settings: Settings, name: str, count: int) -> None:
+def resize(client: Client, settings: Settings, name: str, count: int) -> None:
     """Change the number of the partitions NAME to COUNT, a multiple of the present number."""
-    await counting.resize(client, name, count)
+    threaded.run(counting.resize(client._core, name, count))
     show(settings, {"name": name, "count": count}, count)
 
 
@@ -160,19 +156,17 @@ async def resize(client: RestClient, settings: Settings, name: str, count: int) 
     help="Wait until the worker has no partitions; fail if that takes longer.",
 )
 @with_blocking_client
-async def drain(
-    client: RestClient, settings: Settings, name: str, worker: str, wait: float | None
-) -> None:
+def drain(client: Client, settings: Settings, name: str, worker: str, wait: float | None) -> None:
     """Move all partitions NAME away from WORKER, and give it no others.
 
     WORKER is its name, its ID, or HOST:PID.  It stays drained until "undrain", or until its process
     ends.  It keeps its partitions as long as no other worker can take them.
     """
-    found = await steering.act(client, name, "drain", {"worker": worker})
+    found = threaded.run(steering.act(client._core, name, "drain", {"worker": worker}))
     deadline = time.monotonic() + (wait or 0)
     while (left := _owned_by(found, worker)) and time.monotonic() < deadline:
         time.sleep(POLL_SECONDS)
-        found = await steering.look(client, name)
+        found = threaded.run(steering.look(client._core, name))
     text = f"{worker} is handing {left} partitions over" if left else f"{worker} is drained"
     if left and not any(each["state"] == "active" for each in found["workers"]):
         text = f"{worker} keeps {left} partitions until another worker can take them"
@@ -193,9 +187,9 @@ def _owned_by(found: Mapping[str, Any], worker: str) -> int:
 @_name
 @_worker
 @with_blocking_client
-async def undrain(client: RestClient, settings: Settings, name: str, worker: str) -> None:
+def undrain(client: Client, settings: Settings, name: str, worker: str) -> None:
     """Give WORKER partitions NAME again, after a drain or after its crashes."""
-    found = await steering.act(client, name, "undrain", {"worker": worker})
+    found = threaded.run(steering.act(client._core, name, "undrain", {"worker": worker}))
     show(settings, found, f"{worker} can get partitions")
 
 
@@ -203,11 +197,11 @@ async def undrain(client: RestClient, settings: Settings, name: str, worker: str
 @_name
 @_numbers
 @with_blocking_client
-async def pause(
-    client: RestClient, settings: Settings, name: str, numbers: Sequence[list[int]]
-) -> None:
+def pause(client: Client, settings: Settings, name: str, numbers: Sequence[list[int]]) -> None:
     """Stop the work on some of the partitions NAME, such as 17 or 0-3,5, until "resume"."""
-    found = await steering.act(client, name, "pause", {"partitions": sorted(set().union(*numbers))})
+    found = threaded.run(
+        steering.act(client._core, name, "pause", {"partitions": sorted(set().union(*numbers))})
+    )
     _show_paused(settings, found)
 
 
@@ -215,12 +209,10 @@ async def pause(
 @_name
 @_numbers
 @with_blocking_client
-async def resume(
-    client: RestClient, settings: Settings, name: str, numbers: Sequence[list[int]]
-) -> None:
+def resume(client: Client, settings: Settings, name: str, numbers: Sequence[list[int]]) -> None:
     """Start the work on paused partitions again, or retry those now that are set aside."""
     body = {"partitions": sorted(set().union(*numbers))}
-    _show_paused(settings, await steering.act(client, name, "resume", body))
+    _show_paused(settings, threaded.run(steering.act(client._core, name, "resume", body)))
 
 
 def _show_paused(settings: Settings, found: Mapping[str, Any]) -> None:
@@ -233,9 +225,9 @@ def _show_paused(settings: Settings, found: Mapping[str, Any]) -> None:
 @_name
 @_worker
 @with_blocking_client
-async def end_wait(client: RestClient, settings: Settings, name: str, worker: str) -> None:
+def end_wait(client: Client, settings: Settings, name: str, worker: str) -> None:
     """Give the partitions NAME that wait for the stopped WORKER to other workers now."""
-    found = await steering.act(client, name, "end-wait", {"worker": worker})
+    found = threaded.run(steering.act(client._core, name, "end-wait", {"worker": worker}))
     show(settings, found, f"no partition waits for {worker}")
 
 

@@ -7,8 +7,8 @@ from pathlib import Path
 import click
 
 from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop
 from uring.cli.parameters import UserPath
-from uring.cli.settings import Stop
 from uring.server import admin_token
 from uring.server.options import NODE_ID_MAX
 from uring.server.recover import recover_node, warning

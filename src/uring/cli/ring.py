@@ -11,20 +11,14 @@ import click
 import msgspec
 
 from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop
 from uring.cli.json_input import read_document
-from uring.cli.parameters import UserFile, name_of
-from uring.cli.run import (
-    Settings,
-    Stop,
-    show,
-    show_json,
-    show_table,
-    show_text,
-    with_blocking_client,
-)
-from uring.cli.settings import Parsed
-from uring.cli.short_client import RestClient
+from uring.cli.output import show, show_json, show_table, show_text
+from uring.cli.parameters import Parsed, UserFile, name_of
+from uring.cli.runner import with_blocking_client
+from uring.cli.settings import Settings
 from uring.client import RingNode
+from uring.client.sync import Client
 from uring.errors import NotFound
 from uring.inputs.files import InputError
 
@@ -41,11 +35,11 @@ def ring(context: click.Context) -> None:
 
 @ring.command("show")
 @with_blocking_client
-async def show_(client: RestClient, settings: Settings) -> None:
+def show_(client: Client, settings: Settings) -> None:
     """Show the nodes of the ring, the vnodes of each, and vnodes that are not served."""
-    nodes = await client.ring_nodes()
+    nodes = client.ring_nodes()
     _show_ring(settings, nodes)
-    workers = (await client.ring_handoffs())["nodes"] if nodes and not settings.json else ()
+    workers = client.ring_handoffs()["nodes"] if nodes and not settings.json else ()
     for each in workers:
         if each["vnodes"] and not each["alive"]:
             show_text(
@@ -63,15 +57,13 @@ async def show_(client: RestClient, settings: Settings) -> None:
     "without their data.",
 )
 @with_blocking_client
-async def size(
-    client: RestClient, settings: Settings, vnodes: int | None, hold: bool | None
-) -> None:
+def size(client: Client, settings: Settings, vnodes: int | None, hold: bool | None) -> None:
     """Print the number of vnodes.  It can be set once."""
     if hold is not None:
-        vnodes = vnodes or await client.ring_size()
+        vnodes = vnodes or client.ring_size()
     if vnodes is not None:
-        await client.set_ring_size(vnodes, hold)
-    found = await client.ring_size()
+        client.set_ring_size(vnodes, hold)
+    found = client.ring_size()
     if found is None:
         raise Stop(
             exit_codes.NOT_FOUND, "the ring has no size yet; for example: uring ring size 64"
@@ -82,28 +74,28 @@ async def size(
 @ring.command()
 @click.argument("node")
 @with_blocking_client
-async def add(client: RestClient, settings: Settings, node: str) -> None:
+def add(client: Client, settings: Settings, node: str) -> None:
     """Add NODE, and show the new ring."""
-    _show_ring(settings, await client.add_ring_node(node))
+    _show_ring(settings, client.add_ring_node(node))
 
 
 @ring.command()
 @click.argument("node")
 @with_blocking_client
-async def remove(client: RestClient, settings: Settings, node: str) -> None:
+def remove(client: Client, settings: Settings, node: str) -> None:
     """Remove NODE, and show the new ring."""
-    _show_ring(settings, await client.remove_ring_node(node))
+    _show_ring(settings, client.remove_ring_node(node))
 
 
 @ring.command()
 @click.argument("node")
 @with_blocking_client
-async def abandon(client: RestClient, settings: Settings, node: str) -> None:
+def abandon(client: Client, settings: Settings, node: str) -> None:
     """Give up the data of NODE, whose process has ended: other workers get its vnodes."""
-    taken = await client.abandon_ring_node(node)  # refused if its process is running
+    taken = client.abandon_ring_node(node)  # refused if its process is running
     with suppress(NotFound):  # it was removed before, or has no more vnodes
-        await client.remove_ring_node(node)
-        taken += await client.abandon_ring_node(node)
+        client.remove_ring_node(node)
+        taken += client.abandon_ring_node(node)
     show(settings, {"node": node, "vnodes": taken}, f"{taken} vnodes have a new owner")
 
 
@@ -163,8 +155,8 @@ def _repeated(*names: str, parse: Any = str, metavar: str) -> Any:
 @_repeated("--zone", "zones", parse=_pair, metavar="NAME=ZONE")
 @click.option("--out", type=UserFile("wb"), help='File for the plan, to be used by "commit".')
 @with_blocking_client
-async def plan(
-    client: RestClient,
+def plan(
+    client: Client,
     settings: Settings,
     add: Sequence[dict[str, Any]],
     remove: Sequence[str],
@@ -178,7 +170,7 @@ async def plan(
     """
     if not (add or remove or weights or zones):
         raise click.UsageError("name at least one change: --add, --remove, --weight, --zone")
-    found = await client.plan_ring(add, remove, dict(weights), dict(zones))
+    found = client.plan_ring(add, remove, dict(weights), dict(zones))
     if out is not None:
         out.write(msgspec.json.encode(found["plan"]) + b"\n")
     if settings.json:
@@ -212,7 +204,7 @@ def _given_away(relocations: Mapping[str, Any]) -> dict[str, int]:
 @ring.command()
 @click.argument("file", type=UserFile("rb"), metavar="PLAN")
 @with_blocking_client
-async def commit(client: RestClient, settings: Settings, file: Any) -> None:
+def commit(client: Client, settings: Settings, file: Any) -> None:
     """Carry out the PLAN that "uring ring plan --out FILE" wrote, and show the ring.
 
     If the ring has changed since then, nothing happens, and the exit code is 3: plan again.
@@ -222,4 +214,4 @@ async def commit(client: RestClient, settings: Settings, file: Any) -> None:
         planned = planned["plan"]
     if not isinstance(planned, dict) or "digest" not in planned:
         raise InputError(name_of(file), 'no plan: write what "uring ring plan --out FILE" wrote')
-    _show_ring(settings, await client.commit_ring(planned))
+    _show_ring(settings, client.commit_ring(planned))

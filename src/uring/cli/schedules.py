@@ -9,9 +9,12 @@ from typing import Any
 import click
 from attrs import asdict
 
-from uring.cli.run import Settings, show, show_json, show_table, with_blocking_client
-from uring.cli.short_client import RestClient
+from uring.cli.output import show, show_json, show_table
+from uring.cli.runner import with_blocking_client
+from uring.cli.settings import Settings
 from uring.client.schedules import control
+from uring.client.sync import Client
+from uring.runtime import threaded
 
 _name = click.argument("name")
 
@@ -26,9 +29,9 @@ def schedules(context: click.Context) -> None:
 
 @schedules.command("list")
 @with_blocking_client
-async def list_(client: RestClient, settings: Settings) -> None:
+def list_(client: Client, settings: Settings) -> None:
     """List all schedules with their last and next run, in the time zone of this machine."""
-    found = await client.all_schedules()
+    found = client.all_schedules()
     if settings.json:
         show_json(found)
         return
@@ -49,9 +52,9 @@ async def list_(client: RestClient, settings: Settings) -> None:
 @schedules.command("show")
 @_name
 @with_blocking_client
-async def show_(client: RestClient, settings: Settings, name: str) -> None:
+def show_(client: Client, settings: Settings, name: str) -> None:
     """Show the last runs of the schedule NAME, the newest first."""
-    found = await control.history(client, name)
+    found = threaded.run(control.history(client._core, name))
     if settings.json:
         show_json([asdict(each) for each in found])
         return
@@ -72,36 +75,36 @@ async def show_(client: RestClient, settings: Settings, name: str) -> None:
 @schedules.command()
 @_name
 @with_blocking_client
-async def pause(client: RestClient, settings: Settings, name: str) -> None:
+def pause(client: Client, settings: Settings, name: str) -> None:
     """Let no process start a run of the schedule NAME."""
-    await control.pause(client, name)
+    threaded.run(control.pause(client._core, name))
     show(settings, {"name": name, "paused": True})
 
 
 @schedules.command()
 @_name
 @with_blocking_client
-async def resume(client: RestClient, settings: Settings, name: str) -> None:
+def resume(client: Client, settings: Settings, name: str) -> None:
     """End the pause of the schedule NAME.  The due times of the pause are skipped."""
-    await control.resume(client, name, _now())
+    threaded.run(control.resume(client._core, name, _now()))
     show(settings, {"name": name, "paused": False})
 
 
 @schedules.command()
 @_name
 @with_blocking_client
-async def run(client: RestClient, settings: Settings, name: str) -> None:
+def run(client: Client, settings: Settings, name: str) -> None:
     """Let one of its processes run the schedule NAME now, in addition to the due times."""
-    await control.trigger(client, name, _now())
+    threaded.run(control.trigger(client._core, name, _now()))
     show(settings, {"name": name})
 
 
 @schedules.command()
 @_name
 @with_blocking_client
-async def remove(client: RestClient, settings: Settings, name: str) -> None:
+def remove(client: Client, settings: Settings, name: str) -> None:
     """Delete the schedule NAME and its history.  A process that runs it creates it anew."""
-    await control.remove(client, name)
+    threaded.run(control.remove(client._core, name))
     show(settings, {"name": name})
 
 

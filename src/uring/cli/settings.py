@@ -7,18 +7,18 @@ from __future__ import annotations
 
 import copy
 import sys
-import warnings
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 from click.core import ParameterSource
 
 from uring.cli import exit_codes
-from uring.cli.parameters import Duration
+from uring.cli.exit_codes import Stop
+from uring.cli.parameters import Duration, Parsed
 from uring.cli.settings_file import Default
 from uring.cli.token_scope import TokenScope
 from uring.inputs.addresses import split_list
@@ -27,8 +27,8 @@ from uring.inputs.files import InputError, read_secret
 from uring.runtime.endpoints import endpoint
 
 if TYPE_CHECKING:
-    from uring.cli.short_client import RestClient
-    from uring.client import Client
+    from uring.client import Client, sync
+    from uring.client.configuration import Configuration
     from uring.client.discovery import LocalCluster
 
 NO_CLUSTER = """\
@@ -43,49 +43,6 @@ _PRECEDENCE = (
 """The settings file, a variable, and an option.  Each overrides those before it."""
 
 
-class Stop(click.ClickException):
-    """Ends the command with ``code``, after ``text`` on the standard error output."""
-
-    def __init__(self, code: int, text: str = "") -> None:
-        super().__init__(text)
-        self.exit_code = code  # type: ignore[misc]
-
-    def show(self, file: Any = None) -> None:
-        """Print the text, if there is one."""
-        if self.message:
-            click.echo(f"uring: {printable(self.message)}", file=file, err=True)
-
-
-@contextmanager
-def short_errors() -> Iterator[None]:
-    """Report wrong input in one line, without the usage of the command."""
-    try:
-        yield
-    except InputError as problem:
-        raise Stop(exit_codes.BAD_USE, str(problem)) from None
-    except click.MissingParameter:
-        raise
-    except click.BadParameter as problem:
-        raise Stop(exit_codes.BAD_USE, problem.format_message()) from None
-
-
-class Parsed(click.ParamType):  # type: ignore[type-arg]
-    """The type of options that ``parse`` converts.  It raises ValueError for wrong values."""
-
-    def __init__(self, name: str, parse: Callable[[str], Any]) -> None:
-        self.name = name
-        self._parse = parse
-
-    def convert(
-        self, value: Any, param: click.Parameter | None, context: click.Context | None
-    ) -> Any:
-        """See click.ParamType."""
-        try:
-            return self._parse(value) if isinstance(value, str) else value
-        except ValueError as problem:
-            self.fail(str(problem), param, context)
-
-
 class Source(NamedTuple):
     """Where a setting comes from."""
 
@@ -96,12 +53,12 @@ class Source(NamedTuple):
 
 @dataclass  # attrs would take longer to import
 class Settings:
-    """The values of these options, from the command line, the environment or a file."""
+    """The values of the common options, from the command line, the environment or a file."""
 
     endpoints: tuple[str, ...] = ()
     timeout: float = 10.0
     patience: float | None = None
-    """How long to try again, as in the first release.  ``timeout`` is then for each attempt."""
+    """How long to try again (deprecated).  If it is set, ``timeout`` is for each attempt."""
     output: str | None = None
     """The form of the output, "text" or "json".  None: text on a terminal, otherwise JSON."""
     ca: str | None = None
@@ -217,51 +174,33 @@ class Settings:
         except ValueError as problem:
             raise click.BadParameter(str(problem), param_hint="--cert and --key") from None
 
-    def client(self, *nodes: str, timeout: float = float("inf"), retry: bool = True) -> Client:
-        """Return a client for Twisted, for all nodes or for these, with at most this timeout."""
+    def twisted_client(self, *nodes: str, timeout: float = inf, retry: bool = True) -> Client:
+        """Return a client for all nodes, or for ``nodes``, with at most this timeout."""
         from uring.client import Client
 
-        nodes = nodes or self.nodes
-        files: dict[str, Any] = dict(zip(("cert", "key"), self.certificate or (), strict=False))
-        if self.patience is not None and retry and timeout == float("inf"):
-            with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
-                return Client(
-                    *nodes,
-                    timeout=self.timeout,
-                    patience=self.patience,
-                    repeat=True,
-                    ca=self.authority,
-                    token=self.token_for(nodes),
-                    **files,
-                )
-        return Client(
-            *nodes,
-            timeout=min(self.timeout, timeout),
-            retry=retry,
-            wait_for_ready=False,
-            ca=self.authority,
-            token=self.token_for(nodes),
-            **files,
-        )
+        return Client._configured(self._configuration(nodes, timeout, retry))
 
-    def blocking_client(self, *nodes: str) -> RestClient:
-        """Return a client without Twisted, for all nodes, or for these without retries."""
-        from uring.cli.short_client import BlockingTransport, RestClient
-        from uring.client.configuration import patient_limits
+    def blocking_client(self, *nodes: str, retry: bool = True) -> sync.Client:
+        """Return a client for all nodes, or for ``nodes``.  A terminal shows when it waits."""
+        from uring.client import sync
+
+        configuration = self._configuration(nodes, inf, retry)
+        if sys.stderr.isatty():
+            text = f"No node can answer.  Trying again for {self.patience or self.timeout:g} s ..."
+            configuration = configuration._replace(on_wait=lambda: click.echo(text, err=True))
+        return sync.Client._configured(configuration)
+
+    def _configuration(self, nodes: tuple[str, ...], at_most: float, retry: bool) -> Configuration:
+        """Unlike a program, a command fails at once if no node can be reached."""
+        from uring.client.configuration import Configuration, patient_limits
         from uring.client.transport.failover import Limits
 
-        retry, nodes = not nodes, nodes or self.nodes
-        limits = Limits(self.timeout, None, retry, wait_for_ready=False)
-        if self.patience is not None and retry:
-            limits = patient_limits(self.timeout, self.patience, True, len(nodes))
+        nodes, timeout = nodes or self.nodes, min(self.timeout, at_most)
+        limits = Limits(timeout, None, retry, wait_for_ready=False)
+        if self.patience is not None and retry and at_most == inf:
+            limits = patient_limits(timeout, self.patience, True, len(nodes))
         token = self.token_for(nodes)
-        transport = BlockingTransport(nodes, limits, self.authority, token, self.certificate)
-        if sys.stderr.isatty():
-            transport.on_wait = lambda: click.echo(
-                f"No node can answer.  Trying again for {self.patience or self.timeout:g} s ...",
-                err=True,
-            )
-        return RestClient(transport)
+        return Configuration(nodes, None, timeout, limits, self.authority, token, self.certificate)
 
 
 def _endpoints(given: str) -> tuple[str, ...]:
@@ -380,7 +319,7 @@ OPTIONS = (
     _option(
         "--patience",
         type=Duration(0, 3600),
-        hidden=True,  # --timeout is enough, but scripts for the first release use this
+        hidden=True,  # deprecated, but scripts for the first release use it
     ),
 )
 

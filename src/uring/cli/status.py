@@ -7,8 +7,11 @@ from typing import Any
 import click
 
 from uring.cli import exit_codes
-from uring.cli.run import Settings, Stop, show_json, show_table, with_blocking_client
-from uring.cli.short_client import RestClient
+from uring.cli.exit_codes import Stop
+from uring.cli.output import show_json, show_table
+from uring.cli.runner import with_blocking_client
+from uring.cli.settings import Settings
+from uring.client.sync import Client
 from uring.errors import UringError
 
 _FIELDS = (
@@ -19,21 +22,19 @@ _FIELDS = (
 
 @click.command()
 @with_blocking_client
-async def status(client: RestClient, settings: Settings) -> None:
+def status(client: Client, settings: Settings) -> None:
     """Show the state of each node that was named, or found on this machine."""
     found: dict[str, Any] = {}
     problems = []
     for endpoint in settings.nodes:
-        node = settings.blocking_client(endpoint)
         try:
-            found[endpoint] = state = await node.status()
+            with settings.blocking_client(endpoint, retry=False) as node:
+                found[endpoint] = state = node.status()
             if state.get("faults"):
                 problems.append(f"{endpoint}: {'; '.join(state['faults'])}")
         except UringError as error:
             found[endpoint] = None
             problems.append(f"{endpoint}: {error}")
-        finally:
-            await node.close()
     if settings.json:
         show_json(found)
     else:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import click
 
-from uring.cli.run import Settings, show, show_json, show_table, with_blocking_client
-from uring.cli.short_client import RestClient
+from uring.cli.output import show, show_json, show_table
+from uring.cli.runner import with_blocking_client
+from uring.cli.settings import Settings
+from uring.client.sync import Client
 
 
 @click.group()
@@ -27,8 +29,8 @@ def token() -> None:
     help="Give the role to clients whose certificates have the common name NAME, without a secret.",
 )
 @with_blocking_client
-async def add(
-    client: RestClient,
+def add(
+    client: Client,
     settings: Settings,
     name: str,
     role: str,
@@ -36,15 +38,15 @@ async def add(
     certificate: bool,
 ) -> None:
     """Create a token for the user or program NAME.  It is printed only once."""
-    made = await client.add_token(role, name, prefixes, certificate)
+    made = client.add_token(role, name, prefixes, certificate)
     show(settings, made, made["id" if certificate else "token"])
 
 
 @token.command("list")
 @with_blocking_client
-async def list_(client: RestClient, settings: Settings) -> None:
+def list_(client: Client, settings: Settings) -> None:
     """List the tokens, without their secret parts."""
-    found = await client.tokens()
+    found = client.tokens()
     if settings.json:
         show_json(found)
     else:
@@ -63,7 +65,7 @@ async def list_(client: RestClient, settings: Settings) -> None:
 @token.command()
 @click.argument("token_id", metavar="ID")
 @with_blocking_client
-async def remove(client: RestClient, settings: Settings, token_id: str) -> None:
+def remove(client: Client, settings: Settings, token_id: str) -> None:
     """Remove the token ID, which is the part of the token before the dot."""
-    await client.remove_token(token_id)
+    client.remove_token(token_id)
     show(settings, {"id": token_id})

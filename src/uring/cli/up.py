@@ -18,6 +18,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import deferLater
 
 from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop
 from uring.cli.init.addresses import Address
 from uring.cli.init.certificates import NODE_LIFETIME
 from uring.cli.init.folders import ClusterFolder, keep_out_of_git
@@ -25,7 +26,7 @@ from uring.cli.local.cluster import Cluster, Node, PortTaken, require_free
 from uring.cli.local.secure_cluster import SecureCluster
 from uring.cli.local.server import NodeStopped, UringServer
 from uring.cli.parameters import UserPath
-from uring.cli.run import Stop, in_reactor
+from uring.cli.runner import in_reactor
 from uring.cli.settings import Settings
 from uring.client.discovery import Access, announced, lock_ports, running
 from uring.errors import UringError

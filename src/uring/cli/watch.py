@@ -9,7 +9,9 @@ from typing import Any
 import click
 from twisted.internet.defer import CancelledError
 
-from uring.cli.run import Settings, one_line, show, with_client
+from uring.cli.output import one_line, show
+from uring.cli.runner import with_twisted_client
+from uring.cli.settings import Settings
 from uring.client import Change, Client
 from uring.client.values import key_from_json
 
@@ -28,7 +30,7 @@ from uring.client.values import key_from_json
     show_default=True,
     help="Watch keys (kv), the ring (mring), or the members of the cluster (uring).",
 )
-@with_client
+@with_twisted_client
 async def watch(
     client: Client,
     settings: Settings,

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Self
 
 from uring.client.base import BaseClient
-from uring.client.configuration import configure
+from uring.client.configuration import Configuration, configure
 from uring.client.context import Context
 
 try:
@@ -60,6 +60,16 @@ class Client(BaseClient):
             cert,
             key,
         )
+        self._configure(given, reactor, http)
+
+    @classmethod
+    def _configured(cls, configuration: Configuration) -> Self:
+        """Return a client that ignores the environment, for the command line."""
+        client = cls.__new__(cls)
+        client._configure(configuration)
+        return client
+
+    def _configure(self, given: Configuration, reactor: Any = None, http: Any = None) -> None:
         if reactor is None:
             from twisted.internet import reactor as default_reactor
 

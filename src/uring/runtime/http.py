@@ -71,7 +71,7 @@ class HttpClient:
         except BaseException as error:
             connection.stream.abort()
             if isinstance(error, _Late):
-                raise NoResponse(f"no answer from {endpoint} in {limit:.3g} s") from None
+                raise NoResponse(f"no answer from {endpoint} in {limit:.3g} s") from error
             if isinstance(error, h11.ProtocolError):
                 lost = NoResponse(f"the connection to {endpoint} was lost ({error})")
                 raise refused_certificate(endpoint, connection.error) or lost from error
@@ -138,5 +138,5 @@ class HttpClient:
                 raise h11.RemoteProtocolError("it was closed")
 
 
-class _Late(Exception):
+class _Late(TimeoutError):
     """The time for an answer is over."""

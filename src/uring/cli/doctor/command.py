@@ -12,8 +12,10 @@ from uring.cli import exit_codes
 from uring.cli.doctor.local_node import LocalNode, endpoints, listener_of, parse_command
 from uring.cli.doctor.probe import probe_again, probe_all
 from uring.cli.doctor.report import show_diagnosis
+from uring.cli.exit_codes import Stop
 from uring.cli.parameters import UserPath
-from uring.cli.run import Settings, Stop, in_reactor
+from uring.cli.runner import in_reactor
+from uring.cli.settings import Settings
 from uring.diagnosis.cluster_view import ClusterView
 from uring.diagnosis.conclusions import diagnose
 from uring.diagnosis.findings import Finding, ordered

@@ -1,4 +1,4 @@
-"""Asks nodes for their state."""
+"""Asks many nodes for their state at the same time, and tells why some do not answer."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ import time
 from collections.abc import Awaitable, Coroutine, Iterable, Sequence
 from typing import Any, TypeVar
 
+import h11
 from attrs import evolve
-from twisted.internet import defer
 from twisted.internet import error as network
-from twisted.internet.defer import CancelledError, Deferred, gatherResults
+from twisted.internet.defer import Deferred, gatherResults
 
 from uring import errors
-from uring.cli.run import Settings
+from uring.cli.settings import Settings
 from uring.client import Client
 from uring.client.errors import ProtocolError, TlsFailed
 from uring.diagnosis.cluster_view import SECURE, Outcome, ProbeResult, plain
@@ -28,7 +28,7 @@ ADDRESSES_MAX = 200
 """Limit for addresses that nodes report, because a node may not be trustworthy."""
 
 _OF_CLUSTER = re.compile(r"\]member ok: node (\d+) of cluster ([0-9a-f]{32})")
-_TIMEOUTS = (defer.TimeoutError, CancelledError, network.TimeoutError, network.TCPTimedOutError)
+_TIMEOUTS = (TimeoutError, network.TimeoutError, network.TCPTimedOutError)
 
 
 async def gather(*work: Coroutine[Any, Any, Any]) -> list[Any]:
@@ -53,7 +53,7 @@ async def probe_all(
     for each in results:
         is_closed = each.outcome == Outcome.UNAUTHORIZED and not each.named
         if is_closed and settings.withholds_token([each.address]):
-            continue  # nothing is wrong with it, and the other members report its state
+            continue  # the token was withheld from this node; other members report its state
         node = each.cluster, each.id, each.status.get("instance"), each.has_diverged
         unique.setdefault(node if each.answered else plain(each.address), each)
     return list(unique.values())
@@ -70,7 +70,7 @@ async def probe_again(settings: Settings, results: Sequence[ProbeResult]) -> lis
 
 
 async def _probe(settings: Settings, address: str, named: bool, brief: bool = False) -> ProbeResult:
-    client = settings.client(address, timeout=PROBE_SECONDS, retry=False)
+    client = settings.twisted_client(address, timeout=PROBE_SECONDS, retry=False)
     result = ProbeResult(address, named)
     try:
         status = await client.status()
@@ -141,16 +141,15 @@ async def _without_token(client: Client, result: ProbeResult) -> ProbeResult:
 def _classify(error: UringError) -> tuple[Outcome, str]:
     """Return the outcome for an error of the client, and its text."""
     cause, text = error.__cause__, str(error)
-    reasons = [cause, *(each.value for each in getattr(cause, "reasons", ()))]
     if isinstance(error, errors.Unauthorized | errors.Forbidden | errors.TooManyFailures):
         return Outcome.UNAUTHORIZED, text
-    if any(isinstance(each, network.ConnectionRefusedError) for each in reasons):
+    if isinstance(cause, network.ConnectionRefusedError):
         return Outcome.REFUSED, "connection refused: nobody listens there"
     if isinstance(error, TlsFailed | errors.TlsRequired):
         return Outcome.TLS, text
-    if any(isinstance(each, _TIMEOUTS) for each in reasons):
+    if isinstance(cause, _TIMEOUTS):
         return Outcome.SILENT, "no answer in time"
-    is_garbled = type(cause).__name__ in ("ResponseFailed", "ResponseNeverReceived")
+    is_garbled = isinstance(cause, h11.ProtocolError)
     if is_garbled or isinstance(error, errors.BadRequest | errors.NotFound | ProtocolError):
         return Outcome.FOREIGN, f"its answer is not that of a node ({text[:100]})"
     return Outcome.UNREACHABLE, text

@@ -7,7 +7,8 @@ from typing import Any
 
 import click
 
-from uring.cli.run import Settings, fields, one_line, show_json, show_table
+from uring.cli.output import fields, one_line, show_json, show_table
+from uring.cli.settings import Settings
 from uring.diagnosis.cluster_view import NEVER, Cluster, ClusterView, MemberView, plain
 from uring.diagnosis.conclusions import clocks
 from uring.diagnosis.findings import Finding

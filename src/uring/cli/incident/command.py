@@ -11,10 +11,13 @@ import click
 
 from uring.cli import exit_codes
 from uring.cli.doctor.command import examine
+from uring.cli.exit_codes import Stop
 from uring.cli.incident.formats import page, text
 from uring.cli.incident.report import make_report
+from uring.cli.output import show_json, show_text
 from uring.cli.parameters import Duration, UserPath
-from uring.cli.run import Settings, Stop, in_reactor, show_json, show_text
+from uring.cli.runner import in_reactor
+from uring.cli.settings import Settings
 
 DAY_SECONDS = 86_400
 """Nodes remember a day."""

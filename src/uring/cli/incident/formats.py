@@ -9,7 +9,7 @@ from importlib.resources import files
 from string import Template
 
 from uring.cli.incident.report import LEVELS, Event, Report, Source, spans
-from uring.cli.run import one_line
+from uring.cli.output import one_line
 from uring.inputs.escaping import printable
 
 _SIGNS = {"leader": "★", "silent": "◌", "heard": "●", "fault": "▲", "mended": "●", "stalled": "▲"}

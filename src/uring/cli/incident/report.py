@@ -9,7 +9,8 @@ from typing import Any
 from attrs import define, field, frozen
 
 from uring.cli.doctor.probe import PROBE_SECONDS, gather
-from uring.cli.run import Settings, fields
+from uring.cli.output import fields
+from uring.cli.settings import Settings
 from uring.diagnosis.cluster_view import ClusterView, ProbeResult
 from uring.diagnosis.findings import Finding
 from uring.errors import UringError
@@ -111,7 +112,7 @@ async def _ask(settings: Settings, result: ProbeResult, last: int) -> tuple[Sour
     """Return a node and its events.  Their times are relative, so its own clock does not matter."""
     name = f"node {result.id} ({result.advertised})"
     try:
-        async with settings.client(result.address, timeout=PROBE_SECONDS) as client:
+        async with settings.twisted_client(result.address, timeout=PROBE_SECONDS) as client:
             before = time.time()
             timeline, warnings = await gather(client.timeline(last), client.warnings(last))
             now = (before + time.time()) / 2

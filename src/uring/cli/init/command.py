@@ -10,11 +10,11 @@ from pathlib import Path
 import click
 
 from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop
 from uring.cli.init.addresses import Address, host_name
 from uring.cli.init.certificates import NODE_LIFETIME
 from uring.cli.init.folders import ClusterFolder
-from uring.cli.parameters import Duration, UserPath
-from uring.cli.settings import Parsed, Stop
+from uring.cli.parameters import Duration, Parsed, UserPath
 from uring.cli.settings_file import default_path
 
 

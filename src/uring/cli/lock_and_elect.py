@@ -1,0 +1,116 @@
+"""The commands ``uring lock`` and ``uring elect``."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import click
+from twisted.internet.defer import CancelledError
+
+from uring.cli import exit_codes
+from uring.cli.command_under_lock import hold
+from uring.cli.exit_codes import Stop
+from uring.cli.output import show
+from uring.cli.parameters import Duration, Parsed
+from uring.cli.runner import with_twisted_client
+from uring.cli.settings import Settings
+from uring.client import Client, Leader
+from uring.client.locks.queue import check_name
+
+TTL = click.option(
+    "--ttl",
+    type=Duration(1, 30 * 24 * 3600),
+    default="10s",
+    show_default=True,
+    help="If this process dies or is cut off, release the lock after this time.",
+)
+_WAIT = click.option(
+    "--wait",
+    type=Duration(0),
+    help="How long to wait for the lock; 0: do not wait.  [default: no limit]",
+)
+
+
+NAME = click.argument("name", type=Parsed("name", check_name))
+
+
+@click.command()
+@NAME
+@click.argument("command", nargs=-1, type=click.UNPROCESSED)
+@TTL
+@_WAIT
+@click.option(
+    "--limit", type=click.IntRange(1, 2**63 - 1), metavar="N", help="Allow up to N holders."
+)
+@click.option("--shared", is_flag=True, help="Hold the lock as one of any number of readers.")
+@with_twisted_client
+async def lock(
+    client: Client,
+    settings: Settings,
+    name: str,
+    command: tuple[str, ...],
+    ttl: float,
+    wait: float | None,
+    limit: int | None,
+    shared: bool,
+) -> None:
+    """Run COMMAND while holding the lock NAME.
+
+    For example: uring lock backup -- ./backup.sh
+
+    Without --limit or --shared, only one process at a time can hold a lock.  The exit code is that
+    of COMMAND.  If the lock is lost, COMMAND is stopped (SIGTERM, then SIGKILL after ten seconds),
+    and the exit code is 7.
+
+    COMMAND gets the fencing token in the variable URING_LOCK_TOKEN, and the key of the lock in
+    URING_LOCK_KEY.  Without COMMAND, both are printed, and the lock is held until Ctrl-C.
+    """
+    await hold(client.lock(name, ttl, wait=wait, limit=limit, shared=shared), command, settings)
+
+
+@click.command()
+@NAME
+@click.argument("value", required=False)
+@click.argument("command", nargs=-1, type=click.UNPROCESSED)
+@click.option("--listen", is_flag=True, help="Print the leader, and every change, until Ctrl-C.")
+@TTL
+@_WAIT
+@with_twisted_client
+async def elect(
+    client: Client,
+    settings: Settings,
+    name: str,
+    value: str | None,
+    command: tuple[str, ...],
+    listen: bool,
+    ttl: float,
+    wait: float | None,
+) -> None:
+    """Take part in the election NAME, and run COMMAND as the leader.
+
+    For example: uring elect main "$(hostname)" -- ./main.sh
+
+    VALUE tells others who the leader is.  COMMAND runs as it does under "uring lock".  Without
+    VALUE, print the present leader.
+    """
+    election = client.election(name, ttl)
+    if value is not None and not listen:
+        await hold(election.campaign(value, wait), command, settings)
+    elif value is not None:
+        raise click.UsageError("--listen only prints the leader: leave VALUE out")
+    elif listen:
+        with suppress(CancelledError):  # Ctrl-C is the normal end
+            async for leader in election.observe():
+                _show(leader, settings)
+    else:
+        leader = await election.leader()
+        if leader is None:
+            raise Stop(exit_codes.NOT_FOUND, f"the election {name!r} has no leader")
+        _show(leader, settings)
+
+
+def _show(leader: Leader | None, settings: Settings) -> None:
+    value = None if leader is None else leader.value
+    text = value.decode("utf-8", "replace") if isinstance(value, bytes) else value
+    token, key = (0, None) if leader is None else (leader.token, leader.key)
+    show(settings, {"value": text, "token": token, "key": key}, "-" if text is None else text)

@@ -1,0 +1,121 @@
+"""Runs commands, with the blocking client or in Twisted's reactor, and reports their errors."""
+
+from __future__ import annotations
+
+import functools
+import os
+import signal
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import click
+
+from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop, short_errors
+from uring.cli.settings import Settings
+from uring.errors import Unauthorized, UringError
+
+
+@contextmanager
+def errors_as_exits() -> Iterator[None]:
+    """Turn errors into messages and exit codes."""
+    try:
+        with short_errors():
+            yield
+    except UringError as error:
+        raise Stop(exit_codes.code_of(error), _explained(error)) from error
+    except UnicodeEncodeError as error:
+        raise Stop(exit_codes.BAD_USE, f"{error.object!r} is not UTF-8") from None
+    except BrokenPipeError:
+        raise
+    except OSError as error:  # for example, the disk of the output is full
+        place = "" if error.filename is None else f"{error.filename}: "
+        raise Stop(exit_codes.FAILED, f"{place}{error.strerror or error}") from None
+    except KeyboardInterrupt:
+        raise Stop(exit_codes.INTERRUPTED) from None
+
+
+def _explained(error: UringError) -> str:
+    """Return the text of an error, and why no token was sent if that is its cause."""
+    context = click.get_current_context(silent=True)
+    settings = context.find_object(Settings) if context else None
+    if (
+        isinstance(error, Unauthorized)
+        and settings
+        and settings.withholds_token(settings.endpoints)
+    ):
+        return (
+            f"{error}.  The token of the settings file is only for its endpoints, and for nodes "
+            "that its ca verifies; for others, use --token-file or URING_TOKEN"
+        )
+    return str(error)
+
+
+def with_blocking_client(act: Callable[..., None]) -> Callable[..., None]:
+    """Let click call ``act(client, settings, ...)``, which starts faster without Twisted."""
+
+    @click.pass_obj
+    @functools.wraps(act)
+    def run(settings: Settings, /, *args: Any, **kwargs: Any) -> None:
+        signal.signal(signal.SIGTERM, signal.default_int_handler)  # clean up as after Ctrl-C
+        with errors_as_exits(), settings.blocking_client() as client:
+            act(client, settings, *args, **kwargs)
+
+    return run
+
+
+def with_twisted_client(act: Callable[..., Awaitable[None]]) -> Callable[..., None]:
+    """Let click call the coroutine function ``act(client, settings, ...)`` in Twisted's reactor."""
+
+    @click.pass_obj
+    @functools.wraps(act)
+    def run(settings: Settings, /, *args: Any, **kwargs: Any) -> None:
+        settings.nodes  # noqa: B018  # without a cluster, the command ends before Twisted starts
+
+        async def work(reactor: Any) -> None:
+            async with settings.twisted_client() as client:
+                await act(client, settings, *args, **kwargs)
+
+        in_reactor(work)
+
+    return run
+
+
+def in_reactor(work: Callable[[Any], Awaitable[None]]) -> None:
+    """Run ``work(reactor)``, and end the process with the exit code of what it raises."""
+    from twisted.internet.defer import CancelledError, Deferred
+    from twisted.internet.task import react
+
+    async def guarded(reactor: Any, ended: Deferred[None]) -> None:
+        try:
+            with errors_as_exits():
+                await work(reactor)
+        except click.ClickException as problem:
+            problem.show()
+            raise SystemExit(problem.exit_code) from None
+        except CancelledError:
+            raise SystemExit(exit_codes.INTERRUPTED) from None
+        except BrokenPipeError:  # for example, "head" has ended
+            os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # Python writes the rest when it exits
+            raise SystemExit(1) from None  # as click does without Twisted
+        finally:
+            ended.callback(None)
+
+    def start(reactor: Any) -> Deferred[None]:
+        ended: Deferred[None] = Deferred()
+        running = Deferred.fromCoroutine(guarded(reactor, ended))
+
+        def interrupt() -> Deferred[None]:
+            """Let the command clean up before the reactor stops."""
+            for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+                signal.signal(each, signal.SIG_IGN)  # the reactor cannot be stopped twice
+            running.cancel()
+            return ended
+
+        reactor.addSystemEventTrigger("before", "shutdown", interrupt)
+        if signal.getsignal(signal.SIGHUP) == signal.SIG_DFL:  # otherwise, nohup has started us
+            signal.signal(signal.SIGHUP, reactor.sigTerm)
+        return running
+
+    react(start)

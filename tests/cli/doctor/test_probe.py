@@ -1,0 +1,32 @@
+"""The outcome of a probe tells why an address does not answer as a node does."""
+
+import socket
+
+from twisted.trial.unittest import TestCase
+
+from tests.client.test_blocking import Server
+from uring.cli.doctor.probe import probe_all
+from uring.cli.settings import Settings
+from uring.diagnosis.cluster_view import Outcome
+
+
+class OutcomeTests(TestCase):
+    async def outcome(self, address, timeout=10.0):
+        (result,) = await probe_all(Settings((address,), timeout), [address])
+        return result.outcome
+
+    async def test_refused(self):
+        with socket.socket() as bound:
+            bound.bind(("127.0.0.1", 0))
+            outcome = await self.outcome(f"127.0.0.1:{bound.getsockname()[1]}")
+        self.assertEqual(outcome, Outcome.REFUSED)
+
+    async def test_silent(self):
+        with socket.create_server(("127.0.0.1", 0)) as port:
+            outcome = await self.outcome(f"127.0.0.1:{port.getsockname()[1]}", 0.1)
+        self.assertEqual(outcome, Outcome.SILENT)
+
+    async def test_other_protocol(self):
+        server = Server(lambda request: b"-ERR unknown command\r\n\r\n")
+        self.addCleanup(server.close)
+        self.assertEqual(await self.outcome(server.address), Outcome.FOREIGN)
