@@ -10,7 +10,7 @@ from tests.sim.process import ELECTION_TICKS, TICK, address
 from tests.sim.properties import Violation
 from tests.support.commands import get, put
 from uring.engine.callbacks import single
-from uring.errors import Overloaded, StillLearning, UringError
+from uring.errors import OutcomeUnknown, Overloaded, StillLearning, UringError
 from uring.keyspace import leases
 from uring.keyspace.commands import Range
 from uring.raft.messages import TimeoutNow
@@ -139,7 +139,10 @@ class Calm:
         while not answers and self.world.now < deadline:
             self.world.step()
         problem: Any = answers[0] if answers else "no answer"
-        if problem is not None and not (answers and problem.check(StillLearning)):
+        # A learner that is promoted just when the time is over is in doubt.
+        is_added = kind == "add" and who in self.world.replicas.members()
+        allowed = (StillLearning, OutcomeUnknown) if is_added else (StillLearning,)
+        if problem is not None and not (answers and problem.check(*allowed)):
             raise Violation(f"in the calm: {kind} {who}, asked of {node.context.id}: {problem}")
 
     def _replicas(self) -> list[Life]:

@@ -60,7 +60,6 @@ async def write_and_unlock(program: Program, lock: Lock) -> None:
         session = await program.client.connect_websocket()
         await session.select("KV")
         asked: list[Any] = []
-        began = program.world.now
         gap = program.random.choice((0.0, 0.0, 0.002))  # which gives each command its own batch
         for _ in range(program.random.randrange(2, 6)):
             asked.append(session.request("Put", key=UNFENCED, store=store, returns="revision"))
@@ -70,8 +69,7 @@ async def write_and_unlock(program: Program, lock: Lock) -> None:
         answers = await DeferredList(asked, consumeErrors=True)
         session.drop()
         *puts, unlock = (reply if is_ok and reply.code < 300 else None for is_ok, reply in answers)
-        if program.world.network.disorder < began:
-            _check_order(program.world, lock.key, puts, unlock)
+        _check_order(program.world, lock.key, puts, unlock)
 
 
 def _check_order(world: World, key: str, puts: list[Any], unlock: Any) -> None:

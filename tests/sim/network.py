@@ -94,8 +94,6 @@ class Network:
         """Pairs (from, to) between which nothing gets through."""
         self.loses: Callable[[Life, Life, Any], bool] = lambda sender, receiver, message: False
         """The decision of a script about a message, beside the random faults."""
-        self.disorder = 0.0
-        """When a Forward was last lost or overtaken.  TCP would have kept the order of batches."""
         self._busy_until: dict[tuple[int, int], float] = {}
 
     def begin(self) -> None:
@@ -187,16 +185,13 @@ class Network:
         counts = self.world.faults.counts
         if (sender.id, receiver.id) in self.blocked:
             counts["messages blocked"] += len(messages)
-            self._note_disorder(messages)
             return
         if weather.loss and random.random() < weather.loss:
             counts["messages lost"] += len(messages)
-            self._note_disorder(messages)
             return
         frame = [each for each in messages if not self.loses(sender, receiver, each)]
         if len(frame) < len(messages):
             counts["messages lost by script"] += len(messages) - len(frame)
-            self._note_disorder(messages)
             if not frame:
                 return
         if random.random() < CODEC_SHARE:
@@ -210,10 +205,6 @@ class Network:
                 _note_repetition(sender, forward)
             self.carry(sender, receiver, frame, random.uniform(0.1, 3.0) if late else 0.0)
 
-    def _note_disorder(self, messages: Sequence[Any]) -> None:
-        if Forward in map(type, messages):
-            self.disorder = self.world.now
-
     def carry(self, sender: Life, receiver: Life, frame: list[Any], late: float = 0.0) -> None:
         """Let a frame arrive after a while, so many seconds ``late``."""
         random, weather, now = self.random, self.weather, self.world.now
@@ -224,7 +215,6 @@ class Network:
         pair = (sender.id, receiver.id)
         if late or (weather.reorder and random.random() < weather.reorder):
             self.world.faults.counts["messages reordered"] += len(frame)
-            self._note_disorder(frame)
         else:
             at = self._busy_until[pair] = max(at, self._busy_until.get(pair, 0.0))
         instances = (sender.host.instance, receiver.host.instance)

@@ -88,6 +88,8 @@ class Replicas:
         self._batches: dict[tuple[int, int, int], int] = {}
         self._newest: dict[tuple[int, int], tuple[int, int]] = {}
         """(proposer, its disk) -> incarnation and sequence of the newest batch that was applied."""
+        self._effective: dict[tuple[int, int], tuple[int, int]] = {}
+        """The same for the last batch that has had an effect."""
         self._states: dict[int, tuple[Any, ...]] = {}
         """Applied index -> what the state holds then."""
         self._resolve = cache(resolve)  # the files of values never change, they only grow
@@ -133,12 +135,19 @@ class Replicas:
             )
 
     def _check_order(self, index: int, applied: Applied) -> None:
-        """A batch is left out only if it, or a newer one of the same disk, was applied before."""
+        """A batch is left out only if it, or a newer one of the same disk, was applied before.
+
+        The batches of a node take effect in their order.
+        """
         disk = (applied.proposer, applied.incarnation >> _INSTANCE_SHIFT)
         name, newest = (applied.incarnation, applied.sequence), self._newest.get(disk, (0, 0))
         if applied.results is None and name > newest:
             self._violated(f"batch {name} of {disk} is left out at {index}, after {newest}")
         self._newest[disk] = max(name, newest)
+        if applied.results and not self.world.upgrade.is_mixed:
+            if name < (last := self._effective.get(disk, name)):
+                self._violated(f"batch {name} of {disk} takes effect at {index}, after {last}")
+            self._effective[disk] = name
 
     def applied(self, life: Life, entries: Sequence[Entry]) -> None:
         """A node has applied entries: compare them, the membership and the whole state."""

@@ -20,7 +20,8 @@ QUICK_BUGS = {
     "acknowledged before the sync": 0,
     "two votes in a term": 7,
     "applied twice": 11,
-    "a lease that is a tick too short": 110,
+    "a lease that is a tick too short": 183,
+    "a late put is applied again": 47,
 }
 """Planted bugs, and the first seeds to try: those before them do not find the bug."""
 ROOT = Path(uring.__file__).parent.parent.parent
