@@ -151,7 +151,8 @@ class EarlierReleaseTests(SchedulesTestCase):
     )
 
     def test_state(self):
-        self.assertEqual(json.loads(encode(State.decode(self.STORED))), json.loads(self.STORED))
+        again = json.loads(encode(State.decode(self.STORED)))
+        self.assertEqual(again, json.loads(self.STORED) | {"external": False})
         self.put(STATE + "job", self.STORED)
         self.process("a", cron="0 3 * * *", zone="Europe/Berlin", missed="all")
         self.pass_time(5)

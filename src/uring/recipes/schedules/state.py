@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Literal, Self
 
@@ -9,13 +10,12 @@ import msgspec
 from attrs import evolve, frozen
 
 from uring.recipes.errors import InvalidValue
-from uring.recipes.schedules.keys import HISTORY, STATE
-from uring.recipes.schedules.timetable import Timetable
+from uring.recipes.schedules.attempts import crash_pause, retry_pause
+from uring.recipes.schedules.keys import HISTORY, HISTORY_LENGTH, STATE
+from uring.recipes.schedules.timetable import Timetable, latest_due
 
 FORMER_MAX = 20
 """The number of replaced timetables whose due times can wait to be run."""
-RETRY_MS, RETRY_MS_MAX = 1000, 60_000
-"""The pause before a failed run is repeated, which doubles each time, and its maximum."""
 LATE_MS = 60_000
 """With ``missed="none"``, a run does not start later than this."""
 
@@ -56,6 +56,8 @@ class State:
     """The latest attempt that has returned or raised."""
     count: int = 0
     """The number of attempts that were started; it selects the key in the history."""
+    external: bool = False
+    """Whether another scheduler, such as Celery's, sets ``next``.  ``cron`` is then any text."""
 
     @classmethod
     def decode(cls, value: str | bytes) -> Self:
@@ -74,7 +76,19 @@ class State:
             return self.next if self.requested is None else 0
         if self.current.ended is None:
             return 0
-        return self.current.ended + min(RETRY_MS << (self.failures - 1), RETRY_MS_MAX)
+        return self.current.ended + retry_pause(self.failures)
+
+    def pause(self) -> Self:
+        return evolve(self, paused=True)
+
+    def resume(self, now: int) -> Self:
+        """Continue with the first due time after ``now``."""
+        skips = self.paused and not self.external
+        return evolve(self.skip_until(now) if skips else self, paused=False)
+
+    def trigger(self, now: int) -> Self:
+        """Ask for an additional run, unless one is waiting already."""
+        return evolve(self, requested=self.requested or now)
 
     def with_timetable(self, timetable: Timetable, now: int) -> Self:
         """Use another timetable for the times after ``now``."""
@@ -104,7 +118,10 @@ class State:
         elif self.requested is not None:
             state, due, attempt = evolve(self, requested=None), self.requested, 1
         else:
-            due, attempt = self.next if missed == "all" else self._latest(now), 1
+            due, attempt = (
+                self.next if missed == "all" else latest_due(self._after, self.next, now),
+                1,
+            )
             state = self.skip_until(due)
             free_since = self.last and self.last.ended
             if missed == "none" and due < max(offered_since, free_since or 0, now - LATE_MS):
@@ -130,15 +147,36 @@ class State:
             time = max(time, end)
         return self.timetable.after(time)
 
-    def _latest(self, now: int) -> int:
-        """Return the last due time up to ``now``, without going through years of earlier ones."""
-        window = 1000
-        while now - window > self.next and self._after(now - window) > now:
-            window *= 2
-        latest = max(self.next, now - window)
-        while (following := self._after(latest)) <= now:
-            latest = following
-        return latest
+
+class Crashes(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What is known about the crashes of a schedule.
+
+    It has a key of its own, because processes of 0.3 erase the fields of the state that they do not
+    know.  The key exists from a crash until an attempt has returned or raised.
+    """
+
+    count: int
+    """That of the state.  With another one, a process of 0.3 has run the schedule since."""
+    crashes: int = 0
+    """The number of crashes in a row."""
+    not_before: int = 0
+    is_over: bool = False
+    """Whether the end of the latest attempt is recorded."""
+    is_alone: bool = False
+    """Whether its client runs no other job; only stored if a crash can end the run."""
+
+    @classmethod
+    def of(cls, state: State, value: str | bytes | None) -> Self:
+        """Return what applies to ``state``, given the value of the key."""
+        with suppress(msgspec.DecodeError, UnicodeError):
+            if value and (found := msgspec.json.decode(value, type=cls)).count == state.count:
+                return found
+        return cls(state.count)
+
+    def one_more(self, now: int) -> Crashes:
+        crashes = self.crashes + 1
+        pause = crash_pause(crashes)
+        return Crashes(self.count, crashes, pause and now + pause, is_over=True)
 
 
 class Offer(msgspec.Struct, array_like=True, frozen=True, gc=False):
@@ -155,12 +193,23 @@ class Worker(msgspec.Struct):
     schedules: dict[str, Offer]
 
 
-def encode(value: State | Attempt | Worker) -> str:
+def encode(value: State | Attempt | Crashes | Worker) -> str:
     return msgspec.json.encode(value).decode()
 
 
 def decode_attempt(value: str | bytes) -> Attempt:
     return msgspec.json.decode(value, type=Attempt)
+
+
+def past_attempts(state: State, history: Sequence[str | bytes | None]) -> list[Attempt]:
+    """Return the attempts that are over, the newest first, given the values of ``history_keys``."""
+    values = (history[(state.count - back) % HISTORY_LENGTH] for back in range(HISTORY_LENGTH))
+    attempts = [decode_attempt(each) for each in values if each is not None]
+    current = state.current
+    if current is None or len(attempts) < HISTORY_LENGTH:
+        return attempts
+    is_over = (attempts[0].due, attempts[0].attempt) == (current.due, current.attempt)
+    return attempts if is_over else attempts[1:]  # the key of a running attempt has the oldest one
 
 
 def decode_offers(value: str | bytes) -> dict[str, Offer]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from functools import lru_cache
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
@@ -35,12 +36,26 @@ class Timetable:
         return exact.astimezone(_offset(find_zone(self.zone), time // 1000))
 
 
+def latest_due(after: Callable[[int], int], first: int, now: int) -> int:
+    """Return the last due time from ``first`` to ``now``, without going through years of them."""
+    window = 1000
+    while now - window > first and after(now - window) > now:
+        window *= 2
+    latest = max(first, now - window)
+    while (following := after(latest)) <= now:
+        latest = following
+    return latest
+
+
 @lru_cache(maxsize=256)  # many schedules have the same expression
 def _cron_after(cron: str, zone: str, time: int) -> int:
     """Return the first due time after ``time``, both in seconds."""
     local = find_zone(zone)
     due = _first_match(cron, local, time)
     if any(field.startswith("*") for field in cron.split()[-5:-3]):
+        # Where midnight is skipped, cronsim takes the first time of that day for it.
+        while _first_match(cron, _offset(local, due), due - 1) != due:
+            due = _first_match(cron, local, due)
         # cronsim steps by whole hours, and misses times after a clock change of half an hour.
         offsets = {_offset(local, time), _offset(local, due)}
         for offset in offsets if len(offsets) > 1 else ():

@@ -1,0 +1,185 @@
+"""The keys of timers, their values, and the rules by which these change.
+
+Each timer has a :class:`Record`.  Unless it is given up, it also has either a key in the index of
+due times or a :class:`Claim`, and every transaction preserves this.  A claim has no lease, so that
+the end of a worker cannot lose a timer.  Times are in milliseconds since 1970.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Literal, Self
+
+import msgspec
+from msgspec.structs import replace
+
+from uring.recipes.errors import InvalidValue
+from uring.recipes.locks import lock_key
+from uring.recipes.schedules.attempts import (
+    GIVEN_UP,
+    INTERRUPTED,
+    Rules,
+    crash_pause,
+    retry_pause,
+)
+from uring.recipes.schedules.timetable import Timetable, latest_due
+
+PREFIX = "timers/"
+SET_NAME_BYTES_MAX, NAME_BYTES_MAX = 200, 1024
+DATA_BYTES_MAX = 64 << 10
+_TIME_DIGITS = 15
+
+
+class _Json(msgspec.Struct, frozen=True, omit_defaults=True):
+    def encode(self) -> str:
+        return msgspec.json.encode(self).decode()
+
+    @classmethod
+    def decode(cls, value: str | bytes) -> Self | None:
+        """Ignores the fields of later releases.  Returns None for a foreign value."""
+        with suppress(msgspec.DecodeError, UnicodeError, RecursionError):
+            return msgspec.json.decode(value, type=cls)
+        return None
+
+
+class Entry(_Json, frozen=True):
+    """The value of a key in the index of due times."""
+
+    id: str
+    crashes: int = 0
+
+
+class Failure(_Json, frozen=True):
+    """The value of a key in the index of the timers whose last attempt has failed or crashed."""
+
+    error: str
+    crashes: int = 0
+    failed: bool = False
+
+
+class Claim(_Json, frozen=True):
+    """An attempt that a worker has begun."""
+
+    id: str
+    """That of the timer, which may have been set again since."""
+    lease: int
+    process: str
+    started: int
+    number: int = 0
+    """Tells the claims of one worker apart."""
+    is_alone: bool = False
+    """Whether the client runs no other job; only stored if a crash can end the run."""
+
+
+class Record(_Json, frozen=True):
+    """A timer."""
+
+    id: str
+    """Differs each time that the timer is set."""
+    due: int
+    start: int
+    """The time of the next attempt."""
+    timetable: Timetable
+    """A timer for one time has only the zone."""
+    missed: Literal["all", "last"] = "last"
+    data: msgspec.Raw = msgspec.Raw(b"null")
+    attempts: int = 0
+    """The number of attempts for ``due`` that are over."""
+    failures: int = 0
+    """The number of those that have failed."""
+    crashes: int = 0
+    """The number of crashes in a row, also for earlier due times."""
+    error: str | None = None
+    """That of the last attempt."""
+    failed: bool = False
+    """Whether a timer for one time is given up."""
+
+    @property
+    def is_recurring(self) -> bool:
+        return self.timetable.cron is not None or self.timetable.every is not None
+
+    def begin(self, now: int) -> Self:
+        """Count an attempt that starts ``now``.  Raises InvalidValue for an unknown zone."""
+        due = self.due
+        if self.is_recurring and self.missed == "last" and not self.attempts:
+            due = latest_due(self.timetable.after, due, now)
+        return replace(self, due=due, attempts=self.attempts + 1)
+
+    def end(self, now: int, error: str | None, rules: Rules, ends_process: bool) -> Self | None:
+        """Record the end of the attempt; return None if nothing is left of the timer."""
+        if error is None and not self.is_recurring:
+            return None
+        crashes, failures = self.crashes + 1 if ends_process else 0, self.failures + 1
+        ended = replace(self, error=error, crashes=crashes, failures=failures)
+        if error is not None and rules.allows_retry(failures):
+            return replace(ended, start=now + max(retry_pause(failures), crash_pause(crashes)))
+        return ended._leave_due(now)
+
+    def crash(self, now: int, rules: Rules, was_alone: bool) -> Self:
+        """Record that the process of the attempt has died, or has lost its lease."""
+        crashed = replace(self, crashes=self.crashes + 1, error=INTERRUPTED)
+        if rules.gives_up(self.attempts, crashed.crashes, was_alone):
+            return replace(crashed, error=GIVEN_UP)._leave_due(now)
+        return replace(crashed, start=crashed._after_pause(self.start, now))
+
+    def _leave_due(self, now: int) -> Self:
+        if not self.is_recurring:
+            return replace(self, failed=True)
+        due = self.timetable.after(self.due)
+        return replace(self, due=due, start=self._after_pause(due, now), attempts=0, failures=0)
+
+    def _after_pause(self, time: int, now: int) -> int:
+        pause = crash_pause(self.crashes)
+        return max(time, now + pause) if pause else time
+
+
+class Keys:
+    """The keys of one set of timers, which docs/SCHEDULES.md describes."""
+
+    def __init__(self, name: str) -> None:
+        self.prefix = f"{PREFIX}{name}/"
+        self.timer, self.due = f"{self.prefix}timer/", f"{self.prefix}due/"
+        self.run, self.failed = f"{self.prefix}run/", f"{self.prefix}failed/"
+        self.worker = f"{self.prefix}worker/"
+
+    def worker_key(self, lease: int) -> str:
+        return lock_key(self.worker.removesuffix("/"), lease)
+
+    def due_before(self, time: int) -> str:
+        """Return the end of the range of the index that has the times before ``time``."""
+        return f"{self.due}{time:0{_TIME_DIGITS}}"
+
+    def due_key(self, name: str, time: int) -> str:
+        return f"{self.due_before(time)}/{name}"
+
+    def parse_due(self, key: str) -> tuple[int, str]:
+        """Return the time and the name in a key of the index.  Raises InvalidValue."""
+        time, _, name = key.removeprefix(self.due).partition("/")
+        if len(time) != _TIME_DIGITS or not time.isdecimal():
+            raise InvalidValue(f"{key!r} is not the key of a due time")
+        return int(time), name
+
+    def changes(
+        self, name: str, old: Record | None, new: Record | None, is_running: bool = False
+    ) -> dict[str, str | None]:
+        """Return the keys to store, and with None those to delete, to replace a timer.
+
+        A timer that ``is_running`` enters the index when its claim is deleted.
+        """
+        changes: dict[str, str | None] = {self.timer + name: new and new.encode()}
+        if old is not None and not (old.failed or is_running):
+            changes[self.due_key(name, old.start)] = None
+        if old is not None and old.error is not None:
+            changes[self.failed + name] = None
+        if new is not None and not (new.failed or is_running):
+            changes[self.due_key(name, new.start)] = Entry(new.id, new.crashes).encode()
+        if new is not None and new.error is not None:
+            changes[self.failed + name] = Failure(new.error, new.crashes, new.failed).encode()
+        return changes
+
+    def release(self, name: str, old: Record | None, new: Record | None) -> dict[str, str | None]:
+        """Return the changes that delete the claim of a timer, and replace the timer."""
+        changes = self.changes(name, old, new, is_running=True) | {self.run + name: None}
+        if new is not None and not new.failed:
+            changes[self.due_key(name, new.start)] = Entry(new.id, new.crashes).encode()
+        return changes
