@@ -48,6 +48,7 @@ PACKAGES: dict[str, str] = {
         peers.certificate_names recipes runtime server store""",
     "testing": "engine errors server",
     "pytest_plugin": "client errors testing",
+    "integrations": "client errors inputs recipes runtime testing",
     "service": "server",
     "options": "server",
     "recover": "cli",
@@ -63,6 +64,12 @@ ETCD_CLIENT = (
 
 The small wheel does not have these packages.
 """
+
+FRAMEWORKS = {
+    "celery": ("celery", "kombu", "uring.integrations.celery"),
+    "django": ("asgiref", "django", "uring.integrations.django"),
+}
+"""The parts of ``uring.integrations``, each with the packages that only it may import."""
 
 FILES = ("uring.service",)
 """Names of files that look like modules."""
@@ -292,6 +299,17 @@ class LayeringTests(SynchronousTestCase):
             module for module in self.modules if self.imported(module) & {"plyvel", "plyvel_next"}
         ]
         self.assertEqual(found, ["uring.store.binding"])
+
+    def test_frameworks(self) -> None:
+        """Only the integration for a framework imports it, so that nobody else must install it."""
+        wrong = [
+            f"{module} imports {target}"
+            for module in self.modules
+            for target in sorted(self.imported(module))
+            for name, packages in FRAMEWORKS.items()
+            if below(target, packages) and not below(module, (f"uring.integrations.{name}",))
+        ]
+        self.assertEqual(wrong, [])
 
     def test_no_random_numbers(self) -> None:
         """Replicated code draws no random numbers: every replica must compute the same."""

@@ -16,6 +16,7 @@ FILES = (
     "uring/recipes",
     "uring/runtime",
     "uring/client",
+    "uring/integrations",
 )
 
 

@@ -87,9 +87,10 @@ class WheelTests(TestCase):
         """Therefore, it does no harm to install both."""
         small, whole = files(PROJECT), files(ROOT)
         self.assertEqual([name for name in small if small[name] != whole.get(name)], [])
-        packages = ("uring/client/", "uring/inputs/", "uring/runtime/")
+        packages = ("client", "inputs", "integrations", "recipes", "runtime")
+        packages = tuple(f"uring/{name}/" for name in packages)
         beside = {name for name in small if not name.startswith(packages)}
-        shared = ("__init__.py", "errors.py", "py.typed", "recipes/__init__.py", "recipes/locks.py")
+        shared = ("__init__.py", "errors.py", "py.typed")
         self.assertEqual(beside, {f"uring/{name}" for name in shared})
 
     def test_no_compiler_on_macos_and_windows(self):
