@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -176,6 +177,15 @@ class OptionTests(SynchronousTestCase):
         words = ["-e", "a:1,b:1", "--timeout=30", "--patience=0", "get", "k"]
         self.assertEqual(CliRunner().invoke(main, words).exit_code, exit_codes.UNAVAILABLE)
         self.assertEqual([round(limit) for limit in attempts], [30, 30])
+
+    def test_silent_node(self) -> None:
+        """A node that accepts connections is running, so the advice to start it would be wrong."""
+        with socket.create_server(("127.0.0.1", 0)) as port:
+            endpoint = f"127.0.0.1:{port.getsockname()[1]}"
+            words = ["-e", endpoint, "--timeout=0.7", "--patience=0", "get", "k"]
+            result = CliRunner().invoke(main, words)
+        self.assertEqual(result.exit_code, exit_codes.UNAVAILABLE)
+        self.assertIn(f"no answer from {endpoint}", result.output)
 
     def test_version_variable(self) -> None:
         """A variable of the user's own does not turn commands into ``uring --version``."""

@@ -38,6 +38,8 @@ class _Lane:
     """A connection, or the attempt to open it."""
 
     opening: Task[None] | None = None
+    socket: WebSocket | None = None
+    """The socket of the last opening."""
     connection: Connection | None = None
 
 
@@ -199,6 +201,8 @@ class NodeTransport(Transport):
             self._openings = {each for each in self._openings if not each.is_done} | {lane.opening}
         opening = lane.opening  # which goes on for other calls if this one gives up
         if not await opening.wait(limit):
+            if lane.socket is not None and lane.socket.was_reached:  # it is worth another round
+                raise Unavailable(f"no answer from {endpoint} in {limit:.3g} s")
             raise self._no_answer(endpoint)
         if isinstance(opening.error, UringError):
             raise copy(opening.error) from opening.error.__cause__  # each has its own traceback
@@ -215,6 +219,7 @@ class NodeTransport(Transport):
             self._runtime, self._new_websocket, endpoint, self._connections.discard
         )
         headers = {**self._authorization, "Sec-WebSocket-Protocol": f"{STAMPED}, {UNSTAMPED}"}
+        lane.socket = connection.socket
         try:
             await connection.socket.open(self._network, endpoint, headers, self.attempt_seconds)
         except NoWebSocket as error:

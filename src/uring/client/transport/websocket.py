@@ -81,6 +81,8 @@ class WebSocket:
         """The subprotocol that the server has accepted."""
         self.is_open = False
         self.is_connected = False
+        self.was_reached = False
+        """Whether the server has accepted the connection, even if it is silent."""
         self._runtime = runtime
         self._changed = Condition(runtime)
         self._buffer = bytearray()
@@ -112,6 +114,7 @@ class WebSocket:
         except BaseException:
             self.is_connected = False
             raise
+        self.was_reached = True
         try:
             self.stream.write(f"GET /uring HTTP/1.1\r\n{head}\r\n".encode())
             await self._changed.until(self._has_response, timeout)
