@@ -20,6 +20,7 @@ from twisted.web.server import Site
 from contrib.certificates import Authority
 from uring.client import Client
 from uring.client.arguments import TTL_SECONDS_MAX
+from uring.client.former_leases import FormerLeases
 from uring.client.leases import HeldLease
 from uring.client.witness import program as witness_program
 from uring.client.witness.program import BY_WORKER, MEMORY_BYTES, LeaseWatcher, seconds
@@ -195,6 +196,8 @@ class WorkerTests(TestCase):
 
     async def held(self, client: Client, reactor: Any) -> tuple[HeldLease, Deferred[str]]:
         class Calls:
+            former = FormerLeases(TwistedRuntime(reactor))
+
             async def grant(self, ttl: float) -> int:
                 return 7
 

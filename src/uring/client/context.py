@@ -5,10 +5,12 @@ from __future__ import annotations
 import os
 import socket
 from collections.abc import Callable, Hashable
+from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 from weakref import WeakKeyDictionary
 
 from uring.client.configuration import Configuration
+from uring.client.former_leases import FormerLeases, LeaseCalls
 from uring.client.key_calls import KeyCalls
 from uring.client.transport.failover import Transport
 from uring.client.transport.nodes import NodeTransport
@@ -45,7 +47,9 @@ class LoopState:
         self.workers: WeakKeyDictionary[Worker, None] = WeakKeyDictionary()
         self.resources: WeakKeyDictionary[Resource, None] = WeakKeyDictionary()
         self._shared: dict[type, dict[Hashable, Any]] = {}
-        self._closes_connections = runtime.at_end(transport.close)
+        self.former_leases = FormerLeases(runtime)
+        self.disconnect = partial(_disconnect, self.former_leases, transport)
+        self._closes_connections = runtime.at_end(self.disconnect)
 
     def shared(self, kind: type[T]) -> dict[Hashable, T]:
         """Return the objects of one class that recipes share, by keys of their choice."""
@@ -87,10 +91,10 @@ class Context:
         """The calls for keys, with the limits of the client."""
         return self.state.calls
 
-    def lease_calls(self, ttl: float) -> KeyCalls:
+    def lease_calls(self, ttl: float) -> LeaseCalls:
         """Return calls that can be repeated before a lease of this TTL ends."""
-        transport = self.transport
-        return KeyCalls(transport, transport.lease_limits(ttl))
+        state = self.state
+        return LeaseCalls(state.transport, state.transport.lease_limits(ttl), state.former_leases)
 
     @property
     def witness(self) -> Witness | None:
@@ -136,7 +140,7 @@ class Context:
     async def _close(self, state: LoopState) -> None:
         for ending in [self.runtime.start(each._abandon()) for each in list(state.resources)]:
             await ending.join()
-        await state.transport.close()
+        await state.disconnect()
         if state.witness is not None:
             await state.witness.close()
         self._states.pop(self.runtime.current_loop(), None)  # the client can be used again
@@ -175,6 +179,11 @@ def _prepare_etcd(runtime: Runtime, given: Configuration) -> Callable[[], Transp
             "store their data in etcd (twistd uring --engine etcd://...)"
         ) from error
     return prepare(runtime, given)
+
+
+async def _disconnect(former_leases: FormerLeases, transport: Transport) -> None:
+    await former_leases.close()
+    await transport.close()
 
 
 async def _until_stopped(workers: list[Worker]) -> None:

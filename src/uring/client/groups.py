@@ -70,7 +70,7 @@ class Member:
         return self
 
     async def close(self) -> None:
-        """Leave the group.  If no node can be reached, the member is gone when its lease ends."""
+        """Leave the group.  If no node can be reached, the client does it in the background."""
         staying, self._staying = self._staying, None
         if staying is not None:
             staying.cancel()
@@ -85,6 +85,7 @@ class Member:
         lease = self._lease = HeldLease(calls, self._runtime, self._ttl, self._lost, witness)
         await lease.begin()
         self._joined_at = await calls.put(self.key, self._value, lease=lease.id)
+        lease.own_key = self.key, self._value
 
     async def _leave(self) -> None:
         lease, self._lease, self._joined_at = self._lease, None, 0
@@ -101,7 +102,9 @@ class Member:
             if self.is_current:
                 await self._until_gone()
             self._runtime.log.info("this process joins {name} again", name=self._folder)
-            await self._leave()
+            if self._lease is not None:
+                self._lease.discard()
+            self._lease, self._joined_at = None, 0
             try:
                 await self._join()
             except UringError as error:

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Literal
 
 from attrs import define, field
 
-from uring.client.key_calls import KeyCalls
+from uring.client.former_leases import LeaseCalls
+from uring.client.values import Value
 from uring.client.witness.program import BY_WITNESS, BY_WORKER, KILL_AT, MARGIN
 from uring.errors import NotFound, UringError
 from uring.runtime.base import Cancellable, Runtime
@@ -34,7 +35,7 @@ class HeldLease:
     this process is killed if it still uses the lease shortly before the lease can end.
     """
 
-    calls: KeyCalls
+    calls: LeaseCalls
     runtime: Runtime
     ttl: float
     on_lost: Callable[[str], None]
@@ -42,9 +43,13 @@ class HeldLease:
     silent_for: float | None = None
     on_stuck: Literal["kill"] | None = None
     id: int = field(default=0, init=False)
+    own_key: tuple[str, Value] | None = field(default=None, init=False)
+    """A key of the lease and its value, which tell it from one with this ID in another cluster."""
     is_lost: bool = field(default=False, init=False)
     _times: MutableSequence[float] = field(factory=lambda: [0.0] * 3, init=False)
     """The deadlines that the witness shares; see :data:`uring.client.witness.program.BY_WORKER`."""
+    _users: int = field(default=0, init=False)
+    _is_discarded: bool = field(default=False, init=False)
     _kill_times: list[float] = field(factory=list, init=False)
     _watched: WatchedLease | None = field(default=None, init=False)
     _renewing: Cancellable | None = field(default=None, init=False)
@@ -61,7 +66,8 @@ class HeldLease:
         return max(0.0, valid_until - self.runtime.seconds())
 
     async def begin(self) -> None:
-        """Create the lease.  Raises UringError."""
+        """Create the lease, after revoking the former ones.  Raises UringError."""
+        await self.calls.former.revoke(self.calls)
         sent_at = self.runtime.seconds()
         self.id = await self.calls.grant(self.ttl)
         self.keep(sent_at)
@@ -72,15 +78,39 @@ class HeldLease:
         self._renew_after(self.ttl / RENEWALS - (self.runtime.seconds() - sent_at))
 
     async def end(self) -> None:
-        """Revoke the lease with all its keys.  If this raises UringError, the lease expires."""
+        """Revoke the lease with all its keys.  After UringError or a cancellation, do it later."""
         self.give_up()
         try:
             if self.id:
                 # NotFound: it has expired, or was revoked by a request whose answer was lost.
                 with suppress(NotFound):
                     await self.calls.revoke(self.id)
+        except (UringError, self.runtime.Cancelled):
+            self.discard()
+            raise
         finally:
             self.stop()
+
+    def discard(self) -> None:
+        """Revoke the lease in the background, as soon as the cluster answers.
+
+        Work that relies on it must have ended, or be within :meth:`in_use`.
+        """
+        self.stop()
+        self._is_discarded = True
+        if self.id and not self._users:
+            self.calls.former.add(self.calls, self.id, self.own_key)
+
+    @contextmanager
+    def in_use(self) -> Iterator[None]:
+        """Let :meth:`discard` revoke the lease only after the block."""
+        self._users += 1
+        try:
+            yield
+        finally:
+            self._users -= 1
+            if self._is_discarded:
+                self.discard()
 
     def stop(self) -> None:
         """Stop renewing: the lease expires."""

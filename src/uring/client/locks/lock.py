@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 RELEASE_SECONDS = 5.0
-"""Time-out of a release: after it, the lock is free when its lease expires."""
+"""Time-out of a release: after it, the lease is revoked in the background."""
 
 
 class LockTimeout(Conflict):
@@ -123,7 +123,6 @@ class Lock(FencedKey):
         if self._lease is not None:
             raise RuntimeError("a Lock can be acquired only once; call client.lock() again")
         self._releasing, self._in_loop = None, self._runtime.threadsafe()
-        self._calls = self._context.lease_calls(self.ttl)
         self._context.state.resources[self] = None
         deadline = self._runtime.seconds() + self.wait if self.wait else None
         try:
@@ -154,7 +153,7 @@ class Lock(FencedKey):
     async def release(self) -> None:
         """Release the lock, within some seconds, also if this call is cancelled.
 
-        Never raises: if no node can be reached, the lock is free when its lease expires.
+        Never raises: if no node can be reached, the client goes on trying in the background.
         """
         self._check()
         was_held, valid_for = bool(self.token), self._lease.seconds_left if self._lease else 0.0
@@ -180,7 +179,7 @@ class Lock(FencedKey):
                 self._report_loss("its key was removed")
         except (UringError, self._runtime.Cancelled) as error:  # the latter is the time-out
             log = self._runtime.log
-            log.info("{name} is free when its lease ends: {error}", name=self.name, error=error)
+            log.info("{name} is released later: {error}", name=self.name, error=error)
 
     async def _abandon(self) -> None:
         """Stop waiting for the lock, or renewing its lease, because the client is closed.
@@ -198,13 +197,14 @@ class Lock(FencedKey):
 
     async def _queue_up(self, deadline: float | None) -> bool:
         """Wait for the lock at a new place; return False if the place was lost meanwhile."""
-        runtime, former = self._runtime, self._place
+        runtime = self._runtime
         witness = self._context.witness if self.witness else None
-        self._lease = HeldLease(self._calls, runtime, self.ttl, self._lose, witness)
+        calls = self._calls = self._context.lease_calls(self.ttl)
+        self._lease = HeldLease(calls, runtime, self.ttl, self._lose, witness)
         on_gone = partial(self._lose, "its key was removed")
         about = self._context, self.name, self._lease, on_gone
         self._place = place = Place(*about) if self.limit == 1 else SharedPlace(*about, self.limit)
-        self._guarding = guarding = runtime.start(self._follow(place, former), self._changed.notify)
+        self._guarding = guarding = runtime.start(self._follow(place), self._changed.notify)
 
         def is_over() -> bool:
             is_lost = place.is_gone or place.lease.is_lost
@@ -220,15 +220,11 @@ class Lock(FencedKey):
                 guarding.result()
             guarding.cancel()
             place.close()
-            place.lease.stop()
+            place.lease.discard()
         return bool(self.token)
 
-    async def _follow(self, place: Place, former: Place | None) -> None:
+    async def _follow(self, place: Place) -> None:
         """Enter the queue, take the lock when it is free, and notice when its key is removed."""
-        if former is not None and not former.is_gone:
-            # A new leader may have given its lease the whole time again.
-            with suppress(UringError, TimeoutError):
-                await self._runtime.timeout(self.ttl / 3, former.leave(False))
         await place.enter(self.value)
         while not (place.is_first or place.is_gone):
             if self.wait == 0:

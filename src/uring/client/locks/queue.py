@@ -26,7 +26,7 @@ from uring.client.transport.feeds import Feed
 from uring.client.transport.requests import Answer
 from uring.client.values import Value, key_bytes, to_json
 from uring.client.watches.watch import Snapshot, watch
-from uring.errors import Conflict, NotFound, NotSupported, Unavailable
+from uring.errors import Conflict, NotFound, NotSupported, Unavailable, UringError
 from uring.recipes.locks import (
     NAME_RULE,
     SUFFIX_LENGTH,
@@ -92,6 +92,7 @@ class Place:
 
     async def enter(self, value: Value) -> None:
         """Create the lease and the key.  Raises UringError."""
+        await self._calls.former.revoke(self._calls)  # one of them may be in this queue
         lease, sent_at = self.lease, self._context.runtime.seconds()
         lease.id = new_lease_id(os.urandom)  # known before it exists, so that it can be revoked
         fields = {"name": self.name, "lease": lease.id, "ttl": lease.ttl, "value": to_json(value)}
@@ -106,6 +107,7 @@ class Place:
         self._request, lease.id = None, 0
         await lease.begin()
         self.token = await self._create_key(value)
+        lease.own_key = self.key, value
         await self._list()
 
     async def advance(self) -> None:
@@ -142,6 +144,9 @@ class Place:
         lease.give_up()
         try:
             was_there = await self._unlock()
+        except (UringError, self._context.runtime.Cancelled):
+            lease.discard()
+            raise
         finally:
             lease.stop()
         if not was_there:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from attrs import define, field
 
-from uring.client.key_calls import KeyCalls
+from uring.client.former_leases import LeaseCalls
 from uring.client.leases import RENEWALS, HeldLease
 from uring.client.partitions.counting import key_of
 from uring.client.partitions.loads import LoadMeter
@@ -35,7 +35,7 @@ RELEASES_MAX = 100
 @define(eq=False)
 class Membership:
     _context: Context
-    _calls: KeyCalls
+    _calls: LeaseCalls
     _partitions: str
     """The name of the partitions."""
     _worker: Worker
@@ -97,8 +97,7 @@ class Membership:
                 await self._lease.end()  # a node may have stored the key
             raise
         except BaseException:
-            self._lease.stop()
-            self._runtime.spawn(self._revoke())
+            self._lease.discard()
             raise
         if self._worker.balance == "load":
             self._report.report_loads()
@@ -106,10 +105,6 @@ class Membership:
             self._runtime.spawn(self._or_finish(partial(watch, joined)))
             for watch in (self._follow, self._follow_own_key)
         ]
-
-    async def _revoke(self) -> None:
-        with suppress(UringError):
-            await self._lease.end()
 
     async def until_over(self) -> None:
         """Wait until the lease and all work have ended."""
@@ -213,6 +208,11 @@ class Membership:
             except UringError as error:
                 self._runtime.log.info("partitions wait longer: {error}", error=error)
 
+    def discard(self) -> None:
+        """Revoke the lease in the background, unless work is still running."""
+        if not self.parts:
+            self._lease.discard()
+
     def close(self) -> None:
         """Stop all requests, and let the lease expire."""
         self._lease.stop()
@@ -232,7 +232,7 @@ class Membership:
         key, text = self._key("workers", self._lease.id), self._worker.text(state)
         put = put_op(key, text, self._lease.id)
         done = await self._calls.txn(then=[put, *also], repeatable=True)
-        before = done.results[0]
+        self._lease.own_key, before = (key, text), done.results[0]
         return done.revision if before is None else before.created
 
     def is_valid(self) -> bool:

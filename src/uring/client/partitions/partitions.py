@@ -12,7 +12,7 @@ from attrs import define, field
 from uring.client.arguments import check_length, check_seconds, check_text, check_timeout
 from uring.client.errors import InvalidValue
 from uring.client.fencing import LockLost
-from uring.client.key_calls import KeyCalls
+from uring.client.former_leases import LeaseCalls
 from uring.client.partitions import counting
 from uring.client.partitions.counting import check_count, partition_number
 from uring.client.partitions.membership import RETRY_SECONDS, Membership
@@ -77,7 +77,7 @@ class Partitions:
         self._changed = Condition(self._runtime)
 
     @property
-    def _calls(self) -> KeyCalls:
+    def _calls(self) -> LeaseCalls:
         return self._context.lease_calls(self._worker.ttl)
 
     @property
@@ -177,6 +177,9 @@ class Partitions:
         except UringError as error:
             log = self._runtime.log
             log.info("{name} moves when the lease ends: {error}", name=self.name, error=error)
+        except self._runtime.Cancelled:
+            self._membership.discard()
+            raise
         finally:
             self._membership.close()
             self._is_member = False

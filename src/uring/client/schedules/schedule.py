@@ -343,7 +343,8 @@ class Schedule:
             run._check()  # the process may have been stopped since its claim
             self._check_run()
             if run._loss is None:
-                await run.run(runtime.call_work(job, run))
+                with run._lease.in_use():
+                    await run.run(runtime.call_work(job, run))
         except (Exception, SystemExit, runtime.Cancelled) as error:
             if runtime.is_cancelling():
                 raise

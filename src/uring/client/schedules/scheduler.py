@@ -88,7 +88,7 @@ class Scheduler:
             lease = self.lease
             await self._abandon()
             if lease is not None:
-                with suppress(UringError, TimeoutError):  # then it expires
+                with suppress(UringError, TimeoutError):  # then it is revoked later
                     await self._runtime.timeout(min(self._ttl, RELEASE_SECONDS), lease.end())
 
     async def _abandon(self) -> None:
@@ -209,12 +209,14 @@ class Scheduler:
             for each, is_offered in named.items()
             if is_offered
         }
-        put = put_op(self.key, encode_offers(offers), lease.id)
+        own_key = self.key, encode_offers(offers)
+        put = put_op(*own_key, lease.id)
         try:
             revision = (await self.calls.txn(then=[put], repeatable=True)).revision
         except Conflict:
             self._lose_lease("the lease has ended")
             return
+        lease.own_key = own_key
         if self.lease is lease and not self._joined_at:
             self._joined_at = revision
             self._check_key()
@@ -232,6 +234,7 @@ class Scheduler:
         if lease is not None:
             if self.error is None:
                 self._runtime.log.warn("schedules get a new lease: {reason}", reason=reason)
+                lease.discard()
             lease.stop()
             for each in self._all():
                 each._order = None

@@ -1,0 +1,98 @@
+"""Leases that this process has given up, but could not revoke.
+
+A new leader gives each lease its whole TTL again.  After an outage, a process would therefore wait
+behind its own former keys, and so would all others.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from uring.client.errors import RETRY_SECONDS
+from uring.client.key_calls import KeyCalls
+from uring.client.transport.failover import Limits, Transport
+from uring.client.values import Value, value_bytes
+from uring.errors import OutcomeUnknown, Unavailable, UringError
+from uring.runtime.base import Runtime, Task
+
+LEASES_MAX = 1000
+"""Further leases are left to expire."""
+
+
+class FormerLeases:
+    """Revokes leases as soon as the cluster answers, until the client is closed."""
+
+    def __init__(self, runtime: Runtime) -> None:
+        self._runtime = runtime
+        self._leases: dict[int, tuple[str, Value] | None] = {}
+        self._retrying: Task[None] | None = None
+        self._revoking: list[Task[None]] = []
+        self._is_closed = False
+
+    def add(self, calls: KeyCalls, lease: int, own_key: tuple[str, Value] | None) -> None:
+        """Revoke ``lease`` in the background; with ``own_key``, only if this key has its value.
+
+        A new cluster at the same address may have given the ID to another process.
+        """
+        if self._is_closed or len(self._leases) >= LEASES_MAX:
+            return
+        self._leases[lease] = own_key
+        if self._retrying is None or self._retrying.is_done:
+            self._retrying = self._runtime.start(self._retry(calls))
+
+    async def revoke(self, calls: KeyCalls) -> None:
+        """Revoke the leases now.  Raises Unavailable if the cluster does not answer.
+
+        During an outage, this sends only one request, however many leases there are.
+        """
+        if not self._leases:
+            return
+        await self._revoke(calls, next(iter(self._leases)))
+        if all(each.is_done for each in self._revoking):
+            start = self._runtime.start
+            self._revoking = [start(self._revoke(calls, each)) for each in list(self._leases)]
+        for each in self._revoking:
+            await each.wait()
+
+    async def close(self) -> None:
+        """Leave the remaining leases to expire."""
+        self._is_closed = True
+        self._leases.clear()
+        tasks = [each for each in (self._retrying, *self._revoking) if each is not None]
+        for task in tasks:
+            task.cancel()
+        for task in tasks:
+            await task.wait()
+
+    async def _retry(self, calls: KeyCalls) -> None:
+        while self._leases:
+            with suppress(Unavailable):
+                await self.revoke(calls)
+            if self._leases:
+                await self._runtime.sleep(RETRY_SECONDS)
+
+    async def _revoke(self, calls: KeyCalls, lease: int) -> None:
+        try:
+            own_key = self._leases.get(lease)
+            if own_key is None or await _is_stored(calls, *own_key):
+                await calls.revoke(lease)
+        except Unavailable:
+            raise
+        except OutcomeUnknown as error:
+            raise Unavailable(f"no node has answered: {error}") from error
+        except UringError as error:  # usually, it has expired
+            self._runtime.log.debug("a former lease is not revoked: {error}", error=error)
+        self._leases.pop(lease, None)
+
+
+class LeaseCalls(KeyCalls):
+    """The calls for a lease that the client renews, and the place for it when it is given up."""
+
+    def __init__(self, transport: Transport, limits: Limits, former: FormerLeases) -> None:
+        super().__init__(transport, limits)
+        self.former = former
+
+
+async def _is_stored(calls: KeyCalls, key: str, value: Value) -> bool:
+    found = await calls.get(key, detail=True)
+    return found is not None and value_bytes(found.value) == value_bytes(value)
