@@ -9,7 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.support.commands import put
 from tests.support.http import SiteTestCase
 from uring.api.dashboard import ASSETS
-from uring.api.rest import resource
+from uring.api.schema.status import BEHIND_MAX, ready
 from uring.errors import Unavailable
 
 
@@ -116,13 +116,13 @@ class HealthTests(SiteTestCase):
 
     async def test_unknown_space(self) -> None:
         """A node that does not know how much space is left is not blamed for it."""
-        checks = {name: ok for name, (ok, _) in resource.ready(self.engine.status(), -1).items()}
+        checks = {name: ok for name, (ok, _) in ready(self.engine.status(), -1).items()}
         self.assertTrue(checks["disk"])
 
     async def test_behind(self) -> None:
         """A node with much to apply is not ready."""
-        status = {**self.engine.status(), "commit_index": resource.BEHIND_MAX + 1}
-        checks = {name: why for name, (ok, why) in resource.ready(status, -1).items() if not ok}
+        status = {**self.engine.status(), "commit_index": BEHIND_MAX + 1}
+        checks = {name: why for name, (ok, why) in ready(status, -1).items() if not ok}
         self.assertEqual(list(checks), ["applied"])
 
 

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.client.etcd.transport import GATHER_SECONDS, _Conversation
+from uring.client.etcd.conversation import GATHER_SECONDS, Conversation
 from uring.runtime.twisted import TwistedRuntime
 
 
@@ -27,7 +27,7 @@ class GatheringTests(SynchronousTestCase):
     def setUp(self):
         self.clock, self.session = Clock(), Session()
         network = SimpleNamespace(host=TwistedRuntime(self.clock), leave=lambda user: None)
-        self.conversation = _Conversation(network, lambda text: None, lambda reason: None)
+        self.conversation = Conversation(network, lambda text: None, lambda reason: None)
         self.conversation._session, self.conversation.is_open = self.session, True
         for text in (b"1", b"2", b"3", b"4"):
             self.conversation.send(text)

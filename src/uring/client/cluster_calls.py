@@ -7,20 +7,19 @@ from typing import TYPE_CHECKING, Any
 
 from uring.client.arguments import check_text
 from uring.client.errors import field, parsing
-from uring.client.transport.commands import JSON, path, query
 from uring.client.transport.failover import Limits, Transport
-from uring.client.transport.json_text import encode
-from uring.client.transport.requests import Answer, Request
+from uring.client.transport.operations import Operation
+from uring.client.transport.requests import Answer
 from uring.errors import Conflict, NotFound, OutcomeUnknown
 
 if TYPE_CHECKING:
     from uring.client.results import Reply, RingNode
 
-_READ_STAMP = Request("GET", "/stamp", accepts=NotFound.status)
+_READ_STAMP = Operation("Stamp", {}, accepts=NotFound.status)
 
 
 class ClusterCalls:
-    """Turns each call into a request of the REST API, for the transport."""
+    """Turns each call into an operation, for the transport."""
 
     _transport: Transport
     _limits: Limits
@@ -38,9 +37,7 @@ class ClusterCalls:
 
         body = [{name: dict(fields)} for name, fields in commands]
         are_reads = all(name == "Get" for name, _ in commands)
-        found = await self._do(
-            "POST", "/kv" + query(stale), body, repeatable=are_reads, changes=False
-        )
+        found = await self._do("Batch", body, stale=stale, repeatable=are_reads, changes=False)
         with parsing(found, "a list of replies"):
             return [
                 Reply(None, int(each["code"]), each["data"], each.get("error"))
@@ -49,35 +46,35 @@ class ClusterCalls:
 
     async def status(self) -> dict[str, Any]:
         """Return the status of the node: id, role, term, leader, members ..."""
-        return await self._do("GET", "/status")
+        return await self._do("Status")
 
     async def timeline(self, last: int = 86_400) -> dict[str, Any]:
         """Return the events that the node has seen in the last seconds."""
-        return await self._do("GET", f"/cluster/timeline?last={last}")
+        return await self._do("GetTimeline", {"last": last})
 
     async def warnings(self, last: int = 86_400) -> dict[str, Any]:
         """Return the warnings that the node has logged in the last seconds."""
-        return await self._do("GET", f"/warnings?last={last}")
+        return await self._do("GetWarnings", {"last": last})
 
     async def findings(self) -> dict[str, Any]:
         """Return the problems of the cluster that the node knows of."""
-        return await self._do("GET", "/cluster/findings")
+        return await self._do("GetFindings")
 
     async def cluster(self) -> list[dict[str, Any]]:
         """Return every member with its status, which is about a second old."""
-        return await self._do("GET", "/cluster")
+        return await self._do("GetCluster")
 
     async def checks(self) -> str:
         """Return the result of each check of /readyz, one a line; needs no token."""
-        return str((await self._ask("GET", "/readyz?verbose", accepts=503)).expect(200, 503).data)
+        return str((await self._ask("GetChecks", accepts=503)).expect(200, 503).data)
 
     async def probe_disk(self) -> list[float]:
         """Return how long some synced writes to the node's disk take now, in milliseconds."""
-        found = await self._do("POST", "/disk/probe", changes=False)
+        found = await self._do("ProbeDisk", changes=False)
         return [float(each) for each in field(found, "writes_ms")]
 
     async def version(self) -> str:
-        return str(await self._do("GET", "/version"))
+        return str(await self._do("Version"))
 
     async def members(self) -> dict[int, str]:
         """Return id -> address of every member, as far as this node knows."""
@@ -86,7 +83,7 @@ class ClusterCalls:
             return {int(each["id"]): str(each["address"]) for each in found}
 
     async def is_member(self, node_id: int) -> bool:
-        return (await self._ask("GET", f"/node/{int(node_id)}")).expect(200, 404).code == 200
+        return (await self._ask("GetMember", {"id": int(node_id)})).expect(200, 404).code == 200
 
     async def add_member(self, node_id: int, address: str | None = None) -> None:
         """Add a member, and wait until it votes.
@@ -94,19 +91,19 @@ class ClusterCalls:
         ``address`` is needed if the new node has not connected to the cluster yet.  After
         StillLearning, the member becomes a voter by itself once it has caught up.
         """
-        body = None if address is None else {"address": address}
-        answer = await self._ask("POST", f"/node/{int(node_id)}", body)
+        more = {} if address is None else {"address": address}
+        answer = await self._ask("AddMember", {"id": int(node_id), **more})
         if answer.expect(200, 201, 202).code == 202:
             raise answer.exception()
 
     register = add_member
 
     async def remove_member(self, node_id: int) -> None:
-        await self._remove(f"/node/{int(node_id)}")
+        await self._remove("RemoveMember", {"id": int(node_id)})
 
     async def transfer(self, node_id: int) -> None:
         """Make ``node_id`` the leader."""
-        await self._do("POST", f"/leader/{int(node_id)}")
+        await self._do("TransferLeader", {"id": int(node_id)})
 
     async def add_token(
         self, role: str, name: str = "", prefixes: Sequence[str] = (), certificate: bool = False
@@ -122,20 +119,22 @@ class ClusterCalls:
         body: dict[str, Any] = {"role": role, "name": name, "prefixes": list(prefixes)}
         if certificate:  # earlier releases refuse the field
             body["certificate"] = True
-        return await self._do("POST", "/tokens", body, repeatable=False)
+        return await self._do("AddToken", body, repeatable=False)
 
     async def tokens(self) -> list[dict[str, Any]]:
         """Return all tokens, without their secrets."""
-        return await self._do("GET", "/tokens")
+        return await self._do("GetTokens")
 
     async def remove_token(self, token_id: str) -> None:
         """Remove a token; raises NotFound if there is none, Conflict for the last admin's."""
-        await self._remove(path("tokens", token_id))
+        await self._remove("RemoveToken", {"id": token_id})
 
     async def ring_size(self) -> int | None:
         """Return the number of vnodes, None while it is not set."""
-        answer = (await self._ask("GET", "/mring")).expect(200, 404)
-        return int(field(answer.data, "size")) if answer.code == 200 else None
+        answer = (await self._ask("GetSize")).expect(200, 404)
+        if answer.code == 404:
+            return None
+        return int(field(answer.data, "size") if answer.rid is None else answer.data)
 
     async def set_ring_size(self, size: int, hold: bool | None = None) -> None:
         """Set the number of vnodes, once; raises Conflict if the ring has another size.
@@ -143,18 +142,18 @@ class ClusterCalls:
         With ``hold``, the vnodes of a worker that has ended wait for its return.  Otherwise, others
         get them without their data.  This can be changed later.
         """
-        await self._do("POST", "/mring", {"size": size, "hold": hold})
+        await self._do("SetSize", {"size": size, "hold": hold})
 
     async def ring_nodes(self) -> list[RingNode]:
-        return _ring(await self._do("GET", "/mring/node"))
+        return _ring(await self._do("GetNodes"))
 
     async def add_ring_node(self, node: str) -> list[RingNode]:
         """Add a node and return the whole ring; raises PreconditionFailed before it has a size."""
-        return _ring(await self._do("POST", "/mring/node", {"node": node}))
+        return _ring(await self._do("AddNode", {"node": node}))
 
     async def remove_ring_node(self, node: str) -> list[RingNode]:
         """Remove a node and return the others; raises NotFound if the ring has no such node."""
-        answer = await self._remove(path("mring", "node", node))
+        answer = await self._remove("RemoveNode", {"node": node})
         return _ring(answer.data) if answer.code == 200 else await self.ring_nodes()
 
     async def plan_ring(
@@ -167,30 +166,30 @@ class ClusterCalls:
         """Return the effects of a change of the ring; its "plan" is for :meth:`commit_ring`."""
         body: dict[str, Any] = {"add": list(add), "remove": list(remove), "format": "ranges"}
         body |= {"weights": dict(weights or {}), "zones": dict(zones or {})}
-        return await self._do("POST", "/mring/plan", body, changes=False)
+        return await self._do("Plan", body, changes=False)
 
     async def commit_ring(self, plan: dict[str, Any]) -> list[RingNode]:
         """Make exactly the planned change, or raise Conflict; return the whole ring."""
-        answer = await self._ask("POST", "/mring/commit", {"plan": plan})
+        answer = await self._ask("Commit", {"plan": plan})
         if answer.is_repeated and answer.code == Conflict.status:
             raise OutcomeUnknown("the ring has changed, possibly by an earlier attempt: read it")
         return _ring(answer.expect(200).data)
 
     async def ring_vnode(self, vnode: int) -> dict[str, Any]:
         """Return the owner, target, state and replicas of a vnode."""
-        return await self._do("GET", f"/mring/vnode/{vnode}")
+        return await self._do("GetVnode", {"vnode": vnode})
 
     async def ring_handoffs(self, start: int = 0) -> dict[str, Any]:
         """Return the limits, the nodes that take part, and the pending hand-offs."""
-        return await self._do("GET", f"/mring/handoff?start={start}")
+        return await self._do("GetHandoffs", {"start": start})
 
     async def abandon_ring_node(self, node: str) -> int:
         """Give the vnodes of a worker that will not be back to others; return their number."""
-        return int(await self._field("vnodes", "POST", "/mring/abandon", {"node": node}))
+        return int(field(await self._do("Abandon", {"node": node}), "vnodes"))
 
     async def all_locks(self, prefix: str = "", stale: bool = False) -> list[dict[str, Any]]:
         """Return the locks and elections that are held, by name, with holders and waiters."""
-        pages = await self._pages("/locks", "locks", stale, prefix=prefix)
+        pages = await self._pages("ListLocks", "locks", stale, prefix=prefix)
         found = {str(each["name"]): each for each in pages}  # a lock can be on several pages
         return [found[name] for name in sorted(found)]
 
@@ -198,7 +197,7 @@ class ClusterCalls:
         """Return the holders and waiters of a lock or an election, None if it is free."""
         if not check_text("the name", name):
             return None
-        found = await self._field("locks", "GET", f"/locks{query(name=name)}")
+        found = field(await self._do("ListLocks", {"name": name}), "locks")
         return found[0] if found else None
 
     async def break_lock(self, name: str, token: int | None = None) -> dict[str, Any]:
@@ -209,62 +208,52 @@ class ClusterCalls:
         """
         body = {"name": check_text("the name", name), "token": token}
         # A repetition would take the lock from its next holder.
-        return await self._do("POST", "/locks/break", body, repeatable=False)
+        return await self._do("BreakLock", body, repeatable=False)
 
     async def all_leases(self, stale: bool = False) -> list[dict[str, Any]]:
         """Return all leases, each with its purpose and its first keys."""
-        return await self._pages("/lease", "leases", stale, limit=1000)
+        return await self._pages("ListLeases", "leases", stale, limit=1000)
 
-    async def _pages(self, target: str, name: str, stale: bool, **parameters: Any) -> list[Any]:
+    async def _pages(self, operation: str, name: str, stale: bool, **fields: Any) -> list[Any]:
         """Return the lists ``name`` of all pages, each of which begins after a lease."""
         found: list[Any] = []
         after = 0
         while after is not None:
-            page = await self._do("GET", target + query(stale, after=after, **parameters))
+            page = await self._do(operation, {"after": after, **fields}, stale=stale)
             found += field(page, name)
             after = field(page, "after")
         return found
 
     async def all_schedules(self, stale: bool = False) -> list[dict[str, Any]]:
         """Return all schedules by name, with their last and next runs."""
-        return await self._do("GET", f"/schedules{query(stale)}")
+        return await self._do("GetSchedules", stale=stale)
 
     async def all_partitions(self, stale: bool = False) -> list[dict[str, Any]]:
         """Return all partitions by name, with their workers and the unserved ones."""
-        return await self._do("GET", f"/partitions{query(stale)}")
+        return await self._do("GetAllPartitions", stale=stale)
 
-    async def _do(self, method: str, target: str, body: Any = None, **options: Any) -> Any:
-        """Send one request, and return the JSON of a successful answer."""
-        return (await self._ask(method, target, body, **options)).expect(200, 201).data
-
-    async def _field(self, name: str, method: str, target: str, body: Any = None) -> Any:
-        """Send one request, and return a field of the answer."""
-        return field(await self._do(method, target, body), name)
+    async def _do(self, name: str, fields: Any = None, **options: Any) -> Any:
+        """Run an operation, and return the data of a successful answer."""
+        return (await self._ask(name, fields, **options)).expect(200, 201).data
 
     async def _ask(
         self,
-        method: str,
-        target: str,
-        body: Any = None,
+        name: str,
+        fields: Any = None,
         repeatable: bool | None = None,
         changes: bool = True,
         **options: Any,
     ) -> Answer:
-        """Send one request with a body of JSON; return any answer.
+        """Run an operation, and return any answer.  ``changes`` is false for a POST that reads."""
+        operation = Operation(name, {} if fields is None else fields, **options)
+        operation.repeatable = self._limits.retry if repeatable is None else repeatable
+        if operation.repeatable and changes and not operation.is_read:
+            return await self._transport.ask_once(operation, self._limits, _READ_STAMP)
+        return await self._transport.ask(operation, self._limits)
 
-        ``changes`` is false for a POST that only reads.
-        """
-        headers = {} if body is None else JSON
-        data = None if body is None else encode(body)
-        may_repeat = self._limits.retry if repeatable is None else repeatable
-        request = Request(method, target, data, headers, may_repeat, **options)
-        if may_repeat and changes and not request.is_read:
-            return await self._transport.ask_once(request, self._limits, _READ_STAMP)
-        return await self._transport.ask(request, self._limits)
-
-    async def _remove(self, target: str) -> Answer:
-        """Send a DELETE; raises NotFound if there was nothing to remove."""
-        answer = await self._ask("DELETE", target)
+    async def _remove(self, name: str, fields: dict[str, Any]) -> Answer:
+        """Run an operation that removes something; raises NotFound if there was nothing."""
+        answer = await self._ask(name, fields)
         if answer.is_repeated and answer.code == NotFound.status:
             return answer  # an earlier attempt, whose answer was lost, has removed it
         return answer.expect(200, 204)

@@ -219,7 +219,7 @@ async def connect(runtime: Runtime, transport: Transport, timeout: float) -> Web
         socket.send(text)
 
     session = WebSocketSession(
-        runtime, send_text, lambda: socket.close(), timeout, lambda: socket.abort()
+        runtime, send_text, lambda: socket.close(), timeout, lambda: socket.abort("it was dropped")
     )
     try:
         socket = await transport.open_websocket(

@@ -14,14 +14,12 @@ from zope.interface import implementer
 
 from uring.api.client_certificates import certificate_name
 from uring.api.rest.parameters import parse_id, parse_query
-from uring.api.rest.routes import Routes, as_json, body, shielded
+from uring.api.rest.routes import Routes, as_json, body, respond, shielded
 from uring.api.schema import members, replies
-from uring.api.schema.arguments import Arguments, ChangingTask, Outcome, Prefix
+from uring.api.schema.arguments import Arguments
 from uring.api.schema.decode import decode
-from uring.auth import tokens
-from uring.auth.tokens import Token
-from uring.engine.interface import BackupSource, Engine
-from uring.engine.requests import update
+from uring.api.schema.tokens import AddToken, GetTokens, RemoveToken
+from uring.engine.interface import BackupSource
 from uring.errors import NotFound, UringError
 
 _log = Logger(namespace="uring.rest")
@@ -33,21 +31,6 @@ class MemberBody(Arguments, frozen=True):
 
 class RemovalParameters(Arguments, frozen=True):
     force: bool = False
-
-
-class TokenBody(Arguments, frozen=True):
-    role: tokens.Role
-    name: str = ""
-    prefixes: list[Prefix] = []
-    certificate: bool = False
-
-
-class RemoveToken(ChangingTask, frozen=True):
-    id: str
-
-    async def run(self, engine: Engine) -> Outcome:
-        await update(engine, tokens.QUERY, lambda found: tokens.remove(found, self.id))
-        return 200, {"id": self.id}, None
 
 
 @implementer(IPushProducer)
@@ -138,42 +121,24 @@ class ClusterRoutes(Routes):
 
     @app.route("/tokens", methods=["POST"])
     async def add_token(self, request: Request) -> bytes:
-        """Create a token.  Only this response contains its secret; a certificate needs none."""
-        given = body(request, TokenBody)
-        token_id, secret = tokens.new_id_and_secret()
-        token = tokens.Token(
-            token_id,
-            tokens.NO_SECRET if given.certificate else tokens.digest(secret),
-            given.role,
-            tuple(dict.fromkeys(given.prefixes)),
-            given.name,
-        )
-        shown = certificate_name(request.transport)
-        adding = update(self.engine, tokens.QUERY, lambda found: tokens.add(found, token, shown))
-        txn, _ = await shielded(Deferred.fromCoroutine(adding))
-        data = replies.token_to_json(tokens.added(txn))
-        if not given.certificate:
-            data["token"] = f"{token.id}.{secret}"
-        return as_json(request, 201, data)
+        adding = body(request, AddToken).run(self.engine, certificate_name(request.transport))
+        return respond(request, await shielded(Deferred.fromCoroutine(adding)))
 
     @app.route("/tokens", methods=["GET"])
     async def list_tokens(self, request: Request) -> bytes:
-        found = await self.read_tokens(request)
-        return as_json(request, 200, list(map(replies.token_to_json, found)))
+        return await self.run(request, GetTokens())
 
     @app.route("/tokens/<token_id>", methods=["GET"])
     async def token(self, request: Request, token_id: str) -> bytes:
-        for token in await self.read_tokens(request):
-            if token.id == token_id:
-                return as_json(request, 200, replies.token_to_json(token))
+        _, found, _ = await self.outcome(request, GetTokens())
+        for token in found:
+            if token["id"] == token_id:
+                return as_json(request, 200, token)
         raise NotFound("the token does not exist")
 
     @app.route("/tokens/<token_id>", methods=["DELETE"])
     async def remove_token(self, request: Request, token_id: str) -> bytes:
         return await self.run(request, RemoveToken(token_id))
-
-    async def read_tokens(self, request: Request) -> tuple[Token, ...]:
-        return tokens.load(await self.query(request, tokens.QUERY))
 
     @app.route("/backup", methods=["GET"])
     async def backup(self, request: Request) -> bytes:

@@ -6,10 +6,9 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import cache
 from importlib.resources import files
-from typing import Any, TypeAlias
+from typing import Any
 
 from attrs import define, field
-from msgspec import Struct
 from prometheus_client.exposition import generate_latest
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
@@ -19,38 +18,28 @@ from werkzeug import exceptions
 from uring.api.dashboard import Dashboard, page, wants_page
 from uring.api.rest.cluster import ClusterRoutes
 from uring.api.rest.keyspace import KeyspaceRoutes
-from uring.api.rest.locks import LockRoutes
 from uring.api.rest.metrics import CONTENT_TYPE, ScheduleCollector, make_registry
 from uring.api.rest.parameters import parse_query
 from uring.api.rest.partitions import PartitionRoutes
 from uring.api.rest.ring import RingRoutes
-from uring.api.rest.routes import as_json, refuse, shielded, sized
+from uring.api.rest.routes import as_json, refuse, sized
 from uring.api.rest.server_sent_events import serve_events
 from uring.api.schema import replies
-from uring.api.schema.arguments import Revision
 from uring.api.schema.asyncapi import asyncapi
 from uring.api.schema.schedules import GetSchedules
+from uring.api.schema.status import (
+    Checks,
+    GetCluster,
+    GetFindings,
+    GetTimeline,
+    GetWarnings,
+    ProbeDisk,
+    ready,
+    report,
+)
 from uring.errors import MethodNotAllowed, NotFound, UringError
 
 _log = Logger(namespace="uring.rest")
-
-
-DISK_FREE_BYTES_MIN = 64 * 2**20
-"""With less space, the node is about to stop."""
-BEHIND_MAX = 10_000
-"""The number of committed entries that may wait to be applied."""
-
-TOLERATED = ("disk", "alarms")
-"""Checks that do not make a node unready: with a nearly full disk, it still serves reads and
-deletes, and the disks of all nodes may fill up at the same time.  The same holds for etcd."""
-
-Checks: TypeAlias = Mapping[str, tuple[bool, str]]
-"""For each check whether it succeeded, and details."""
-
-
-class PeriodParameters(Struct, frozen=True):
-    last: Revision = 86_400
-    """Seconds."""
 
 
 @cache
@@ -58,33 +47,8 @@ def openapi() -> bytes:
     return files("uring.api.rest").joinpath("openapi.json").read_bytes()
 
 
-def ready(status: dict[str, Any], disk_free: float) -> Checks:
-    """Return the checks of /readyz: whether the node serves clients."""
-    behind = status["commit_index"] - status["applied_index"]
-    is_member, unavailable = status["role"] != "NonMember", status["unavailable"]
-    is_full = 0 <= disk_free < DISK_FREE_BYTES_MIN or "space" in status["fault_codes"]
-    is_faulty = any(code not in ("space", "alarm") for code in status["fault_codes"])
-    # Clients without a token can see here whether this is the right cluster.
-    member = f"node {status['id']} of cluster {status['cluster']}" if is_member else unavailable
-    faults = f"{', '.join(status['fault_codes'])}: {'; '.join(status['faults'])}"
-    left = [f"{int(disk_free)} bytes left"] if disk_free >= 0 else []
-    space = "; ".join([*left, *status["faults"]])
-    checks = {
-        "member": (is_member, member),
-        "leader": (status["leader"] is not None, "" if status["leader"] else "none known"),
-        "caught-up": (unavailable is None, (is_member and unavailable) or ""),
-        "applied": (behind <= BEHIND_MAX, f"{behind} behind" if behind > BEHIND_MAX else ""),
-        "faults": (not is_faulty, faults if is_faulty else ""),
-        "disk": (not is_full, space if is_full else ""),
-    }
-    if status.get("engine"):
-        alarm = dict(zip(status["fault_codes"], status["faults"], strict=True)).get("alarm", "")
-        checks["alarms"] = (not alarm, alarm)
-    return checks
-
-
 @define(eq=False, slots=False)
-class Rest(KeyspaceRoutes, LockRoutes, RingRoutes, PartitionRoutes, ClusterRoutes, Dashboard):
+class Rest(KeyspaceRoutes, RingRoutes, PartitionRoutes, ClusterRoutes, Dashboard):
     """All routes except those of single keys."""
 
     version: str
@@ -110,33 +74,24 @@ class Rest(KeyspaceRoutes, LockRoutes, RingRoutes, PartitionRoutes, ClusterRoute
         return as_json(request, 200, self.version)
 
     @app.route("/cluster", methods=["GET"])
-    def cluster(self, request: Request) -> bytes:
-        return as_json(request, 200, self.engine.cluster())
+    async def cluster(self, request: Request) -> bytes:
+        return await self.run(request, GetCluster())
 
     @app.route("/cluster/timeline", methods=["GET"])
-    def timeline(self, request: Request) -> bytes:
-        last = parse_query(request.uri, PeriodParameters).last
-        return as_json(request, 200, self.engine.history(last))
+    async def timeline(self, request: Request) -> bytes:
+        return await self.run(request, parse_query(request.uri, GetTimeline))
 
     @app.route("/warnings", methods=["GET"])
-    def warnings(self, request: Request) -> bytes:
-        last = parse_query(request.uri, PeriodParameters).last
-        return as_json(request, 200, self.engine.warnings(last))
+    async def warnings(self, request: Request) -> bytes:
+        return await self.run(request, parse_query(request.uri, GetWarnings))
 
     @app.route("/cluster/findings", methods=["GET"])
-    def findings(self, request: Request) -> bytes:
-        # Imported when needed, to save memory.
-        from uring.diagnosis.cluster_view import SECURE
-        from uring.diagnosis.conclusions import diagnose_from_node
-
-        scheme = SECURE if request.isSecure() else ""
-        found = diagnose_from_node(self.engine.status(), self.engine.cluster(), scheme)
-        data = {"healthy": not found, "findings": [each.json() for each in found]}
-        return as_json(request, 200, data)
+    async def findings(self, request: Request) -> bytes:
+        return await self.run(request, GetFindings(request.isSecure()))
 
     @app.route("/disk/probe", methods=["POST"])
     async def probe_disk(self, request: Request) -> bytes:
-        return as_json(request, 200, await shielded(self.engine.probe_disk()))
+        return await self.run(request, ProbeDisk())
 
     @app.route("/metrics", methods=["GET"])
     async def metrics(self, request: Request) -> bytes:
@@ -151,7 +106,7 @@ class Rest(KeyspaceRoutes, LockRoutes, RingRoutes, PartitionRoutes, ClusterRoute
         status = self.engine.status()
         if status["role"] in ("Leader", "Gateway") and not status["unavailable"]:
             with suppress(UringError):  # the token has prefixes, for example
-                _, schedules, _ = await GetSchedules(is_stale=True).run(self.engine)
+                _, schedules, _ = await GetSchedules().run(self.engine, is_stale=True)
                 return list(schedules)
         return []
 
@@ -165,18 +120,11 @@ class Rest(KeyspaceRoutes, LockRoutes, RingRoutes, PartitionRoutes, ClusterRoute
         return self._health(request, ready(self.engine.status(), free))
 
     def _health(self, request: Request, checks: Checks) -> bytes:
-        """Respond with a line for each failed check, or for each one if the client wants that."""
         flags = request.uri.partition(b"?")[2].split(b"&")
         verbose = any(flag.partition(b"=")[0] == b"verbose" for flag in flags)
-        is_ready = all(is_ok or name in TOLERATED for name, (is_ok, _) in checks.items())
-        lines = []
-        for name, (is_ok, detail) in checks.items():
-            if verbose or not (is_ok or is_ready):
-                result = f"[+]{name} ok" if is_ok else f"[-]{name} failed"
-                lines.append(f"{result}: {detail}" if detail else result)
-        lines.append("ok\n" if is_ready else "not ready\n")
-        request.setResponseCode(200 if is_ready else 503)
-        return sized(request, b"text/plain; charset=utf-8", "\n".join(lines).encode())
+        status, text = report(checks, verbose)
+        request.setResponseCode(status)
+        return sized(request, b"text/plain; charset=utf-8", text.encode())
 
     @app.route("/openapi.json", methods=["GET"])
     def openapi(self, request: Request) -> bytes:

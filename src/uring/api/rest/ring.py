@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from attrs import define
-from twisted.internet.defer import Deferred
 from twisted.web.http import Request
 from werkzeug.exceptions import MethodNotAllowed
 
-from uring.api.rest.parameters import ReadParameters, parse_id, parse_query, text_after
-from uring.api.rest.routes import Routes, as_json, body, refuse, respond, shielded
+from uring.api.rest.parameters import parse_id, parse_query, text_after
+from uring.api.rest.routes import Routes, as_json, body, refuse
 from uring.api.schema import ring, transfers
-from uring.api.schema.arguments import Outcome
 from uring.api.schema.decode import convert
 from uring.api.schema.schedules import GetSchedules
 from uring.errors import NotFound
@@ -20,18 +18,13 @@ from uring.errors import NotFound
 class RingRoutes(Routes):
     app = Routes.app
 
-    def view(self, request: Request, view: ring.View) -> Deferred[Outcome]:
-        is_stale = parse_query(request.uri, ReadParameters).is_stale()
-        return shielded(Deferred.fromCoroutine(view.run(self.engine, is_stale)))
-
     @app.route("/schedules", methods=["GET"])
     async def schedules(self, request: Request) -> bytes:
-        is_stale = parse_query(request.uri, ReadParameters).is_stale()
-        return await self.run(request, GetSchedules(is_stale))
+        return await self.run(request, GetSchedules())
 
     @app.route("/mring", methods=["GET"])
     async def ring_size(self, request: Request) -> bytes:
-        _, size, _ = await self.view(request, ring.GetSize())
+        _, size, _ = await self.outcome(request, ring.GetSize())
         if size is None:
             raise NotFound('the ring has no size yet; set it with POST /mring {"size": 64}')
         return as_json(request, 200, {"size": size})
@@ -45,7 +38,7 @@ class RingRoutes(Routes):
 
     @app.route("/mring/node", methods=["GET"])
     async def ring_nodes(self, request: Request) -> bytes:
-        return respond(request, await self.view(request, parse_query(request.uri, ring.GetNodes)))
+        return await self.run(request, parse_query(request.uri, ring.GetNodes))
 
     @app.route("/mring/node", methods=["POST"])
     async def add_ring_node(self, request: Request) -> bytes:
@@ -63,12 +56,12 @@ class RingRoutes(Routes):
     @app.route("/mring/vnode/<vnode>", methods=["GET"])
     async def ring_vnode(self, request: Request, vnode: str) -> bytes:
         view = convert({"vnode": parse_id(vnode, 0)}, transfers.GetVnode)
-        return respond(request, await self.view(request, view))
+        return await self.run(request, view)
 
     @app.route("/mring/handoff", methods=["GET"])
     async def ring_handoffs(self, request: Request) -> bytes:
         view = parse_query(request.uri, transfers.GetHandoffs)
-        return respond(request, await self.view(request, view))
+        return await self.run(request, view)
 
     @app.route("/mring/handoff/limits", methods=["POST"])
     async def limit_handoffs(self, request: Request) -> bytes:
@@ -76,7 +69,7 @@ class RingRoutes(Routes):
 
     @app.route("/mring/plan", methods=["POST"])
     async def plan_ring(self, request: Request) -> bytes:
-        return respond(request, await self.view(request, body(request, ring.Plan)))
+        return await self.run(request, body(request, ring.Plan))
 
     @app.route("/mring/commit", methods=["POST"])
     async def commit_ring(self, request: Request) -> bytes:

@@ -1,7 +1,7 @@
 """The routes of the REST API, which klein serves.
 
-Importing klein installs Twisted's global reactor.  A client whose data is in etcd calls these
-routes within a program that may have another event loop, so klein is imported only for a site.
+Importing klein installs Twisted's global reactor.  A program that imports a node, as with
+:mod:`uring.testing`, may still have to choose its reactor, so klein is imported only for a site.
 """
 
 from __future__ import annotations
@@ -10,11 +10,7 @@ from collections.abc import Callable
 from functools import cached_property
 from typing import Any, TypeVar
 
-from werkzeug.routing import Map, Rule
-
 F = TypeVar("F", bound=Callable[..., Any])
-REST_OF_PATH = "__rest__"
-"""klein's name for what follows the path of a route with ``branch``."""
 
 
 class RouteTable:
@@ -38,16 +34,9 @@ class RouteTable:
 
         return add
 
-    @cached_property
-    def url_map(self) -> Map:
-        """The rules, with the handlers as their endpoints."""
-        rules = []
-        for path, options, handler in self._routes:
-            own = {name: value for name, value in options.items() if name != "branch"}
-            rules.append(Rule(path, endpoint=handler, **own))
-            if options.get("branch"):
-                rules.append(Rule(f"{path}<path:{REST_OF_PATH}>", endpoint=handler, **own))
-        return Map(rules, merge_slashes=False)
+    @property
+    def url_map(self) -> Any:
+        return self._klein.url_map
 
     @cached_property
     def _klein(self) -> Any:

@@ -14,7 +14,7 @@ from uring.api.rest.conditional import parse_call
 from uring.api.rest.parameters import ReadParameters, parse_query
 from uring.api.rest.route_table import RouteTable
 from uring.api.schema import replies
-from uring.api.schema.arguments import ChangingTask, Outcome, Read, Task, Write
+from uring.api.schema.arguments import ChangingTask, Outcome, Read, ReadingTask, Task, Write
 from uring.api.schema.calls import run_once
 from uring.api.schema.decode import decode
 from uring.api.schema.kv import Repeatable
@@ -50,14 +50,19 @@ class Routes:
 
     def outcome(self, request: Request, task: Task) -> Deferred[Outcome]:
         """Return the outcome of a task, which goes on if the client disconnects."""
+        if isinstance(task, ReadingTask):
+            return shielded(Deferred.fromCoroutine(task.run(self.engine, is_stale(request))))
         call = parse_call(request.requestHeaders) if isinstance(task, ChangingTask) else None
         return shielded(Deferred.fromCoroutine(run_once(self.engine, task, call)))
 
     async def query(self, request: Request, query: Query) -> Any:
         """Run a query with the consistency that the request asks for."""
-        is_stale = parse_query(request.uri, ReadParameters).is_stale()
-        (result,) = await read(self.engine, query, stale=is_stale)
+        (result,) = await read(self.engine, query, stale=is_stale(request))
         return result
+
+
+def is_stale(request: Request) -> bool:
+    return parse_query(request.uri, ReadParameters).is_stale()
 
 
 def body(request: Any, shape: type[T]) -> T:

@@ -100,5 +100,12 @@ class Task(Arguments, frozen=True):
         raise NotImplementedError
 
 
+class ReadingTask(Task, frozen=True):
+    """A task that changes nothing.  If ``is_stale``, the node answers from its own state."""
+
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        raise NotImplementedError
+
+
 class ChangingTask(Task, frozen=True):
     """A task that changes something.  :func:`uring.api.schema.calls.run_once` runs it."""

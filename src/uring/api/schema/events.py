@@ -30,16 +30,17 @@ VNODES_MAX = 16_384
 def event_texts(channel: str, notification: Notification) -> Sequence[bytes]:
     """Return the JSON of each event, which is encoded once for all clients."""
     if not notification.texts:
-        events = notification.events
-        if channel == "kv":
-            events = [_key_event(event) for event in events]
-        elif channel == "mring":
-            events = list(ring_events(events))
-        notification.texts = [
-            dumps({"channel": channel, "revision": notification.revision, "msg": event})
-            for event in events
-        ]
+        notification.texts = list(map(dumps, _events(channel, notification)))
     return notification.texts
+
+
+def _events(channel: str, notification: Notification) -> list[dict[str, Any]]:
+    events = notification.events
+    if channel == "kv":
+        events = [_key_event(event) for event in events]
+    elif channel == "mring":
+        events = list(ring_events(events))
+    return [{"channel": channel, "revision": notification.revision, "msg": it} for it in events]
 
 
 def last_of_revisions(batch: Sequence[Notification]) -> dict[int, Notification]:
@@ -59,10 +60,9 @@ def message_tails(
     key, encoded = (channel, prefix, len(batch)), batch[0].encoded
     tails: list[bytes] | None = encoded.get(key)
     if tails is None:
-        tails, last = [], last_of_revisions(batch)
-        for notification in batch:
+        tails = []
+        for notification, is_last in _with_ends(batch):
             texts = event_texts(channel, notification)
-            is_last = not notification.is_kept or last.get(notification.revision) is notification
             tails += [
                 b'%b,"more":true}}' % text[1:-1] for text in (texts[:-1] if is_last else texts)
             ]
@@ -70,6 +70,20 @@ def message_tails(
                 tails.append(texts[-1][1:] + b"}")
         encoded[key] = tails
     return tails
+
+
+def event_messages(channel: str, batch: Sequence[Notification]) -> Iterator[dict[str, Any]]:
+    """Yield the same fields as :func:`message_tails`, not encoded."""
+    for notification, is_last in _with_ends(batch):
+        events = _events(channel, notification)
+        for event in events:
+            yield event if is_last and event is events[-1] else {**event, "more": True}
+
+
+def _with_ends(batch: Sequence[Notification]) -> Iterator[tuple[Notification, bool]]:
+    """Yield each notification, and whether it ends its revision."""
+    last = last_of_revisions(batch)
+    return ((each, not each.is_kept or last.get(each.revision) is each) for each in batch)
 
 
 def _key_event(event: Event) -> dict[str, Any]:

@@ -3,46 +3,61 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import Annotated, Any, Literal, TypeAlias
 
-from uring.api.schema.arguments import ChangingTask, Outcome, Task
+from msgspec import Meta
+
+from uring.api.schema.arguments import ChangingTask, Outcome, ReadingTask
 from uring.auth.permissions import Permission
 from uring.engine.interface import Engine
 from uring.engine.requests import read, write
 from uring.errors import Conflict, NotFound
 from uring.keyspace.commands import Range, Txn
 from uring.keyspace.keys import after
-from uring.partitions import leadership, views
-from uring.partitions.model import PREFIX, Partitions, load, partitions_range
+from uring.partitions import actions, leadership, views
+from uring.partitions.model import COUNT_MAX, PREFIX, Partitions, load, partitions_range
 
 ATTEMPTS = 10
 """How often an action is tried if its keys change meanwhile."""
 
+Numbers: TypeAlias = Annotated[list[int], Meta(min_length=1, max_length=COUNT_MAX)]
 
-class GetAllPartitions(Task, frozen=True):
-    is_stale: bool = False
 
-    async def run(self, engine: Engine) -> Outcome:
-        (keys,) = await read(engine, Range(PREFIX, after(PREFIX)), stale=self.is_stale)
+class GetAllPartitions(ReadingTask, frozen=True):
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        (keys,) = await read(engine, Range(PREFIX, after(PREFIX)), stale=is_stale)
         view = partial(views.view_all, keys.items, time.time(), await _old_keeper(engine))
         return 200, await engine.compute(view), None
 
 
-class GetPartitions(Task, frozen=True):
+class GetPartitions(ReadingTask, frozen=True):
     name: str
-    is_stale: bool = False
 
-    async def run(self, engine: Engine) -> Outcome:
-        return 200, await _view(engine, await _load(engine, self.name, self.is_stale)), None
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        return 200, await _view(engine, await _load(engine, self.name, is_stale)), None
 
 
 class Steer(ChangingTask, frozen=True):
     """Commit an action, and return the partitions as they are then."""
 
     name: str
-    action: Callable[[Partitions], Txn]
+    action: Literal["drain", "undrain", "pause", "resume", "end-wait"]
+    worker: str = ""
+    partitions: Numbers = []
+
+    def txn(self, found: Partitions) -> Txn:
+        match self.action:
+            case "drain":
+                return actions.drain(found, self.worker)
+            case "undrain":
+                return actions.undrain(found, self.worker, time.time())
+            case "pause":
+                return actions.pause(found, self.partitions)
+            case "resume":
+                return actions.resume(found, self.partitions, time.time())
+            case "end-wait":
+                return actions.end_wait(found, self.worker)
 
     async def run(self, engine: Engine) -> Outcome:
         keys = partitions_range(self.name)
@@ -50,7 +65,7 @@ class Steer(ChangingTask, frozen=True):
         engine.require(Permission("write", ((keys.key, keys.end),)))
         for _ in range(ATTEMPTS):
             found = await _load(engine, self.name)
-            txn = self.action(found)
+            txn = self.txn(found)
             if txn.then:
                 (result,) = await write(engine, txn)
                 if not result.succeeded:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from http import HTTPStatus
-from typing import Any
+from typing import Any, TypeAlias
 
 import msgspec
 from attrs import define, field
@@ -116,27 +116,33 @@ class _TextReply(Struct, frozen=True, gc=False):
     data: str | int | None
 
 
-def reply(rid: int, code: int, data: Any) -> bytes:
+Encode: TypeAlias = Callable[[Any], Any]
+"""Gives a message the form in which it is sent: JSON, unless the client is in this process."""
+
+
+def reply(rid: int, code: int, data: Any, encode: Encode = dumps) -> Any:
     if data is None or type(data) is str or type(data) is int:
-        return dumps(_TextReply(rid, code, data))
-    return dumps({"rid": rid, "code": code, "data": data})
+        return encode(_TextReply(rid, code, data))
+    return encode({"rid": rid, "code": code, "data": data})
 
 
-def refusal(rid: int | None, error: UringError, **more: Any) -> bytes:
+def refusal(rid: int | None, error: UringError, encode: Encode = dumps, **more: Any) -> Any:
     """Return the reply to a command that is refused; ``more`` is added to the problem object."""
-    return dumps({"rid": rid, "code": error.status, "data": None, "error": problem(error, **more)})
+    return encode({"rid": rid, "code": error.status, "data": None, "error": problem(error, **more)})
 
 
-def result_reply(arguments: Any, result: Any) -> bytes:
+def result_reply(arguments: Any, result: Any, encode: Encode = dumps) -> Any:
     """Return the reply to a command or query with the engine's ``result``."""
     if type(result) is Forgotten and not arguments.shows_old_values():
         result = result.result
     if isinstance(result, (UringError, Refused)):
-        return refusal(getattr(arguments, "rid", None), to_error(result))
+        return refusal(getattr(arguments, "rid", None), to_error(result), encode)
     _, data, error = outcome = arguments.outcome(result)
     if type(error) is PreconditionFailed:
-        return refusal(getattr(arguments, "rid", None), error, key=arguments.key, revision=data)
-    return outcome_reply(arguments, outcome)
+        return refusal(
+            getattr(arguments, "rid", None), error, encode, key=arguments.key, revision=data
+        )
+    return outcome_reply(arguments, outcome, encode)
 
 
 def result_size(arguments: Write | Read, result: Any) -> int:
@@ -166,14 +172,14 @@ def large_reply(arguments: Any, result: Any) -> LargeReply:
     return LargeReply(size, pieces())
 
 
-def outcome_reply(arguments: Any, outcome: Outcome) -> bytes:
+def outcome_reply(arguments: Any, outcome: Outcome, encode: Encode = dumps) -> Any:
     """Return the reply with the status and the data of ``outcome``.
 
     If the state does not allow a change, such as a compare-and-swap, the reply has the present
     state, and no error.
     """
     status, data, _ = outcome
-    return reply(getattr(arguments, "rid", 0), status, data)  # missing in the lists of REST
+    return reply(getattr(arguments, "rid", 0), status, data, encode)  # REST has no rids
 
 
 @define(eq=False)

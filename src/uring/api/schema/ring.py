@@ -11,8 +11,8 @@ from uring.api.schema.arguments import (
     ChangingTask,
     LeaseId,
     Outcome,
+    ReadingTask,
     Revision,
-    Task,
     Ttl,
 )
 from uring.api.schema.kv import KeepAlive
@@ -43,7 +43,7 @@ async def _ring(rings: Rings) -> Outcome:
     return 200, await rings.compute(await rings.read(), views.vnodes), None
 
 
-class View(Task, frozen=True):
+class View(ReadingTask, frozen=True):
     """Arguments of a request that only reads the ring."""
 
     def view(self, ring: Ring) -> Any:

@@ -16,7 +16,6 @@ from twisted.logger import Logger
 from uring.api.schema import replies
 from uring.api.schema.kv import value_bytes
 from uring.api.schema.locks import Lock
-from uring.api.schema.values import dumps
 from uring.api.websocket.followed_queue import FollowedQueue, first_page, follow
 from uring.api.websocket.order import CommandOrder
 from uring.auth.permissions import Permission
@@ -46,6 +45,7 @@ class Contender:
     _engine: Engine
     _order: CommandOrder
     _arguments: Lock
+    _encode: replies.Encode
     _send: Callable[[bytes], None]
     _send_now: Callable[[bytes], None]
     """Sends a message that the client waits for."""
@@ -101,7 +101,7 @@ class Contender:
                 self.changed(queue.revision)
                 queue.start()
             else:
-                self._end(replies.reply(self._arguments.rid, 404, None))
+                self._end(replies.reply(self._arguments.rid, 404, None, self._encode))
 
     async def _find_key(self) -> int:
         """Return the token of the command if the key still has it, otherwise 0."""
@@ -149,13 +149,13 @@ class Contender:
             return
         if queue.tokens.get(self._key) != token:
             lost = self._message("Lost", revision=revision)
-            self._end(lost if self._has_replied else replies.reply(rid, 404, None))
+            self._end(lost if self._has_replied else replies.reply(rid, 404, None, self._encode))
         elif not self._has_replied:
             ahead = queue.ahead(token)
             self._is_waiting = ahead > 0
             self._replied()
             data = {"token": token, "revision": queue.revision, "ahead": ahead}
-            self._send_now(replies.reply(rid, 200, data))
+            self._send_now(replies.reply(rid, 200, data, self._encode))
         elif self._is_waiting and not queue.ahead(token):
             self._is_waiting = False
             self._send_now(self._message("Acquired", revision=queue.revision))
@@ -164,15 +164,15 @@ class Contender:
         if self._has_replied:
             self._end(self._message("Ended", code=error.status, error=replies.problem(error)))
         else:
-            self._end(replies.refusal(self._arguments.rid, error))
+            self._end(replies.refusal(self._arguments.rid, error, self._encode))
 
     def _replied(self) -> None:
         if not self._has_replied:
             self._has_replied = True
             self._on_reply()
 
-    def _message(self, name: str, **fields: Any) -> bytes:
-        return dumps({name: {"rid": self._arguments.rid, **fields}})
+    def _message(self, name: str, **fields: Any) -> Any:
+        return self._encode({name: {"rid": self._arguments.rid, **fields}})
 
     def _end(self, message: bytes) -> None:
         self._replied()

@@ -81,6 +81,8 @@ class Session:
     is_multiplexed: bool = field(default=False, kw_only=True)
     """Whether the client has chosen the subprotocol: KV is selected, and reads are paced."""
     order: CommandOrder = field(factory=CommandOrder, kw_only=True)
+    encode: replies.Encode = field(default=dumps, kw_only=True)
+    """Makes the messages of keys, leases, locks and watches."""
     subscriptions: Subscriptions = field(init=False)
     in_flight: int = field(default=0, init=False)
     """Commands that wait for their replies."""
@@ -94,7 +96,7 @@ class Session:
 
     def __attrs_post_init__(self) -> None:
         self.subscriptions = Subscriptions(
-            self.engine, self.limits, self.send, self.full, self.hang_up
+            self.engine, self.limits, self.send, self.full, self.hang_up, self.encode
         )
         self._reads = PacedReads(lambda: self.full() or self.has_large())
         if self.is_multiplexed:
@@ -148,32 +150,38 @@ class Session:
 
     def _run(self, text: bytes | Raw, commands: Commands, slot: Slot | None = None) -> None:
         """Run one command, which has a ``slot`` if it is in a list."""
-        reply = self.send if slot is None else partial(slot[0].put, slot[1])
         try:
-            arguments = messages.decode_message(text, commands)
-            if isinstance(arguments, (Write, Read)):
-                self._queue(arguments, slot)
-                return
-            rid: Any = getattr(arguments, "rid", None)
-            self._submit()  # commands are carried out in their order
-            if isinstance(arguments, messages.As):
-                self._run(arguments.cmd, messages.check_as(arguments), slot)
-            elif isinstance(arguments, Unlock):
-                self._unlock(arguments, self._send_one if slot is None else reply)
-            elif isinstance(arguments, Task):
-                self._run_task(arguments, self._send_one if slot is None else reply)
-            elif isinstance(arguments, messages.Version):
-                reply(replies.reply(rid, 200, self.version))
-            elif slot is not None:
-                raise BadRequest("this command cannot be in a list; send it alone")
-            else:
-                self._control(arguments, rid)
+            self._carry_out(messages.decode_message(text, commands), slot)
         except Exception as problem:
-            error = problem if isinstance(problem, UringError) else replies.INTERNAL
-            if error is replies.INTERNAL:
-                _log.failure("a message failed")
-            self._submit()
-            reply(replies.refusal(messages.find_rid(text), error))
+            self._refuse(messages.find_rid(text), problem, slot)
+
+    def _carry_out(self, arguments: Any, slot: Slot | None = None) -> None:
+        if isinstance(arguments, (Write, Read)):
+            self._queue(arguments, slot)
+            return
+        rid: Any = getattr(arguments, "rid", None)
+        reply = self._send_one if slot is None else partial(slot[0].put, slot[1])
+        self._submit()  # commands are carried out in their order
+        if isinstance(arguments, messages.As):
+            self._run(arguments.cmd, messages.check_as(arguments), slot)
+        elif isinstance(arguments, Unlock):
+            self._unlock(arguments, reply)
+        elif isinstance(arguments, Task):
+            self._run_task(arguments, reply)
+        elif isinstance(arguments, messages.Version):
+            (self.send if slot is None else reply)(replies.reply(rid, 200, self.version))
+        elif slot is not None:
+            raise BadRequest("this command cannot be in a list; send it alone")
+        else:
+            self._control(arguments, rid)
+
+    def _refuse(self, rid: int | None, problem: Exception, slot: Slot | None = None) -> None:
+        error = problem if isinstance(problem, UringError) else replies.INTERNAL
+        if error is replies.INTERNAL:
+            _log.failure("a message failed")
+        self._submit()
+        reply = self.send if slot is None else partial(slot[0].put, slot[1])
+        reply(replies.refusal(rid, error, self.encode))
 
     def _control(self, arguments: Any, rid: int) -> None:
         """Run a command that changes the state of the connection."""
@@ -204,6 +212,7 @@ class Session:
             self.engine,
             self.order,
             arguments,
+            self.encode,
             self.send,
             lambda message: self.send(message) if self.in_flight > 1 else send_now((message,)),
             partial(self._finished, 1),
@@ -217,9 +226,11 @@ class Session:
         def done(results: Sequence[Any]) -> None:
             self._finished(1)
             if problems := [each for each in results if isinstance(each, Refused | UringError)]:
-                reply(replies.refusal(arguments.rid, replies.to_error(problems[0])))
+                reply(replies.refusal(arguments.rid, replies.to_error(problems[0]), self.encode))
             else:
-                reply(replies.reply(arguments.rid, 200, {"held": results[0].succeeded}))
+                reply(
+                    replies.reply(arguments.rid, 200, {"held": results[0].succeeded}, self.encode)
+                )
 
         self.engine.require(Permission("write", ((arguments.key(), b""),)))
         self._started(1)
@@ -272,7 +283,7 @@ class Session:
         if self.send_large and sum(starmap(replies.result_size, results)) > self.limits.turn_bytes:
             self.send_large(list(starmap(replies.large_reply, results)))
         else:
-            self._send_soon(list(starmap(replies.result_reply, results)))
+            self._send_soon([replies.result_reply(*each, self.encode) for each in results])
 
     def _send_soon(self, answers: Sequence[bytes]) -> None:
         (self.send_now if self.send_now and not self.in_flight else self._send_all)(answers)

@@ -10,7 +10,7 @@ from attrs import define, evolve, field
 
 from uring.api.client_limits import Limits
 from uring.api.schema import messages, replies
-from uring.api.schema.events import CHANNELS, message_tails, read_keys, read_ring
+from uring.api.schema.events import CHANNELS, event_messages, message_tails, read_keys, read_ring
 from uring.api.schema.messages import Subscribe, Unsubscribe, WatchArguments
 from uring.api.schema.values import dumps
 from uring.engine.interface import Engine
@@ -64,7 +64,12 @@ class SocketSink:
         self._send("Subscribed", revision=revision)
 
     def on_events(self, batch: Sequence[Notification]) -> bool:
-        send, head = self.owner.send, self.head
+        if self.owner.encode is not dumps:
+            events = list(event_messages(self.about["channel"], batch))
+            for event in events:
+                self._send("Msg", **event)
+            return bool(events)
+        send, head = self.owner.send, self.head  # the text of an event is shared by all clients
         tails = message_tails(self.about["channel"], self.about.get("prefix"), batch)
         for tail in tails:
             send(head + tail)
@@ -91,7 +96,7 @@ class SocketSink:
 
     def _send(self, name: str, **more: Any) -> None:
         if "rid" in self.about:
-            self.owner.send(dumps({name: {**self.about, **more}}))
+            self.owner.send(self.owner.encode({name: {**self.about, **more}}))
 
 
 class Stream(Protocol):
@@ -113,6 +118,7 @@ class Subscriptions:
     full: Callable[[], bool]
     hang_up: Callable[[str], None]
     """Closes the connection for a reason."""
+    encode: replies.Encode = dumps
     _open: dict[tuple[str, str], Subscription] = field(factory=dict, init=False)
     _streams: dict[int, Stream] = field(factory=dict, init=False)
     _is_closed: bool = field(default=False, init=False)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from contextlib import suppress
 from typing import Any
-from urllib.parse import quote
 
 from uring.client.cluster_calls import ClusterCalls
 from uring.errors import Forbidden, NotFound
@@ -13,7 +12,7 @@ from uring.errors import Forbidden, NotFound
 async def act(client: ClusterCalls, name: str, action: str, body: dict[str, Any]) -> dict[str, Any]:
     """Carry out an action, and return the partitions ``name`` as they are then."""
     try:
-        return await client._do("POST", f"{_path(name)}/{action}", body)
+        return await client._do("Steer", {"name": name, "action": action, **body})
     except NotFound:
         if "balance" not in await look(client, name):
             raise NotFound("this node has an older release, which cannot do that") from None
@@ -23,13 +22,9 @@ async def act(client: ClusterCalls, name: str, action: str, body: dict[str, Any]
 async def look(client: ClusterCalls, name: str) -> dict[str, Any]:
     """Return the partitions ``name``, also from a node of an older release.  Raises NotFound."""
     with suppress(NotFound):
-        return await client._do("GET", _path(name))
+        return await client._do("GetPartitions", {"name": name})
     with suppress(Forbidden):  # a token for this name need not allow the list
         for each in await client.all_partitions():
             if each["name"] == name:
                 return each
     raise NotFound(f"there are no partitions {name!r}")
-
-
-def _path(name: str) -> str:
-    return f"/partitions/{quote(name, safe='')}"

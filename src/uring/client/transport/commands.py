@@ -65,7 +65,7 @@ class Command:
         if self.name in _WEBSOCKET_ONLY:
             return None
         fields = self.fields | self.stamp
-        headers = _headers(fields)
+        headers = headers_from(fields)
         method, target, body = _route(self.name, fields)
         if isinstance(body, dict):
             body, headers = encode(body), headers | JSON
@@ -82,7 +82,7 @@ class Command:
         return answer
 
 
-def _headers(fields: dict[str, Any]) -> dict[str, str]:
+def headers_from(fields: dict[str, Any]) -> dict[str, str]:
     """Remove the fields that are headers in REST, and return these."""
     headers = {}
     if "idempotency_key" in fields:

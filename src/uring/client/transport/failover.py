@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from uring.client.errors import TlsFailed, Unreachable
 from uring.client.transport.feeds import Subscriber
+from uring.client.transport.multiplexer import Channel
 from uring.client.transport.requests import Answer, Call, authorization
-from uring.client.transport.websocket import WebSocket
 from uring.errors import (
     OutcomeUnknown,
     Overloaded,
@@ -96,7 +96,7 @@ class Transport(ABC):
     @abstractmethod
     async def open_websocket(
         self, on_text: Callable[[bytes], None], on_close: Callable[[str], None], timeout: float
-    ) -> WebSocket:
+    ) -> Channel:
         """Open a WebSocket that is not shared to the present endpoint."""
 
     @abstractmethod

@@ -11,6 +11,7 @@ from uring.client.transport.commands import Command
 from uring.client.transport.connection import STAMPED, UNSTAMPED, Connection
 from uring.client.transport.failover import Limits, Transport
 from uring.client.transport.json_text import encode
+from uring.client.transport.operations import Operation
 from uring.client.transport.requests import Answer, Call, Request
 from uring.client.transport.websocket import NoWebSocket, WebSocket
 from uring.errors import NotSupported, TooManyFailures, Unauthorized, Unavailable, UringError
@@ -95,7 +96,7 @@ class NodeTransport(Transport):
     async def open_websocket(
         self, on_text: Callable[[bytes], None], on_close: Callable[[str], None], timeout: float
     ) -> WebSocket:
-        socket = self._new_websocket(on_text, on_close)
+        socket = WebSocket(self._runtime, on_text, on_close)
         await socket.open(self._network, self.endpoint, self._authorization, timeout)
         return socket
 
@@ -106,15 +107,6 @@ class NodeTransport(Transport):
     def has_websocket(self) -> bool:
         fallback = self._fallbacks.get(self.endpoint)
         return fallback is None or fallback.has_websocket
-
-    def _new_websocket(
-        self, on_text: Callable[[bytes], None], on_close: Callable[[str], None]
-    ) -> WebSocket:
-        return WebSocket(self._runtime, on_text, on_close)
-
-    def _no_answer(self, endpoint: str) -> Exception:
-        """Return Unreachable for a call whose time is over before its connection is open."""
-        return unreachable(endpoint, TimeoutError())
 
     async def _send(
         self,
@@ -139,9 +131,10 @@ class NodeTransport(Transport):
         return Answer.of(*response)
 
     def _deliver(self, request: Call, endpoint: str, limit: float) -> Awaitable[Answer]:
-        if not isinstance(request, Command):
-            assert isinstance(request, Request)
-            return self._send(request, endpoint, limit)
+        if isinstance(request, Operation) or not isinstance(request, Command):
+            over_http = request.for_http()
+            assert over_http is not None
+            return self._send(over_http, endpoint, limit)
         if request.name == "KeepAlive" and self._main.connection is not None:
             return self._hedged(request, endpoint, limit)
         return self._command(self._main, request, endpoint, limit)
@@ -203,7 +196,7 @@ class NodeTransport(Transport):
         if not await opening.wait(limit):
             if lane.socket is not None and lane.socket.was_reached:  # it is worth another round
                 raise Unavailable(f"no answer from {endpoint} in {limit:.3g} s")
-            raise self._no_answer(endpoint)
+            raise unreachable(endpoint, TimeoutError())
         if isinstance(opening.error, UringError):
             raise copy(opening.error) from opening.error.__cause__  # each has its own traceback
         if not opening.is_cancelled:
@@ -215,9 +208,7 @@ class NodeTransport(Transport):
         return lane.connection
 
     async def _open(self, lane: _Lane, endpoint: str) -> None:
-        connection = Connection(
-            self._runtime, self._new_websocket, endpoint, self._connections.discard
-        )
+        connection = Connection(self._runtime, endpoint, self._connections.discard)
         headers = {**self._authorization, "Sec-WebSocket-Protocol": f"{STAMPED}, {UNSTAMPED}"}
         lane.socket = connection.socket
         try:

@@ -1,0 +1,48 @@
+"""The tasks of tokens."""
+
+from __future__ import annotations
+
+from uring.api.schema import replies
+from uring.api.schema.arguments import ChangingTask, Outcome, Prefix, ReadingTask, Task
+from uring.auth import tokens
+from uring.engine.interface import Engine
+from uring.engine.requests import read, update
+
+
+class AddToken(Task, frozen=True):
+    """Create a token.  Only this outcome contains its secret; a certificate needs none."""
+
+    role: tokens.Role
+    name: str = ""
+    prefixes: list[Prefix] = []
+    certificate: bool = False
+
+    async def run(self, engine: Engine, shown: str | None = None) -> Outcome:
+        """``shown`` is the name in the certificate of the client that asks."""
+        token_id, secret = tokens.new_id_and_secret()
+        token = tokens.Token(
+            token_id,
+            tokens.NO_SECRET if self.certificate else tokens.digest(secret),
+            self.role,
+            tuple(dict.fromkeys(self.prefixes)),
+            self.name,
+        )
+        txn, _ = await update(engine, tokens.QUERY, lambda found: tokens.add(found, token, shown))
+        data = replies.token_to_json(tokens.added(txn))
+        if not self.certificate:
+            data["token"] = f"{token.id}.{secret}"
+        return 201, data, None
+
+
+class GetTokens(ReadingTask, frozen=True):
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        (found,) = await read(engine, tokens.QUERY, stale=is_stale)
+        return 200, list(map(replies.token_to_json, tokens.load(found))), None
+
+
+class RemoveToken(ChangingTask, frozen=True):
+    id: str
+
+    async def run(self, engine: Engine) -> Outcome:
+        await update(engine, tokens.QUERY, lambda found: tokens.remove(found, self.id))
+        return 200, {"id": self.id}, None

@@ -1,0 +1,154 @@
+"""Commands for the engine in this process, which the same session as on a node carries out."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+import msgspec
+
+import uring
+from uring.api.client_limits import Limits
+from uring.api.schema import messages
+from uring.api.schema.values import dumps
+from uring.api.websocket.order import CommandOrder
+from uring.api.websocket.session import Session
+from uring.client.etcd.engine import EngineHost
+from uring.client.transport.json_text import encode
+from uring.client.transport.multiplexer import Multiplexer
+from uring.etcd_engine.hosted import await_in
+from uring.runtime.base import Cancellable, Condition
+
+UNGATHERED_MAX = 2
+"""The number of unanswered commands from which on further ones are gathered."""
+GATHER_SECONDS = 0.005
+"""The longest time for which they wait for the answers to earlier ones."""
+
+
+class _DirectSession(Session):
+    """Takes the name and the fields of each command, and replies with dictionaries."""
+
+    def received(self, *commands: Any) -> None:
+        for name, fields in commands:
+            try:
+                self._carry_out(_arguments(name, fields))
+            except Exception as problem:
+                self._refuse(fields["rid"], problem)
+        self._submit()
+
+
+def _arguments(name: str, fields: dict[str, Any]) -> Any:
+    shapes = messages.PROTOCOLS["KV"]
+    try:
+        return msgspec.convert(fields, shapes[name])
+    except msgspec.ValidationError:  # the decoder of a node accepts 5.0 for 5, and words the error
+        return messages.decode_message(encode({name: fields}), shapes)
+
+
+class DirectConnection(Multiplexer):
+    """The conversation that all calls, watches and locks of a client share."""
+
+    socket: Conversation
+
+    def __init__(self, engines: EngineHost, endpoint: str, on_close: Callable[[Any], None]) -> None:
+        super().__init__(engines.host, endpoint, on_close)
+        self.socket = Conversation(engines, self.received, self.lost)
+
+    def _message(self, name: str, rid: int, fields: dict[str, Any]) -> tuple[str, dict[str, Any]]:
+        return name, {"rid": rid, **fields}
+
+
+class Conversation:
+    """A :class:`~uring.client.transport.multiplexer.Channel` to a session."""
+
+    _session: Session
+    _timer: Cancellable
+
+    def __init__(
+        self,
+        engines: EngineHost,
+        on_message: Callable[[Any], None],
+        on_close: Callable[[str], None],
+    ) -> None:
+        self._engines, self._on_message, self._on_close = engines, on_message, on_close
+        self.is_open = self.is_connected = False
+        self._gathered: list[Any] = []
+        self._replies: list[Any] = []
+        self._changed = Condition(engines.host)
+
+    async def open(self, is_shared: bool) -> None:
+        """Raises UringError.  Unless it ``is_shared``, its messages are the WebSocket's JSON."""
+        running = self._engines.enter(self)
+        try:
+            guard = await await_in(self._engines.host, running.guard())
+        except BaseException:
+            self._engines.leave(self)
+            raise
+        self._session = (_DirectSession if is_shared else Session)(
+            guard,
+            Limits(),
+            uring.__version__,
+            self._reply,
+            lambda is_busy: None,
+            hang_up=self.abort,
+            authenticate=running.authenticate,
+            is_multiplexed=is_shared,
+            # The calls on the shared connection are those of independent tasks and threads.
+            order=CommandOrder(is_strict=not is_shared),
+            encode=msgspec.to_builtins if is_shared else dumps,
+        )
+        self.is_open = self.is_connected = True
+
+    def send(self, *messages: Any) -> None:
+        """Carry out commands.  Behind others, they wait for more, to share a request to etcd.
+
+        The tasks of one loop send their commands together anyway.  Threads do not.
+        """
+        if not self.is_open:
+            return
+        if not self._gathered and self._session.in_flight < UNGATHERED_MAX:
+            self._session.received(*messages)
+            return
+        if not self._gathered:
+            self._timer = self._engines.host.call_later(GATHER_SECONDS, self._pass_on)
+        self._gathered += messages
+
+    def _pass_on(self) -> None:
+        messages, self._gathered = self._gathered, []
+        if messages:
+            self._timer.cancel()
+            self._session.received(*messages)
+
+    def close(self) -> None:
+        self.abort("it was closed")
+
+    def abort(self, reason: str = "it was dropped") -> None:
+        if self.is_open:
+            self._pass_on()
+            self.is_open = False
+            self._session.close()
+            self._engines.host.call_soon(partial(self._closed, reason))
+
+    async def until_closed(self) -> None:
+        await self._changed.until(lambda: not self.is_connected)
+
+    def _closed(self, reason: str) -> None:
+        self.is_connected = False
+        self._engines.leave(self)
+        self._on_close(reason)
+        self._changed.notify()
+
+    def _reply(self, message: Any) -> None:
+        """Pass a message on after the present call: the client may answer it with a command."""
+        if self.is_open:
+            self._replies.append(message)
+            if len(self._replies) == 1:
+                self._engines.host.call_soon(self._deliver)
+
+    def _deliver(self) -> None:
+        replies, self._replies = self._replies, []
+        for message in replies:
+            self._on_message(message)
+        if self._session.in_flight < UNGATHERED_MAX:
+            self._pass_on()

@@ -1,0 +1,138 @@
+"""The engine in the event loop of a client: it starts with the first call, and stops at the end."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from uring.api.authentication import Authenticator
+from uring.api.client_limits import Limits
+from uring.api.guard import Guard
+from uring.api.rest.keys import Keys
+from uring.client.configuration import Configuration
+from uring.client.transport.requests import authorization
+from uring.client.witness.launcher import WatchedLease, Witness
+from uring.errors import Unauthorized
+from uring.etcd_engine.address import EtcdAddress
+from uring.etcd_engine.engine import EtcdEngine
+from uring.etcd_engine.grpc.errors import LoginFailed
+from uring.etcd_engine.hosted import await_in, runtime_in
+from uring.etcd_engine.keepers import TTL_MS, Keepers
+from uring.etcd_engine.markers import KEEP_SECONDS
+from uring.etcd_engine.translation import Translation
+from uring.keyspace.keys import AUTH
+from uring.runtime.base import Runtime, Task
+
+
+class RunningEngine:
+    """An engine, from its first request until the client is closed."""
+
+    def __init__(self, host: Runtime, address: EtcdAddress, given: Configuration) -> None:
+        runtime, limits = runtime_in(host), given.limits
+        # The client repeats a write until its time-out, so the marker must last as long.
+        marker_seconds = max(KEEP_SECONDS, min(limits.timeout, 86_400))
+        self.engine = EtcdEngine(address, runtime, marker_seconds, limits.wait_for_ready)
+        self.engine.follows_all_members = False
+        self.keepers: Keepers | None = None
+        self._authenticator = Authenticator(
+            self.engine, Limits(), runtime.reactor, lambda engine: (Keys(engine), None)
+        )
+        self._authorization = authorization(given.token).get("Authorization")
+        self.engine.start()
+
+    async def guard(self) -> Guard:
+        """Return the engine with the permissions of the client's token.  Raises UringError."""
+        if not self.engine.is_current() or self.engine.access.required:
+            try:
+                await self.engine.catch_up()
+            except LoginFailed as error:
+                raise Unauthorized(str(error)) from None
+        return self._authenticator.authenticate_header(self._authorization, "").guard
+
+    def authenticate(self, token: str) -> Guard:
+        return self._authenticator.authenticate(token, "").guard
+
+    async def stop(self) -> None:
+        if self.keepers is not None:
+            await self.keepers.stop()
+        await self.engine.stop()
+
+
+class EngineHost:
+    """The engine of one event loop, and its users."""
+
+    def __init__(self, host: Runtime, address: EtcdAddress, given: Configuration) -> None:
+        self.host, self._address, self._given = host, address, given
+        self.witness = Witness(
+            host, self._endpoints, address.ca, None, self._about_etcd(), address.certificate
+        )
+        self._running: RunningEngine | None = None
+        self._stopping: Task[None] | None = None
+        self._users: set[object] = set()
+        self._is_closed = False
+        self._keeper_lease: WatchedLease | None = None
+
+    def _endpoints(self) -> list[str]:
+        running = self._running
+        return running.engine.channel.in_order() if running else list(self._address.endpoints)
+
+    def _about_etcd(self) -> dict[str, Any]:
+        """Return the order for :class:`uring.client.witness.etcd.EtcdLease`."""
+        login = self._address.login
+        return {
+            "key": Translation(self._address.prefix).key(AUTH).hex(),
+            "login": login and [login.name, login.password, login.password_file],
+        }
+
+    @property
+    def running(self) -> RunningEngine:
+        if self._running is None:
+            self._running = RunningEngine(self.host, self._address, self._given)
+        return self._running
+
+    def start_keepers(self) -> None:
+        running = self.running
+        if running.keepers is None:
+            running.keepers = Keepers(running.engine, running.engine.clock)
+            running.keepers.leadership.on_grant = self._watch_keeper_lease
+            running.keepers.start()
+
+    def _watch_keeper_lease(self, lease: int) -> None:
+        """Let another process take over as soon as this one has ended."""
+        self._release_keeper_lease()
+        about = {"lease": lease, "ttl": TTL_MS / 1000, "silent_for": None, "on_stuck": None}
+        # The times are 0, because the witness must not renew the lease.
+        self._keeper_lease = self.witness.watch(lambda: None, [0.0] * 3, **about)
+
+    def _release_keeper_lease(self) -> None:
+        watched, self._keeper_lease = self._keeper_lease, None
+        if watched is not None:
+            watched.release()
+
+    async def close(self) -> None:
+        """Stop the engine when the calls have ended.  A later call starts one for itself."""
+        self._is_closed = True
+        self._stop_if_unused()
+        if self._stopping is not None:
+            await self._stopping.finish()
+
+    def enter(self, user: object) -> RunningEngine:
+        self._users.add(user)
+        return self.running
+
+    def leave(self, user: object) -> None:
+        self._users.discard(user)
+        if self._is_closed:
+            self._stop_if_unused()
+
+    def _stop_if_unused(self) -> None:
+        running = self._running
+        if running is not None and not self._users:
+            self._running, self._stopping = None, self.host.start(self._stop(running))
+
+    async def _stop(self, running: RunningEngine) -> None:
+        try:
+            await await_in(self.host, running.stop())
+        finally:
+            self._release_keeper_lease()
+        if running.keepers is not None:
+            await self.witness.close()

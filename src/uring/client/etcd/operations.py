@@ -1,0 +1,91 @@
+"""The operations of a client, carried out by the same tasks as behind the routes of a node."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import uring
+from uring.api.client_limits import Limits
+from uring.api.schema import holders, members, partitions, replies, ring, status, tokens, transfers
+from uring.api.schema.arguments import Outcome, ReadingTask, Task
+from uring.api.schema.decode import convert, decode
+from uring.api.schema.schedules import GetSchedules
+from uring.api.schema.values import dumps
+from uring.api.websocket.command_lists import run_commands
+from uring.client.etcd.engine import RunningEngine
+from uring.client.transport import json_text
+from uring.client.transport.operations import Operation
+from uring.client.transport.requests import Answer
+from uring.engine.interface import Engine
+from uring.errors import Unavailable, UringError
+
+
+def _by_name(*tasks: type[Task]) -> dict[str, type[Task]]:
+    return {task.__name__: task for task in tasks}
+
+
+_ABOUT_THE_ENGINE = {"GetMember": members.GetNode} | _by_name(
+    *(members.Status, status.GetCluster, status.GetFindings, status.ProbeDisk),
+    *(status.GetTimeline, status.GetWarnings),
+)
+"""These have an answer even if etcd has no leader."""
+_PUBLIC = ("Version", "GetChecks")
+"""These need no token either."""
+TASKS = (
+    {"AddMember": members.AddNode, "RemoveMember": members.RemoveNode}
+    | _by_name(
+        *(members.TransferLeader, tokens.GetTokens, tokens.AddToken, tokens.RemoveToken),
+        *(ring.GetSize, ring.SetSize, ring.GetNodes, ring.AddNode, ring.RemoveNode, ring.Plan),
+        *(ring.Commit, ring.Abandon, transfers.GetVnode, transfers.GetHandoffs),
+        *(holders.ListLocks, holders.BreakLock, holders.ListLeases, GetSchedules),
+        *(partitions.GetAllPartitions, partitions.GetPartitions, partitions.Steer),
+    )
+    | _ABOUT_THE_ENGINE
+)
+
+
+async def carry_out(running: RunningEngine, operation: Operation) -> Answer:
+    """Return the answer that a node would give.  Raises UringError if etcd cannot be used."""
+    engine, name = running.engine, operation.name
+    is_about_engine = name in _ABOUT_THE_ENGINE or name in _PUBLIC
+    # Without a leader, this takes as long as the attempt to read the tokens.
+    asking = engine.runtime.start(engine.health.refresh()) if is_about_engine else None
+    try:
+        guard: Engine = await running.guard()
+    except Unavailable:
+        if asking is None or engine.access.required:
+            raise
+        guard = engine
+    if asking is not None:
+        await asking.join()
+    try:
+        code, data, error = await _outcome(engine if name in _PUBLIC else guard, operation)
+    except UringError as refusal:
+        error = refusal
+    if error is not None:
+        return Answer(0, error.status, None, replies.problem(error))
+    # The results of the client have the types of JSON: no tuples, and only text as keys.
+    data = json_text.decode(data if isinstance(data, bytes) else dumps(data))
+    return Answer(0, code, data, data)
+
+
+async def _outcome(engine: Engine, operation: Operation) -> Outcome:
+    match operation.name:
+        case "Version":
+            return 200, uring.__version__, None
+        case "GetChecks":
+            return await status.GetChecks(verbose=True).run(engine)
+        case "Batch":  # its limits are sizes of JSON
+            return (
+                200,
+                await run_commands(engine, Limits(), operation.is_stale, operation.text),
+                None,
+            )
+    shape: Any = TASKS[operation.name]
+    # As in a query, the numbers of a read may be text.
+    task: Task = (
+        convert(operation.fields, shape) if operation.is_read else decode(operation.text, shape)
+    )
+    if isinstance(task, ReadingTask):
+        return await task.run(engine, operation.is_stale)
+    return await task.run(engine)

@@ -1,0 +1,160 @@
+"""The calls, watches and locks that share one connection."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Protocol
+
+from uring.client.transport.commands import Command
+from uring.client.transport.feeds import Feed
+from uring.client.transport.requests import Answer
+from uring.runtime.base import Cancellable, Future, Runtime, resolve
+
+
+class Channel(Protocol):
+    """Carries messages: a WebSocket, or the way to an engine in this process."""
+
+    @property
+    def is_open(self) -> bool: ...
+    def send(self, *messages: Any) -> None: ...
+    def close(self) -> None: ...
+    def abort(self, reason: str) -> None: ...
+
+
+class Multiplexer(ABC):
+    """Matches replies with calls, and other messages with feeds, by their ``rid``."""
+
+    socket: Channel
+
+    def __init__(self, runtime: Runtime, endpoint: str, on_close: Callable[[Any], None]) -> None:
+        self.endpoint = endpoint
+        self.closes_when_idle = False
+        self._runtime, self._on_close = runtime, on_close
+        self._rid = 0
+        self._calls: dict[int, tuple[Future[Any], float]] = {}
+        """For each call, its deadline, and the future of its reply or of the reason for none."""
+        self._feeds: dict[int, Feed] = {}
+        self._unsent: list[Any] = []
+        self._timer: Cancellable | None = None
+        """One timer for all deadlines: a timer for each call would take too long."""
+        self._timer_at = float("inf")
+
+    @abstractmethod
+    def _message(self, name: str, rid: int, fields: Any) -> Any:
+        """Return a command in the form that the channel carries."""
+
+    @staticmethod
+    def _decode(message: Any, /) -> Any:
+        return message
+
+    async def call(self, command: Command, fields: Any, limit: float) -> Answer:
+        """Send a command with these ``fields``, and wait ``limit`` seconds for its reply."""
+        self._rid = rid = self._rid + 1
+        reply, deadline = self._runtime.future(), self._runtime.seconds() + limit
+        if deadline < self._timer_at:
+            self._set_timer(deadline)
+        if command.feed is not None:
+            self._attach(rid, command.feed)
+        command.was_sent, is_alone = True, not self._calls
+        self._calls[rid] = reply, deadline
+        code = 0
+        try:
+            self._send(self._message(command.name, rid, fields), is_alone)
+            found = await reply
+            if type(found) is str:
+                raise command.unanswered(
+                    found or f"no answer from {self.endpoint} in {limit:.3g} s"
+                )
+            code = found["code"]
+            return Answer(rid, code, found.get("data"), found.get("error"))
+        finally:
+            del self._calls[rid]
+            if code != 200 and rid in self._feeds:
+                self._feeds[rid].close()
+            if self.closes_when_idle:
+                self._close_if_idle()
+
+    def subscribe(self, name: str, fields: dict[str, Any], feed: Feed) -> None:
+        """Send a command that has no reply of its own; ``feed`` also gets its refusal."""
+        self._rid = rid = self._rid + 1
+        message = self._message(name, rid, fields)
+        self._attach(rid, feed)
+        self._send(message, False)
+
+    def retire(self) -> None:
+        """Let the feeds move, and close the connection when the calls have ended."""
+        self.closes_when_idle = True
+        for feed in list(self._feeds.values()):
+            if feed.can_move:
+                feed.end()
+        self._close_if_idle()
+
+    def _attach(self, rid: int, feed: Feed) -> None:
+        self._feeds[rid] = feed
+        feed.open(partial(self._detach, rid))
+
+    def _detach(self, rid: int) -> None:
+        del self._feeds[rid]
+        self._send(self._message("Cancel", rid, {}), False)
+        if self.closes_when_idle:
+            self._close_if_idle()
+
+    def _close_if_idle(self) -> None:
+        if not self._calls and not self._feeds:
+            self._flush()
+            self.socket.close()
+
+    def _send(self, message: Any, at_once: bool) -> None:
+        """Send a message; unless it is sent ``at_once``, together with the others of this turn."""
+        if self.socket.is_open:
+            self._unsent.append(message)
+            if at_once:
+                self._flush()
+            elif len(self._unsent) == 1:
+                self._runtime.call_soon(self._flush)
+
+    def _flush(self) -> None:
+        unsent, self._unsent = self._unsent, []
+        if unsent and self.socket.is_open:
+            self.socket.send(*unsent)
+
+    def _set_timer(self, deadline: float) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer, self._timer_at = None, deadline
+        if deadline != float("inf"):
+            wait = max(0.0, deadline - self._runtime.seconds())
+            self._timer = self._runtime.call_later(wait, self._expire)
+
+    def _expire(self) -> None:
+        now, calls = self._runtime.seconds(), list(self._calls.values())
+        self._set_timer(min((each for _, each in calls if each > now), default=float("inf")))
+        for reply, deadline in calls:
+            if deadline <= now:
+                resolve(reply, "")
+
+    def received(self, sent: Any) -> None:
+        """Handle a message of the node."""
+        try:
+            message = self._decode(sent)
+            is_reply = "code" in message
+            rid = (message if is_reply else next(iter(message.values()))).get("rid")
+            call, feed = self._calls.get(rid) if is_reply else None, self._feeds.get(rid)
+        except (ValueError, TypeError, AttributeError, StopIteration):
+            self.socket.abort("it does not answer as a node does")
+            return
+        if call is not None:
+            resolve(call[0], message)
+        elif feed is not None:
+            feed.on_message(message)
+
+    def lost(self, reason: str) -> None:
+        """Fail the calls, and end the feeds."""
+        self._set_timer(float("inf"))
+        self._on_close(self)
+        for feed in list(self._feeds.values()):
+            feed.end()
+        for reply, _ in list(self._calls.values()):
+            resolve(reply, f"the connection to {self.endpoint} was lost ({reason})")

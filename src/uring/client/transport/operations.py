@@ -1,0 +1,73 @@
+"""The calls that nodes offer only by REST, and their routes."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from uring.client.transport.commands import JSON, Command, headers_from, path, query
+from uring.client.transport.json_text import encode
+from uring.client.transport.requests import Request
+
+ROUTES = {
+    "Batch": "POST /kv",
+    "Stamp": "GET /stamp",
+    "Status": "GET /status",
+    "Version": "GET /version",
+    "GetChecks": "GET /readyz?verbose",
+    "GetCluster": "GET /cluster",
+    "GetFindings": "GET /cluster/findings",
+    "GetTimeline": "GET /cluster/timeline",
+    "GetWarnings": "GET /warnings",
+    "ProbeDisk": "POST /disk/probe",
+    "GetMember": "GET /node/:id",
+    "AddMember": "POST /node/:id",
+    "RemoveMember": "DELETE /node/:id",
+    "TransferLeader": "POST /leader/:id",
+    "GetTokens": "GET /tokens",
+    "AddToken": "POST /tokens",
+    "RemoveToken": "DELETE /tokens/:id",
+    "GetSize": "GET /mring",
+    "SetSize": "POST /mring",
+    "GetNodes": "GET /mring/node",
+    "AddNode": "POST /mring/node",
+    "RemoveNode": "DELETE /mring/node/:node",
+    "Plan": "POST /mring/plan",
+    "Commit": "POST /mring/commit",
+    "GetVnode": "GET /mring/vnode/:vnode",
+    "GetHandoffs": "GET /mring/handoff",
+    "Abandon": "POST /mring/abandon",
+    "ListLocks": "GET /locks",
+    "BreakLock": "POST /locks/break",
+    "ListLeases": "GET /lease",
+    "GetSchedules": "GET /schedules",
+    "GetAllPartitions": "GET /partitions",
+    "GetPartitions": "GET /partitions/:name",
+    "Steer": "POST /partitions/:name/:action",
+}
+"""Fields with a colon are in the path.  The others are the query of a GET, or else the body."""
+
+
+class Operation(Command):
+    """A call with a name from :data:`ROUTES`.  The answer with the status ``accepts`` is final."""
+
+    __slots__ = ("is_stale",)
+
+    def __init__(self, name: str, fields: Any, stale: bool = False, accepts: int = 0) -> None:
+        super().__init__(name, fields)
+        self.is_read, self.is_stale, self.accepts = ROUTES[name].startswith("GET"), stale, accepts
+
+    def for_http(self) -> Request:
+        method, route = ROUTES[self.name].split()
+        start, *names = route.split("/:")
+        target = start + path(*(str(self.fields[name]) for name in names)) if names else route
+        rest = (
+            {key: it for key, it in self.fields.items() if key not in names}
+            if names
+            else self.fields
+        )
+        headers = headers_from(dict(self.stamp))
+        if self.is_read:
+            return Request(method, target + query(self.is_stale, **rest), None, headers)
+        body = encode(rest) if rest or self.name == "Batch" else None
+        headers |= JSON if body else {}
+        return Request(method, target + query(self.is_stale), body, headers, self.repeatable)
