@@ -153,6 +153,8 @@ class ClusterCalls:
 
     async def remove_ring_node(self, node: str) -> list[RingNode]:
         """Remove a node and return the others; raises NotFound if the ring has no such node."""
+        if node == "":
+            raise NotFound("the name of the node is missing")
         answer = await self._remove("RemoveNode", {"node": node})
         return _ring(answer.data) if answer.code == 200 else await self.ring_nodes()
 

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from uring.client.errors import TlsFailed, Unreachable
+from uring.client.transport.commands import Command
 from uring.client.transport.feeds import Subscriber
 from uring.client.transport.multiplexer import Channel
 from uring.client.transport.requests import Answer, Call, authorization
@@ -150,7 +151,7 @@ class Transport(ABC):
         attempt = min(max(ttl / 6, ATTEMPT_SECONDS_MIN), self.attempt_seconds)
         return Limits(timeout, attempt, True, own.wait_for_ready)
 
-    async def ask_once(self, request: Call, limits: Limits, read_stamp: Call) -> Answer:
+    async def ask_once(self, request: Command, limits: Limits, read_stamp: Call) -> Answer:
         """Send a write as :meth:`ask` does; it takes effect once, however late a copy arrives.
 
         All attempts have the same stamp, which ``read_stamp`` gets from the cluster.  Earlier

@@ -57,7 +57,6 @@ class Call(Protocol):
     def accepts(self) -> int: ...
     def unanswered(self, reason: str) -> UringError: ...
     def for_http(self) -> Request | None: ...
-    def stamped(self, key: str, stamp: int) -> Self: ...
 
 
 class Request(NamedTuple):
@@ -81,11 +80,6 @@ class Request(NamedTuple):
 
     def for_http(self) -> Self:
         return self
-
-    def stamped(self, key: str, stamp: int) -> Self:
-        """Return the request with an idempotency key and a stamp."""
-        headers = {**self.headers, "Idempotency-Key": key, "Idempotency-Stamp": str(stamp)}
-        return self._replace(headers=headers)
 
 
 def unanswered(is_read: bool, reason: str) -> UringError:
