@@ -14,6 +14,7 @@ from celery import Celery
 from examples.accounts import ledger
 from uring.client import LockTimeout
 from uring.client.sync import Client
+from uring.errors import Unavailable
 
 app = Celery(
     broker=f"sqla+sqlite:///{ledger.PATH}.queue", backend=f"db+sqlite:///{ledger.PATH}.results"
@@ -22,7 +23,7 @@ client = Client()
 ledger.create()
 
 
-@app.task(name="deposit", autoretry_for=(LockTimeout,), retry_backoff=True)
+@app.task(name="deposit", autoretry_for=(Unavailable, LockTimeout), retry_backoff=True)
 def deposit(account: str, amount: int) -> int:
     with client.lock(f"accounts/{account}", wait=20) as lock:
         return ledger.deposit(account, amount, lock.token)

@@ -10,6 +10,7 @@ nightly schedule, and one of them gets each run.
 
 from __future__ import annotations
 
+import logging
 import os
 import socket
 from collections.abc import AsyncIterator
@@ -21,6 +22,7 @@ from fastapi.responses import JSONResponse
 from examples.accounts import ledger
 from uring.client import LockTimeout
 from uring.client.asyncio import Client, Run
+from uring.errors import Unavailable
 
 
 async def close_day(run: Run) -> None:
@@ -49,6 +51,12 @@ async def deposit(request: Request, account: str, amount: int) -> dict[str, int]
 @app.get("/workers")
 async def workers(request: Request) -> list[str]:
     return await request.state.client.group("bank").members()
+
+
+@app.exception_handler(Unavailable)
+async def outage(request: Request, error: Unavailable) -> JSONResponse:
+    logging.getLogger(__name__).error("the cluster does not answer: %s", error)
+    return JSONResponse({"error": "try again later"}, 503)
 
 
 @app.exception_handler(LockTimeout)

@@ -14,6 +14,7 @@ from flask import Flask
 from examples.accounts import ledger
 from uring.client import LockTimeout
 from uring.client.sync import Client
+from uring.errors import Unavailable
 
 app = Flask(__name__)
 client = Client()
@@ -32,6 +33,12 @@ def deposit(account: str, amount: int) -> dict[str, int]:
 def total() -> dict[str, int]:
     with client.lock("reports", limit=2, wait=20):  # on all servers together
         return {"total": ledger.total()}
+
+
+@app.errorhandler(Unavailable)
+def outage(error: Unavailable) -> tuple[dict[str, str], int]:
+    app.logger.error("the cluster does not answer: %s", error)
+    return {"error": "try again later"}, 503
 
 
 @app.errorhandler(LockTimeout)

@@ -36,11 +36,11 @@ Exit codes:
   8  "uring doctor" has found a problem"""
 
 _CODES: dict[type[UringError], int] = {
+    Unavailable: UNAVAILABLE,  # first, because the wait for a lock can also be a Conflict
     NotFound: NOT_FOUND,
     BadRequest: BAD_USE,
     Conflict: CONFLICT,
     PreconditionFailed: CONFLICT,
-    Unavailable: UNAVAILABLE,
 }
 
 

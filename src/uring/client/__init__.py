@@ -24,8 +24,9 @@ if TYPE_CHECKING:
     from uring.client.locks.elections import Election as Election
     from uring.client.locks.elections import Leader as Leader
     from uring.client.locks.elections import Leadership as Leadership
+    from uring.client.locks.errors import LockTimeout as LockTimeout
+    from uring.client.locks.errors import LockUnavailable as LockUnavailable
     from uring.client.locks.lock import Lock as Lock
-    from uring.client.locks.lock import LockTimeout as LockTimeout
     from uring.client.partitions.owners import Owner as Owner
     from uring.client.partitions.partition import Partition as Partition
     from uring.client.partitions.partitions import Partitions as Partitions
@@ -54,7 +55,8 @@ _MODULES = {
     "fencing": ("LockLost",),
     "groups": ("Group", "Member"),
     "locks.elections": ("Election", "Leader", "Leadership"),
-    "locks.lock": ("Lock", "LockTimeout"),
+    "locks.errors": ("LockTimeout", "LockUnavailable"),
+    "locks.lock": ("Lock",),
     "partitions.owners": ("Owner",),
     "partitions.partition": ("Partition",),
     "partitions.partitions": ("Partitions",),

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from uring.client import Lock as Lock
     from uring.client import LockLost as LockLost
     from uring.client import LockTimeout as LockTimeout
+    from uring.client import LockUnavailable as LockUnavailable
     from uring.client import Member as Member
     from uring.client import Owner as Owner
     from uring.client import Page as Page

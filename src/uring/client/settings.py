@@ -93,7 +93,7 @@ class Settings(Mapping[str, Any]):
 
     @property
     def is_current(self) -> bool:
-        """Whether a node sends the changes now.  Otherwise, the values are the last known ones."""
+        """Whether the values have caught up, and a node sends their changes."""
         self._follow_after_fork()
         return self._keys is not None and self._keys.is_current
 
@@ -168,6 +168,7 @@ class Settings(Mapping[str, Any]):
             self._begin()
 
     async def _follow(self, changes: FollowedKeys) -> None:
+        confirming = self._runtime.spawn(changes.confirm())
         try:
             async with changes:
                 async for keys, changed in changes:
@@ -178,6 +179,8 @@ class Settings(Mapping[str, Any]):
             text = "the settings {prefix} are not followed any more: {error}"
             self._runtime.log.warn(text, prefix=self._prefix, error=error)
             raise
+        finally:
+            confirming.cancel()
 
     def _apply(self, keys: dict[str, Item], changed: Iterable[str]) -> None:
         values, names = dict(self._values), set()

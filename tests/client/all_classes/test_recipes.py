@@ -225,6 +225,21 @@ class SettingsTests:
             self.assertEqual(settings.get("a"), "1")
             self.relay.is_silent = False
 
+    def test_current_after_catching_up(self):
+        """The last change of the cluster concerns another key, so no change marks the end."""
+        other = self.new_client()
+        with self.client.settings("config/") as settings:
+            self.relay.is_silent = True
+            for count in range(1, 6):
+                other.put("config/a", str(count) * 20_000)
+            other.put("unrelated", "1")
+            self.relay.cut()
+            self.wait_until(lambda: not settings.is_current)
+            self.relay.is_silent, self.relay.bytes_per_second = False, 1e6
+            self.relay.cut()
+            self.wait_until(lambda: settings.is_current)
+            self.assertEqual(settings.get("a", "")[:1], "5")
+
 
 @for_all_classes()
 class GroupTests:

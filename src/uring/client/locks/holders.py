@@ -10,12 +10,10 @@ from uring.client.key_calls import KeyCalls
 from uring.client.locks.queue import read_queue
 from uring.client.results import Item
 from uring.client.values import Value, key_bytes, value_bytes
-from uring.errors import UringError
+from uring.errors import OutcomeUnknown, Unavailable, UringError
 from uring.recipes.locks import count_holders, is_lock_key, split_limit
 from uring.runtime.base import Runtime
 
-READ_SECONDS = 0.5
-"""A refusal is delayed by at most this time."""
 NAMES_MAX, NAME_CHARACTERS = 3, 80
 
 
@@ -29,11 +27,15 @@ class Holders:
         return map(_value_of, self.items)
 
 
-async def read_holders(calls: KeyCalls, runtime: Runtime, name: str, own_key: str) -> Holders:
-    """Return the other holders, none if they cannot be read quickly."""
+async def read_holders(
+    calls: KeyCalls, runtime: Runtime, name: str, own_key: str, seconds: float
+) -> Holders | None:
+    """Return the other holders; None if the cluster does not answer within ``seconds``."""
     try:
-        queue, _ = await runtime.timeout(READ_SECONDS, read_queue(calls, name))
-    except (UringError, TimeoutError):
+        queue, _ = await runtime.timeout(seconds, read_queue(calls, name))
+    except (Unavailable, OutcomeUnknown, TimeoutError):
+        return None
+    except UringError:
         return Holders()
     return Holders([item for item in holders_of(queue) if item.key != own_key])
 

@@ -12,11 +12,12 @@ from attrs import define, field, setters
 from uring.client.arguments import check_timeout, check_ttl
 from uring.client.fencing import FencedKey, LockLost
 from uring.client.leases import HeldLease
-from uring.client.locks.holders import describe, read_holders
+from uring.client.locks.errors import LockTimeout, LockUnavailable, Unanswered
+from uring.client.locks.holders import Holders, describe, read_holders
 from uring.client.locks.queue import Place, check_name
 from uring.client.locks.semaphores import SharedPlace
 from uring.client.values import Value, check_value
-from uring.errors import Conflict, UringError
+from uring.errors import OutcomeUnknown, UringError
 from uring.recipes.locks import lock_key
 from uring.runtime.base import Condition, Task
 
@@ -25,13 +26,10 @@ if TYPE_CHECKING:
 
 RELEASE_SECONDS = 5.0
 """Time-out of a release: after it, the lease is revoked in the background."""
-
-
-class LockTimeout(Conflict):
-    """The lock was not free within the given time."""
-
-    holders: tuple[Value, ...] = ()
-    """The values of those who held it, by default their hosts and processes; empty if unknown."""
+ANSWER_SECONDS = 2.0
+"""The time after the end of a wait in which the cluster must answer, or counts as unavailable."""
+NAMING_SECONDS = 0.5
+"""The longest delay of a refusal that serves only to name the holders."""
 
 
 def _check_wait(wait: float | None) -> float | None:
@@ -116,9 +114,10 @@ class Lock(FencedKey):
     async def acquire(self) -> int:
         """Wait for the lock; return its fencing token.
 
-        Raises LockTimeout when ``wait`` is over, and another UringError if no node could serve for
-        the time-out of the client, or for a third of ``ttl`` if that is longer.  After an error or
-        a cancellation, nothing remains for longer than ``ttl``.
+        Raises LockTimeout when ``wait`` is over; if no node has answered, that is a
+        LockUnavailable.  Raises another Unavailable if no node could serve for the time-out of the
+        client, or for a third of ``ttl`` if that is longer.  After an error or a cancellation,
+        nothing remains for longer than ``ttl``.
         """
         if self._lease is not None:
             raise RuntimeError("a Lock can be acquired only once; call client.lock() again")
@@ -133,19 +132,32 @@ class Lock(FencedKey):
             raise
         except LockTimeout as refusal:
             raise await self._give_up(refusal) from None
+        except OutcomeUnknown as error:
+            await self._release(NAMING_SECONDS)
+            raise Unanswered(f"no node has answered for {self.title}: {error}") from error
         except BaseException:
             await self.release()
             raise
         return self.token
 
     async def _give_up(self, refusal: LockTimeout) -> LockTimeout:
-        """Leave the queue, and meanwhile find out whom ``refusal`` should name."""
-        reading = self._runtime.start(read_holders(self._calls, self._runtime, self.name, self.key))
+        """Leave the queue, and meanwhile find out who holds the lock, and if a node answers."""
+        runtime, place = self._runtime, self._place
+        was_behind = place is not None and place.token != 0 and not place.is_first
+        seconds = ANSWER_SECONDS if was_behind and self.wait else NAMING_SECONDS
+        reading = runtime.start(read_holders(self._calls, runtime, self.name, self.key, seconds))
         try:
-            await self.release()
+            await self._release(ANSWER_SECONDS)
             holders = await reading.join()
         finally:
             reading.cancel()
+        is_busy = (holders and holders.items) or (was_behind and holders is not None)
+        if self.wait and not is_busy:
+            return LockUnavailable(
+                f"no node has answered in time, so {self.title} was not acquired within "
+                f"{self.wait:g} s; it may be free"
+            )
+        holders = holders or Holders()
         named = LockTimeout(f"{refusal}{describe(holders)}")
         named.holders = tuple(holders)
         return named
@@ -155,6 +167,9 @@ class Lock(FencedKey):
 
         Never raises: if no node can be reached, the client goes on trying in the background.
         """
+        await self._release(RELEASE_SECONDS)
+
+    async def _release(self, seconds: float) -> None:
         self._check()
         was_held, valid_for = bool(self.token), self._lease.seconds_left if self._lease else 0.0
         self._acquired, self.token, self._loss_waiters = False, 0, {}
@@ -162,7 +177,7 @@ class Lock(FencedKey):
             self._releasing = self._runtime.start(self._leave(self._place, was_held, valid_for))
         self._changed.notify()
         if self._releasing is not None:
-            timer = self._runtime.call_later(min(self.ttl, RELEASE_SECONDS), self._releasing.cancel)
+            timer = self._runtime.call_later(min(self.ttl, seconds), self._releasing.cancel)
             try:
                 await self._releasing.finish()
             finally:

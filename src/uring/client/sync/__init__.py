@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from uring.client import Leader as Leader
     from uring.client import LockLost as LockLost
     from uring.client import LockTimeout as LockTimeout
+    from uring.client import LockUnavailable as LockUnavailable
     from uring.client import Owner as Owner
     from uring.client import Page as Page
     from uring.client import PastRun as PastRun

@@ -178,16 +178,17 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
     def acquire(self) -> int:
         """Wait for the lock; return its fencing token.
 
-        Raises LockTimeout when ``wait`` is over, and another UringError if no node could serve for
-        the time-out of the client, or for a third of ``ttl`` if that is longer.  After an error or
-        a cancellation, nothing remains for longer than ``ttl``.
+        Raises LockTimeout when ``wait`` is over; if no node has answered, that is a
+        LockUnavailable.  Raises another Unavailable if no node could serve for the time-out of the
+        client, or for a third of ``ttl`` if that is longer.  After an error or a cancellation,
+        nothing remains for longer than ``ttl``.
         """
         return self._wait(self._core.acquire)
 
     def release(self) -> None:
         """Release the lock, within some seconds, also if this call is cancelled.
 
-        Never raises: if no node can be reached, the lock is free when its lease expires.
+        Never raises: if no node can be reached, the client goes on trying in the background.
         """
         self._wait(self._core.release)
 
@@ -468,7 +469,7 @@ class Member(Facade, core="uring.client.groups.Member"):
         return self._wait(self._core.start)
 
     def close(self) -> None:
-        """Leave the group.  If no node can be reached, the member is gone when its lease ends."""
+        """Leave the group.  If no node can be reached, the client does it in the background."""
         self._wait(self._core.close)
 
 
@@ -652,7 +653,7 @@ class Settings(Facade, Mapping[str, Any], core="uring.client.settings.Settings")
 
     @property
     def is_current(self) -> bool:
-        """Whether a node sends the changes now.  Otherwise, the values are the last known ones."""
+        """Whether the values have caught up, and a node sends their changes."""
         return self._get_held(lambda: self._core.is_current, in_child=False)
 
     def changes(self) -> Iterator[set[str]]:

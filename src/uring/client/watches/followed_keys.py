@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Self
 
+from uring.client.errors import RETRY_SECONDS
 from uring.client.results import Item, parse_item
 from uring.client.values import from_json, key_from_json
 from uring.client.watches.watch import Change, watch
+from uring.errors import UringError
+from uring.runtime.base import Condition
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -34,10 +37,46 @@ class FollowedKeys:
         self._transaction: list[Change] = []
         self._keys: dict[str, Item] = {}
         self._snapshot: dict[str, Item] = {}
+        self._context = context
+        self._advanced = Condition(context.runtime)
+        self._caught_up_in = 0
+        """The last subscription of the watch in which the keys have caught up."""
 
     @property
     def is_current(self) -> bool:
-        return self.is_filled and self.watch.is_connected
+        """Whether the keys have caught up, and a node sends the changes; see :meth:`confirm`."""
+        watch = self.watch
+        return self.is_filled and watch.is_connected and self._caught_up_in == watch._subscriptions
+
+    async def confirm(self) -> None:
+        """Make :attr:`is_current` true again after each lost connection, until this is cancelled.
+
+        A watch that resumes does not tell when it has sent all that it had missed, and its node
+        may be behind.  So the keys are compared with a linearizable list.
+        """
+        watch = self.watch
+        while True:
+            await watch._state_changed.until(
+                lambda: self.is_filled and watch.is_connected and not self.is_current
+            )
+            subscription = watch._subscriptions
+            try:
+                await self._catch_up()
+            except UringError:
+                await self._context.runtime.sleep(RETRY_SECONDS)
+            else:
+                self._caught_up_in = max(self._caught_up_in, subscription)
+
+    async def _catch_up(self) -> None:
+        calls, prefix = self._context.calls, self.watch.prefix
+        page = await calls.page(prefix, None, 1000)
+        revision, present = page.revision, _revisions(page.items)
+        while page.cursor:
+            page = await calls.page(prefix, page.cursor, 1000)
+            present |= _revisions(page.items)
+        await self._advanced.until(
+            lambda: self.revision >= revision or _revisions(self._keys.values()) == present
+        )
 
     async def __aenter__(self) -> Self:
         await self.watch.__aenter__()
@@ -50,6 +89,11 @@ class FollowedKeys:
         return self
 
     async def __anext__(self) -> tuple[dict[str, Item], Iterable[str]]:
+        result = await self._read()
+        self._advanced.notify()
+        return result
+
+    async def _read(self) -> tuple[dict[str, Item], Iterable[str]]:
         while True:
             news = await anext(self.watch)
             if isinstance(news, Change):
@@ -66,7 +110,12 @@ class FollowedKeys:
             if news.ends:
                 changed = dict.fromkeys((*self._keys, *self._snapshot))  # a set has no fixed order
                 self._keys, self.revision, self.is_filled = self._snapshot, news.revision, True
+                self._caught_up_in = self.watch._subscriptions
                 return self._keys, changed
+
+
+def _revisions(items: Iterable[Item]) -> dict[str, int]:
+    return {item.key: item.revision for item in items}
 
 
 def _apply(keys: dict[str, Item], change: Change) -> str:

@@ -76,6 +76,8 @@ class Watch(Subscription[News]):
     _is_full: bool = field(default=False, init=False)
     _subscribed: bool = field(default=False, init=False)
     """Whether the node has accepted the present subscription."""
+    _subscriptions: int = field(default=0, init=False)
+    """The number of subscriptions that nodes have accepted so far."""
     _rejection: UringError | None = field(default=None, init=False)
     """The error if the node rejected the token, or has failed, in the present subscription."""
 
@@ -218,6 +220,7 @@ class Watch(Subscription[News]):
                     self._advance()
             case {"Subscribed": body}:
                 self._subscribed = True
+                self._subscriptions += 1
                 if self._next is None and not self._snapshot and self.channel != "uring":
                     self._next = body["revision"] + 1
                     self._advance()
