@@ -46,6 +46,12 @@ LEFT_OUT = {
 }
 HELD = {"is_held": False, "is_current": False, "now": ()}
 """The attributes that have another value in a forked child."""
+LOADING = {
+    "Partitions": {"count", "number"},
+    "Settings": {"__getitem__", "__iter__", "__len__", "keys", "values", "items", "snapshot"}
+    | {"revision", "changes"},
+}
+"""The reads that wait for their data in the blocking client, although those of the core cannot."""
 SPECIAL = {
     "__aenter__": "__enter__",
     "__aexit__": "__exit__",
@@ -146,7 +152,11 @@ def members(owner, variables) -> Iterator[tuple[str, str]]:
             doc = following.value.value if isinstance(following, ast.Expr) else None
             yield name, attribute(name, ast.unparse(node.annotation), doc and inspect.cleandoc(doc))
         else:
-            yield name, method(node, ast.get_docstring(node))
+            source = method(node, ast.get_docstring(node))
+            if name in LOADING.get(owner.__name__, ()):
+                head, _, last = source.rpartition("        return ")
+                source = f"{head}        self._load()\n        return {last}"
+            yield name, source
 
 
 def blocking_class(kind, known) -> str:

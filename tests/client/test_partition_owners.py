@@ -60,6 +60,8 @@ class OwnerTests(PartitionsTestCase):
 class FakeWatch(Subscription[News]):
     """A watch that gets what the test adds."""
 
+    _subscriptions = 1
+
     async def __aenter__(self) -> Self:
         return self
 

@@ -13,7 +13,7 @@ from uring.client.arguments import TTL_SECONDS, check_flag, check_number, check_
 from uring.client.cluster_calls import ClusterCalls
 from uring.client.context import Context, process_name
 from uring.client.key_calls import KeyCalls
-from uring.client.values import Value
+from uring.client.values import Decoded, Value
 
 if TYPE_CHECKING:
     from datetime import timedelta
@@ -206,15 +206,18 @@ class BaseClient(KeyCalls, ClusterCalls):
         with self._context.runtime.stopped_by_sigterm(stop):
             await until_stopped(self._context.runtime, schedules)
 
-    def settings(self, prefix: str, *, decode: Callable[[Any], Any] | None = None) -> Settings:
+    def settings(
+        self, prefix: str, *, decode: Callable[[Any], Decoded] | None = None, lazy: bool = False
+    ) -> Settings[Decoded]:
         """Return the keys with ``prefix`` as a mapping: ``async with client.settings("config/")``.
 
         ``decode``, such as ``json.loads``, converts each value.  If it raises, the setting keeps
-        its previous value.
+        its previous value.  In the blocking client, ``lazy`` settings need no start: their first
+        read connects, and raises Unavailable if no node answers.
         """
         from uring.client.settings import Settings
 
-        return Settings(self._context, prefix, decode)
+        return Settings(self._context, prefix, decode, check_flag("lazy", lazy))
 
     def group(self, name: str, ttl: float = TTL_SECONDS, *, witness: bool = True) -> Group:
         """Return the group ``name``, for service discovery.  The options are those of a lock."""

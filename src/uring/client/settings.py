@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import (
     AsyncIterator,
+    Awaitable,
     Callable,
     Hashable,
     ItemsView,
@@ -19,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Self
 from uring.client.arguments import check_length, check_text
 from uring.client.errors import InvalidType
 from uring.client.results import Item
+from uring.client.values import Decoded
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import Unavailable, UringError
 from uring.runtime.base import Condition, Task
@@ -26,23 +28,28 @@ from uring.runtime.base import Condition, Task
 if TYPE_CHECKING:
     from uring.client.context import Context
 
+REFRESH_SECONDS = 3.0
+"""The time for which reads in a forked child wait for new values, before they get the old ones."""
 _MISSING: Any = object()
 
 
-class Settings(Mapping[str, Any]):
+class Settings(Mapping[str, Decoded]):
     """The keys with a prefix, by :meth:`uring.client.Client.settings`; names lack the prefix.
 
-    ``async with`` reads them, and follows their changes.  Reading a value never asks a node.
+    ``async with`` reads them, and follows their changes.  Reading a value then asks no node.
     """
 
     _can_fork = True
 
-    def __init__(self, context: Context, prefix: str, decode: Callable[[Any], Any] | None) -> None:
+    def __init__(
+        self, context: Context, prefix: str, decode: Callable[[Any], Decoded] | None, lazy: bool
+    ) -> None:
         if decode is not None and not callable(decode):
             raise InvalidType(f"decode must be a function such as json.loads, not {decode!r}")
         self._context, self._runtime = context, context.runtime
         self._prefix, self._decode = check_length("prefix", check_text("prefix", prefix), 0), decode
-        self._values: dict[str, Any] = {}
+        self._is_lazy = lazy
+        self._values: dict[str, Decoded] = {}
         """Replaced at each change, so that no reader sees a part of a transaction."""
         self._stored: dict[str, Item] = {}
         self._revision = 0
@@ -55,8 +62,9 @@ class Settings(Mapping[str, Any]):
         self._keys: FollowedKeys | None = None
         self._following: Task[None] | None = None
         self._loop: Hashable = None
+        self._begun_at = 0.0
 
-    def __getitem__(self, name: str) -> Any:
+    def __getitem__(self, name: str) -> Decoded:
         return self.snapshot()[name]
 
     def __iter__(self) -> Iterator[str]:
@@ -69,18 +77,21 @@ class Settings(Mapping[str, Any]):
         """Return the names of a :meth:`snapshot`."""
         return self.snapshot().keys()
 
-    def values(self) -> ValuesView[Any]:
+    def values(self) -> ValuesView[Decoded]:
         """Return the values of a :meth:`snapshot`."""
         return self.snapshot().values()
 
-    def items(self) -> ItemsView[str, Any]:
+    def items(self) -> ItemsView[str, Decoded]:
         """Return the names and values of a :meth:`snapshot`."""
         return self.snapshot().items()
 
-    def snapshot(self) -> Mapping[str, Any]:
+    def snapshot(self) -> Mapping[str, Decoded]:
         """Return all values of one revision, as a mapping that never changes."""
         if not self._is_filled:
-            raise RuntimeError("settings are read within `with`, or after start()")
+            raise RuntimeError(
+                "settings are read within `with`, after start(), or with lazy=True in the blocking "
+                "client"
+            )
         self._follow_after_fork()
         values = self._seen = self._values
         return MappingProxyType(values)
@@ -131,13 +142,8 @@ class Settings(Mapping[str, Any]):
         """Read the values, and follow them until :meth:`close`.  Raises UringError."""
         if self._following is not None:
             raise RuntimeError("this object is in use; call client.settings() again")
-        following = self._begin()
         try:
-            timeout = self._context.timeout
-            if not await self._changed.until(self._has_begun, timeout):
-                raise Unavailable(f"no node has sent the keys {self._prefix!r} in {timeout:g} s")
-            if following.is_done:
-                following.result()
+            await self._until_filled(self._begin())
         except BaseException:
             await self.close()
             raise
@@ -146,9 +152,32 @@ class Settings(Mapping[str, Any]):
     async def close(self) -> None:
         """Stop following the changes; the last values can still be read."""
         following, self._following, self._keys = self._following, None, None
+        self._is_lazy = False
         if following is not None and not self._runtime.has_ended(self._loop):
             following.cancel()
             self._changed.notify()
+
+    def _loading(self) -> Awaitable[object] | None:
+        """Return what a read of the blocking client must wait for, if anything."""
+        self._follow_after_fork()
+        following = self._following
+        if self._is_lazy:
+            has_failed = following is not None and isinstance(following.error, UringError)
+            if following is None or (following.is_done and not (has_failed and self._is_filled)):
+                following = self._begin()  # also after the client was closed
+            if not self._is_filled:
+                return self._until_filled(following)
+        if self._has_begun():
+            return None
+        left = self._begun_at + REFRESH_SECONDS - self._runtime.seconds()
+        return self._changed.until(self._has_begun, left) if left > 0 else None
+
+    async def _until_filled(self, following: Task[None]) -> None:
+        timeout = self._context.timeout
+        if not await self._changed.until(self._has_begun, timeout):
+            raise Unavailable(f"no node has sent the keys {self._prefix!r} in {timeout:g} s")
+        if following.is_done:
+            following.result()
 
     def _has_begun(self) -> bool:
         return self._is_over() or (self._keys is not None and self._keys.is_filled)
@@ -158,6 +187,7 @@ class Settings(Mapping[str, Any]):
 
     def _begin(self) -> Task[None]:
         self._loop, self._changed = self._runtime.current_loop(), Condition(self._runtime)
+        self._begun_at = self._runtime.seconds()
         keys = self._keys = FollowedKeys(self._context, self._prefix)
         self._following = self._runtime.start(self._follow(keys), self._changed.notify)
         return self._following

@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 from base64 import b64decode, b64encode
-from typing import Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from uring.client.errors import InvalidType
 
 Value = str | bytes
 """A text, or bytes that are not UTF-8."""
+
+if TYPE_CHECKING:  # the TypeVar of Python 3.11 has no default
+    import typing_extensions
+
+    Decoded = typing_extensions.TypeVar("Decoded", default=Any)
+else:
+    Decoded = TypeVar("Decoded")
+    """The result of the function that decodes settings."""
 
 
 def check_value(value: Any) -> Any:

@@ -5,6 +5,8 @@ import threading
 from tests.client.all_classes.base import for_all_classes
 from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
+from uring.client.partitions.counting import partition_number
+from uring.errors import NotFound
 
 
 @for_all_classes()
@@ -26,6 +28,23 @@ class PartitionTests:
         jobs.stop()
         running.result(WAIT_SECONDS)
         self.assertEqual(self.keys("partitions/jobs/workers/"), [])
+
+    def test_producer(self):
+        """It needs no worker, and follows a resize, also after owner()."""
+        self.assertRaises(NotFound, self.client.partitions("jobs").read_count)
+        first, second = self.client.partitions("jobs", count=4), self.client.partitions("jobs")
+        self.assertEqual((first.read_count(), second.owner("user-7")), (4, None))
+        self.new_client().partitions("jobs").resize(1000)
+        self.wait_until(lambda: first.count == second.count == 1000)
+        self.assertEqual(first.number("user-7"), partition_number("user-7", 1000))
+
+    def test_idle_worker_follows_a_resize(self):
+        with self.client.partitions("jobs", count=1) as jobs:
+            jobs.drain(timeout=0)
+            with self.new_client().partitions("jobs"):
+                self.wait_until(lambda: not jobs.now)
+                self.new_client().partitions("jobs").resize(2)
+                self.wait_until(lambda: jobs.count == 2)
 
     @slow
     def test_moves_after_its_thread(self):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Hashable
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -10,7 +11,7 @@ from attrs import define, field, frozen
 from uring.client.partitions.counting import key_of, partition_number
 from uring.client.results import Item
 from uring.client.watches.followed_keys import FollowedKeys
-from uring.errors import NotFound
+from uring.errors import NotFound, Unavailable
 from uring.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
@@ -36,6 +37,11 @@ class OwnerMap:
 
     _context: Context
     name: str
+    _part: str = ""
+    """With "count", only the number of partitions is followed, and no owner."""
+    last_count: int = field(default=0, init=False)
+    """The last known number of partitions; 0 if there is none."""
+    _loop: Hashable = field(default=None, init=False)
     _keys: dict[str, Item] | None = field(default=None, init=False)
     """All keys of these partitions; None before they are known."""
     _places: dict[str, tuple[int, int]] = field(factory=dict, init=False)
@@ -47,7 +53,24 @@ class OwnerMap:
 
     def __attrs_post_init__(self) -> None:
         self._changed = Condition(self._context.runtime)
+        self._loop = self._context.runtime.current_loop()
         self._context.state.resources[self] = None
+
+    @property
+    def is_followed(self) -> bool:
+        """Whether a watch of this process keeps :attr:`last_count` up to date."""
+        has_ended = self._context.runtime.has_ended(self._loop)
+        return bool(self.last_count) and self._keys is not None and not has_ended
+
+    def start(self) -> Task[None]:
+        """Begin the watch, unless it is running."""
+        if self._following is None or self._following.is_done:
+            self._following = self._context.runtime.start(self._follow(), self._ended)
+        return self._following
+
+    def stop(self) -> None:
+        if self._following is not None:
+            self._following.cancel()
 
     async def owner(self, key: str) -> Owner | None:
         """Return the owner of the partition of ``key``, None while it has none."""
@@ -62,12 +85,7 @@ class OwnerMap:
     async def count(self) -> int:
         """Return the number of partitions.  Raises NotFound if no worker has created them."""
         while self._keys is None:
-            if self._following is None or self._following.is_done:
-                self._following = self._context.runtime.start(self._follow(), self._ended)
-            following = self._following
-            await self._changed.until(lambda task=following: self._keys is not None or task.is_done)  # type: ignore[misc]
-            if following.is_done:
-                following.result()
+            await self._until_read(self.start())
         count = self._keys.get(key_of(self.name, "count"))
         if count is None:
             raise NotFound(
@@ -76,9 +94,17 @@ class OwnerMap:
             )
         return int(count.value)
 
+    async def _until_read(self, following: Task[None]) -> None:
+        limit = self._context.timeout
+        if not await self._changed.until(
+            lambda: self._keys is not None or following.is_done, limit
+        ):
+            raise Unavailable(f"no node has sent the partitions {self.name!r} in {limit:g} s")
+        if following.is_done:
+            following.result()
+
     async def _abandon(self) -> None:
-        if self._following is not None:
-            self._following.cancel()
+        self.stop()
 
     def _owner(self, number: int, key: str) -> Owner | None:
         assert self._keys is not None
@@ -90,9 +116,10 @@ class OwnerMap:
         return Owner(number, about["value"], self._keys[key].created, about["name"], about["zone"])
 
     async def _follow(self) -> None:
-        async with FollowedKeys(self._context, key_of(self.name, "")) as changes:
+        async with FollowedKeys(self._context, key_of(self.name, self._part)) as changes:
             async for keys, changed in changes:
-                self._keys = keys
+                self._keys, count = keys, keys.get(key_of(self.name, "count"))
+                self.last_count = 0 if count is None else int(count.value)
                 for key in changed:
                     if key.startswith(key_of(self.name, "owners", "")):
                         self._update(key, keys.get(key))

@@ -19,7 +19,7 @@ from uring.client.partitions.membership import RETRY_SECONDS, Membership
 from uring.client.partitions.options import Worker
 from uring.client.partitions.owners import Owner, OwnerMap
 from uring.client.partitions.partition import Partition
-from uring.errors import UringError
+from uring.errors import NotFound, UringError
 from uring.runtime.base import Cancellable, Condition, Runtime, Task
 
 if TYPE_CHECKING:
@@ -61,6 +61,8 @@ class Partitions:
     _changed: Condition = field(init=False)
     """Notified when there is a new partition, when the worker must stop, and when it has left."""
     _count: int = field(default=0, init=False)
+    _followed: OwnerMap | None = field(default=None, init=False)
+    """Has the present number of partitions, once its watch has read it."""
     _membership: Membership | None = field(default=None, init=False)
     _joining: Cancellable | None = field(default=None, init=False)
     _is_member: bool = field(default=False, init=False)
@@ -80,13 +82,13 @@ class Partitions:
     def _calls(self) -> LeaseCalls:
         return self._context.lease_calls(self._worker.ttl)
 
-    @property
-    def _owners(self) -> OwnerMap:
-        owners = self._context.state.shared(OwnerMap)
-        if self.name not in owners:
-            self._start_keepers()
-            owners[self.name] = OwnerMap(self._context, self.name)
-        return owners[self.name]
+    def _shared_map(self, part: str) -> OwnerMap:
+        maps, key = self._context.state.shared(OwnerMap), (self.name, part)
+        if key not in maps:
+            maps[key] = OwnerMap(self._context, self.name, part)
+        if not self._is_member:
+            self._followed = maps[key]
+        return maps[key]
 
     def _start_keepers(self) -> None:
         if self._context.etcd is not None:
@@ -102,12 +104,35 @@ class Partitions:
 
     @property
     def count(self) -> int:
-        """The number of partitions.  Raises RuntimeError before this object has asked a node."""
-        if not self._count:
+        """The present number of partitions.
+
+        In asyncio and Twisted, it is known to a worker, or after :meth:`read_count` or
+        :meth:`owner`.  The blocking client reads it when it is first needed.
+        """
+        count = (self._followed is not None and self._followed.last_count) or self._count
+        if not count:
             raise RuntimeError(
-                "the number of partitions is known within `async with`, or after owner()"
+                "the number of partitions is known after `await read_count()` or owner(), and "
+                "within `async with`"
             )
+        return count
+
+    async def read_count(self) -> int:
+        """Return the number of partitions, which :attr:`count` and :meth:`number` then follow.
+
+        If there are no such partitions yet, this creates them as the first worker would, or raises
+        NotFound if their number was not given.
+        """
+        try:
+            self._count = await self._shared_map("count").count()
+        except NotFound:
+            await self._create()
         return self._count
+
+    def _loading(self) -> Awaitable[object] | None:
+        """Return what :attr:`count` must wait for in the blocking client, if anything."""
+        is_followed = self._followed is not None and self._followed.is_followed
+        return None if is_followed or self._joining is not None else self.read_count()
 
     def number(self, key: str) -> int:
         """Return the number of the partition that ``key`` belongs to; see :attr:`count`."""
@@ -120,8 +145,10 @@ class Partitions:
         NotFound if there are no such partitions.
         """
         check_text("key", key)
-        self._count = await self._owners.count()
-        return await self._owners.owner(key)
+        self._start_keepers()
+        owners = self._shared_map("")
+        self._count = await owners.count()
+        return await owners.owner(key)
 
     async def resize(self, count: int) -> None:
         """Change the number of partitions to a multiple of the present one.
@@ -129,6 +156,8 @@ class Partitions:
         Of N partitions, p becomes p, p + N, p + 2N and so on, after its owner has stopped its work.
         """
         await counting.resize(self._calls, self.name, count)
+        if self._followed is not None:  # whose watch may be a moment behind
+            self._followed.last_count = count
 
     # -- as a worker -----------------------------------------------------------------------------
 
@@ -141,6 +170,8 @@ class Partitions:
         await self._create()
         await self._join()
         self._is_member = True
+        self._followed = OwnerMap(self._context, self.name, "count")  # it may never get a partition
+        self._followed.start()
         self._joining = self._runtime.spawn(self._join_again())
         return self
 
@@ -166,8 +197,9 @@ class Partitions:
             await leaving.wait()
 
     async def _leave(self) -> None:
-        assert self._membership and self._joining
+        assert self._membership and self._joining and self._followed
         self.stop()
+        self._followed.stop()
         self._joining.cancel()
         try:
             if self._exit is not None and (self._exit.code or not self._worker.name):
@@ -319,7 +351,7 @@ class Partitions:
             while self._membership is ended:
                 try:
                     # The number may be gone, too: it was deleted, or an older backup was restored.
-                    self._count = await counting.create(self._calls, self.name, self._count)
+                    self._count = await counting.create(self._calls, self.name, self.count)
                     await self._join()
                 except UringError as error:
                     self._runtime.log.info(
@@ -331,5 +363,7 @@ class Partitions:
 
     def _add(self, part: Partition) -> None:
         self._count = part.count
+        if self._followed is not None:  # whose watch may be a moment behind
+            self._followed.last_count = max(self._followed.last_count, part.count)
         self._new[part] = None
         self._changed.notify()

@@ -54,6 +54,13 @@ class Facade:
             )
         return True
 
+    def _load(self) -> None:
+        """Wait for the data that the core needs for a read, as at the first one in a process."""
+        loop = process_loop()
+        loading = None if loop.is_caller() else loop.call(self._core._loading)
+        if loading is not None:
+            run(loading)
+
     def _get(self, read: Callable[[], Any]) -> Any:
         """Read an attribute of the core."""
         return process_loop().call(lambda: present(read()))

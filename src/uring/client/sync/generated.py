@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Literal, Self, overload
 
 from uring.client.arguments import TTL_SECONDS
 from uring.client.sync.facade import Facade
+from uring.client.values import Decoded
 
 if TYPE_CHECKING:
     from collections.abc import Callable, ItemsView, KeysView, Sequence, ValuesView
@@ -373,11 +374,25 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
 
     @property
     def count(self) -> int:
-        """The number of partitions.  Raises RuntimeError before this object has asked a node."""
+        """The present number of partitions.
+
+        In asyncio and Twisted, it is known to a worker, or after :meth:`read_count` or
+        :meth:`owner`.  The blocking client reads it when it is first needed.
+        """
+        self._load()
         return self._get(lambda: self._core.count)
+
+    def read_count(self) -> int:
+        """Return the number of partitions, which :attr:`count` and :meth:`number` then follow.
+
+        If there are no such partitions yet, this creates them as the first worker would, or raises
+        NotFound if their number was not given.
+        """
+        return self._wait(self._core.read_count)
 
     def number(self, key: str) -> int:
         """Return the number of the partition that ``key`` belongs to; see :attr:`count`."""
+        self._load()
         return self._call(self._core.number, key)
 
     def owner(self, key: str) -> Owner | None:
@@ -612,43 +627,51 @@ class Schedule(Facade, core="uring.client.schedules.schedule.Schedule"):
         self._wait(self._core.trigger)
 
 
-class Settings(Facade, Mapping[str, Any], core="uring.client.settings.Settings"):
+class Settings(Facade, Mapping[str, Decoded], core="uring.client.settings.Settings"):
     """The keys with a prefix, by :meth:`Client.settings`; names lack the prefix.
 
-    ``with`` reads them, and follows their changes.  Reading a value never asks a node.
+    ``with`` reads them, and follows their changes.  Reading a value then asks no node.
     """
 
     _core: CoreSettings
     _can_fork = True
 
-    def __getitem__(self, name: str) -> Any:
+    def __getitem__(self, name: str) -> Decoded:
+        self._load()
         return self._call(self._core.__getitem__, name)
 
     def __iter__(self) -> Iterator[str]:
+        self._load()
         return self._call(self._core.__iter__)
 
     def __len__(self) -> int:
+        self._load()
         return self._call(self._core.__len__)
 
     def keys(self) -> KeysView[str]:
         """Return the names of a :meth:`snapshot`."""
+        self._load()
         return self._call(self._core.keys)
 
-    def values(self) -> ValuesView[Any]:
+    def values(self) -> ValuesView[Decoded]:
         """Return the values of a :meth:`snapshot`."""
+        self._load()
         return self._call(self._core.values)
 
-    def items(self) -> ItemsView[str, Any]:
+    def items(self) -> ItemsView[str, Decoded]:
         """Return the names and values of a :meth:`snapshot`."""
+        self._load()
         return self._call(self._core.items)
 
-    def snapshot(self) -> Mapping[str, Any]:
+    def snapshot(self) -> Mapping[str, Decoded]:
         """Return all values of one revision, as a mapping that never changes."""
+        self._load()
         return self._call(self._core.snapshot)
 
     @property
     def revision(self) -> int:
         """The revision of the values."""
+        self._load()
         return self._get(lambda: self._core.revision)
 
     @property
@@ -662,6 +685,7 @@ class Settings(Facade, Mapping[str, Any], core="uring.client.settings.Settings")
         It begins with those that have changed since the values were last read.  A slow reader gets
         the names of several transactions together.
         """
+        self._load()
         return self._iterate(self._core.changes)
 
     def __enter__(self) -> Self:
@@ -1099,13 +1123,16 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """Do as :meth:`Schedule.run` does, for all schedules that :meth:`Schedule.start` began."""
         self._wait(self._core.run_schedules)
 
-    def settings(self, prefix: str, *, decode: Callable[[Any], Any] | None = None) -> Settings:
+    def settings(
+        self, prefix: str, *, decode: Callable[[Any], Decoded] | None = None, lazy: bool = False
+    ) -> Settings[Decoded]:
         """Return the keys with ``prefix`` as a mapping: ``with client.settings("config/")``.
 
         ``decode``, such as ``json.loads``, converts each value.  If it raises, the setting keeps
-        its previous value.
+        its previous value.  In the blocking client, ``lazy`` settings need no start: their first
+        read connects, and raises Unavailable if no node answers.
         """
-        return self._call(self._core.settings, prefix, decode=decode)
+        return self._call(self._core.settings, prefix, decode=decode, lazy=lazy)
 
     def group(self, name: str, ttl: float = TTL_SECONDS, *, witness: bool = True) -> Group:
         """Return the group ``name``, for service discovery.  The options are those of a lock."""

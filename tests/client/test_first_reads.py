@@ -1,0 +1,61 @@
+"""The reads for which the blocking client waits: the first ones of an object, and of a process."""
+
+from tests.client import test_hosts
+from tests.integration.base import ProcessTestCase, free_ports
+from tests.selection import slow
+
+
+@slow
+class FirstReadTests(ProcessTestCase):
+    check = test_hosts.HostTests.check
+
+    async def test_settings_in_a_child(self):
+        await self.check("""
+            from uring.client.sync import Client
+            client = Client(address, timeout=60)
+            client.put("forked/a", "1")
+            started = client.settings("forked/", decode=int).start()
+            lazy = client.settings("forked/", decode=int, lazy=True)
+            assert (started["a"], lazy["a"], lazy.is_current) == (1, 1, True)
+            def read():
+                client.put("forked/a", "2")
+                assert (started.get("a"), dict(lazy)) == (2, {"a": 2})
+            in_child(read)
+        """)
+
+    async def test_lazy_settings_after_close(self):
+        await self.check("""
+            from uring.client.sync import Client
+            client = Client(address, timeout=60)
+            lazy = client.settings("closed/", lazy=True)
+            assert "a" not in lazy
+            client.close()
+            client.put("closed/a", "1")
+            assert lazy["a"] == "1"
+        """)
+
+    async def test_lazy_settings_without_a_cluster(self):
+        script = """
+            from uring.client.sync import Client
+            from uring.errors import Unavailable
+            lazy = Client(address, timeout=0.1).settings("config/", lazy=True)
+            for _ in range(2):
+                try:
+                    lazy.get("a")
+                except Unavailable:
+                    continue
+                raise AssertionError("a default is no value")
+        """
+        await self.check(script, address=f"127.0.0.1:{free_ports(1)[0]}")
+
+    async def test_number_of_a_partition(self):
+        await self.check("""
+            from uring.client.sync import Client
+            client = Client(address, timeout=60)
+            jobs = client.partitions("first", count=1)
+            assert jobs.number("user-7") == 0
+            def read():
+                client.partitions("first").resize(1000)
+                assert jobs.number("user-7") == 581
+            in_child(read)
+        """)
