@@ -1,6 +1,7 @@
 """uring cron and uring schedules, and what the doctor and the metrics say of them."""
 
 import json
+import shutil
 import signal
 import subprocess
 import sys
@@ -8,7 +9,7 @@ import time
 from pathlib import Path
 from urllib.request import urlopen
 
-from twisted.trial.unittest import SynchronousTestCase
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
@@ -89,6 +90,25 @@ class CronTests(SynchronousTestCase):
     def test_refused(self):
         self.assertIn("bad hour", self.uring("cron", "job", "0 24 * * *", "true", code=2))
         self.uring("schedules", "pause", "unknown", code=1)
+
+    def test_first_process(self):
+        """In a container, orphans of the command do not stay zombies, and SIGTERM arrives."""
+        unshare = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"]
+        if not shutil.which("unshare") or subprocess.run([*unshare, "true"]).returncode:
+            raise SkipTest("this user cannot create PID namespaces")
+        script = (
+            "orphan=$(true & echo $!); while [ -e /proc/$orphan ]; do sleep 0.05; done;"
+            f"echo reaped >> {self.log}; kill 1"
+        )
+        for words in (["cron", "job", "1s"], ["lock", "job"]):
+            self.log.write_text("")
+            container = subprocess.Popen(
+                [*unshare, *self.command, *words, "--", "sh", "-c", script]
+            )
+            self.addCleanup(container.wait)
+            self.addCleanup(container.kill)
+            self.wait_until(self.log.read_text)
+            container.wait(WAIT_SECONDS)
 
     def test_lock_with_several_holders(self):
         with self.client.lock("catalog", shared=True):

@@ -17,7 +17,7 @@ from twisted.logger import (
 )
 
 from uring.cli.command_under_lock import run_command
-from uring.cli.executable import BY_SIGNAL, require_executable
+from uring.cli.executable import BY_SIGNAL, reaping_orphans, require_executable
 from uring.cli.lock_and_elect import NAME, TTL
 from uring.cli.runner import with_twisted_client
 from uring.cli.settings import Settings
@@ -49,6 +49,7 @@ class CommandFailed(Exception):
     "--retries", type=click.IntRange(0), default=0, help="How often a failed run is repeated."
 )
 @TTL
+@reaping_orphans
 @with_twisted_client
 async def cron(
     client: Client,

@@ -1,11 +1,16 @@
-"""Programs of users that are run by ``uring lock``, ``uring elect`` and ``uring run``."""
+"""Programs of users that are run by ``uring lock``, ``elect``, ``cron`` and ``run``."""
 
 from __future__ import annotations
 
+import functools
 import os
 import shutil
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, NoReturn
 
 from uring.cli.exit_codes import Stop
+from uring.client.witness import program as witness_program
 
 NOT_EXECUTABLE, NO_COMMAND, BY_SIGNAL = 126, 127, 128
 """The exit codes of shells; the number of the signal is added to the last one."""
@@ -18,3 +23,24 @@ def require_executable(program: str) -> None:
     if os.path.exists(program):
         raise Stop(NOT_EXECUTABLE, f"{program}: cannot be executed")
     raise Stop(NO_COMMAND, f"{program}: no such command")
+
+
+def run_under_witness(command: Sequence[str], variables: Mapping[str, str]) -> NoReturn:
+    """Replace this process by a smaller one, which runs ``command`` and passes signals on."""
+    words = [sys.executable, "-I", "-S", witness_program.__file__, *command]
+    os.execve(sys.executable, words, {**os.environ, **variables})
+
+
+def reaping_orphans(act: Callable[..., None]) -> Callable[..., None]:
+    """Start this command again under a witness if it is the first process of a container.
+
+    That process inherits all orphans, which stay zombies until it waits for them.
+    """
+
+    @functools.wraps(act)
+    def run(*args: Any, **kwargs: Any) -> None:
+        if os.getpid() == 1:
+            run_under_witness([sys.executable, *sys.orig_argv[1:]], {})
+        act(*args, **kwargs)
+
+    return run

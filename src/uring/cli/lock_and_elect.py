@@ -9,6 +9,7 @@ from twisted.internet.defer import CancelledError
 
 from uring.cli import exit_codes
 from uring.cli.command_under_lock import hold
+from uring.cli.executable import reaping_orphans
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show
 from uring.cli.parameters import Duration, Parsed
@@ -43,6 +44,7 @@ NAME = click.argument("name", type=Parsed("name", check_name))
     "--limit", type=click.IntRange(1, 2**63 - 1), metavar="N", help="Allow up to N holders."
 )
 @click.option("--shared", is_flag=True, help="Hold the lock as one of any number of readers.")
+@reaping_orphans
 @with_twisted_client
 async def lock(
     client: Client,
@@ -75,6 +77,7 @@ async def lock(
 @click.option("--listen", is_flag=True, help="Print the leader, and every change, until Ctrl-C.")
 @TTL
 @_WAIT
+@reaping_orphans
 @with_twisted_client
 async def elect(
     client: Client,

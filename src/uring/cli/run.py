@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-import os
-import sys
-
 import click
 
-from uring.cli.executable import require_executable
-from uring.client.witness import program as witness_program
+from uring.cli.executable import require_executable, run_under_witness
 
 
 @click.command()
@@ -26,9 +22,4 @@ def run(name: str, command: tuple[str, ...]) -> None:
     code is that of COMMAND.
     """
     require_executable(command[0])
-    # This process is replaced by a smaller one, which stays as long as COMMAND.
-    os.execve(
-        sys.executable,
-        [sys.executable, "-I", "-S", witness_program.__file__, *command],
-        {**os.environ, "URING_PARTITIONS": name},
-    )
+    run_under_witness(command, {"URING_PARTITIONS": name})
