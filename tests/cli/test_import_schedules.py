@@ -1,13 +1,17 @@
-"""Export and import of schedules."""
+"""Export and import of schedules and timers."""
 
 import io
 import json
 
+import msgspec
+
 from tests.client.test_schedules import SchedulesTestCase
+from tests.support.jobs import crashing_schedule, timer_keys
 from tests.support.nearby import Nearby
 from uring.cli.import_export import Export
 from uring.cli.importing import Import
 from uring.cli.records import read_records
+from uring.recipes.timers import Claim
 
 
 class ScheduleTransferTests(SchedulesTestCase):
@@ -18,7 +22,16 @@ class ScheduleTransferTests(SchedulesTestCase):
         return json.dumps(self.done(read())).encode()
 
     def import_(self, exported):
-        self.done(Import(self.client).run(read_records(io.BytesIO(exported))))
+        importing = Import(self.client)
+        self.done(importing.run(read_records(io.BytesIO(exported))))
+        return importing
+
+    def import_keys(self, keys):
+        lines = [{"key": key, "value": value} for key, value in keys.items()]
+        return self.import_(json.dumps(lines).encode())
+
+    def stored(self):
+        return {each["key"]: each["value"] for each in json.loads(self.export())}
 
     def history(self):
         found = self.done(self.client.schedule("job", every=1).history())
@@ -53,3 +66,41 @@ class ScheduleTransferTests(SchedulesTestCase):
         self.pass_time(1)
         self.assertEqual(self.dues(), [1, 2, 3, 4, 5, 6])
         self.assertEqual(self.history(), self.dues())
+
+    def test_crashes(self):
+        """Old crashes neither delay a schedule nor replace its present ones."""
+        self.import_keys(crashing_schedule("job", 5))
+        self.assertEqual(list(self.stored()), ["schedules/live/state/job"])
+
+    def test_indexes_of_timers(self):
+        """Each timer gets its indexes, whatever the export has seen of them."""
+        whole = timer_keys("mail", "a/b", 60, error="OSError")
+        whole |= timer_keys("mail", "given up", 60, error="OSError", failed=True)
+        for number in range(100):
+            whole |= timer_keys("other", str(number), number, error="OSError")
+        exported = {key: value for key, value in whole.items() if "/timer/" in key}
+        exported["timers/mail/run/a/b"] = Claim("id", 1, "host 1", 0).encode()
+        exported |= {key: it for key, it in timer_keys("mail", "gone", 1).items() if "/due/" in key}
+        foreign = {"timers/mine/due/x": "text", "timers/mine/timer/x": "{}"}
+        self.assertEqual(self.import_keys(exported | foreign).stored, len(whole | foreign))
+        self.assertEqual(self.stored(), whole | foreign)
+
+    def test_timers_that_exist(self):
+        """A timer is kept.  One whose former run goes on enters the index when that has ended."""
+        claim = Claim("former", 1, "host 1", 0)
+        present = timer_keys("mail", "kept", 5) | {"timers/mail/run/runs": claim.encode()}
+        for key, value in present.items():
+            self.put(key, value)
+        runs, new = timer_keys("mail", "runs", 60), timer_keys("mail", "new", 60)
+        importing = self.import_keys(timer_keys("mail", "kept", 60) | runs | new)
+        record = {"timers/mail/timer/runs": runs["timers/mail/timer/runs"]}
+        self.assertEqual((self.stored(), importing.kept_timers), (present | record | new, 1))
+
+    def test_large_timers(self):
+        data = msgspec.Raw(json.dumps("\\" * 32_000).encode())
+        keys = {}
+        for number in range(42):
+            keys |= timer_keys("mail", str(number), 60, data=data)
+        self.cluster.asked.clear()
+        self.assertEqual(self.import_keys(keys).stored, len(keys))
+        self.assertGreaterEqual(self.cluster.asked.count("Txn"), 14)

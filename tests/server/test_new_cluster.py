@@ -10,6 +10,7 @@ from uring.keyspace.counters import EPOCH, PER_SECOND
 from uring.keyspace.records import KeyValue
 from uring.partitions.assignment import assign
 from uring.partitions.model import PREFIX, load
+from uring.recipes.timers import Claim, Keys
 from uring.server.new_cluster import first_revision, renew_state
 
 YEAR = 365 * 24 * 3600
@@ -83,6 +84,21 @@ class OwnerTests(KeyspaceTestCase):
         self.apply(put("partitions/jobs/workers/2", "{}"))
         self.apply(assign(self.partitions()).txn)
         self.assertEqual(self.partitions().owned, found.owned)
+
+    def test_timers(self):
+        """A timer that was running gets a new token, and waits one TTL for its former worker."""
+        timers = Keys("mail")
+        claim = Claim("id", 1, "host 1", 0).encode()
+        self.apply(Grant(5000), put(timers.worker_key(1), "", 1), put(timers.run + "a", claim))
+        self.apply(put(timers.run + "other", "data"))
+        other = self.item(timers.run + "other")
+        renew_state(self.state, self.state, NOW)
+        worker, run = self.item(timers.worker_key(1)), self.item(timers.run + "a")
+        self.assertFalse(self.one(KeepAlive(1)).alive)
+        self.assertEqual(leases.load(self.state, worker.lease).ttl_ms, 5000)
+        self.assertEqual((run.value.decode(), run.lease), (claim, 0))
+        self.assertTrue(other.mod_revision < worker.create_revision < run.create_revision)
+        self.assertEqual(self.item(timers.run + "other"), other)
 
     def test_ending_lease(self):
         """A lease whose keys are being deleted has no holder any more."""

@@ -132,7 +132,8 @@ def import_(client: Client, settings: Settings, file: IO[bytes], include_running
     elections and workers are left out.  With --include-running, they are stored if they do not
     exist, and block locks and partitions until their time to live is over.
 
-    A schedule that has run since the export keeps its state, so that no run is repeated.
+    A schedule that has run since the export keeps its state, so that no run is repeated.  A timer
+    is stored unless one with its name exists.
 
     An import does not raise the revision: in another cluster, fencing tokens begin anew.
     """
@@ -146,10 +147,13 @@ def import_(client: Client, settings: Settings, file: IO[bytes], include_running
         _complete(importing.run(read_records(file, name, warn)))
     stored, left_out = importing.stored, importing.left_out
     result = {"stored": stored} | ({"left_out": left_out} if left_out else {})
+    result |= {"kept_timers": importing.kept_timers} if importing.kept_timers else {}
     show(settings, result, f"{stored} keys stored")
     if left_out:
         reason = ": they are in use" if include_running else HOW_TO_INCLUDE + " unless in use"
         click.echo(LEFT_OUT.format(count=left_out) + reason, err=True)
+    if importing.kept_timers:
+        click.echo(f"{importing.kept_timers} timers exist, and were not replaced", err=True)
     click.echo(TOKENS, err=True)
 
 

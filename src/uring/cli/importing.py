@@ -9,6 +9,7 @@ from attrs import define, field
 from uring.cli import exit_codes
 from uring.cli.bulk_leases import BulkLeases
 from uring.cli.exit_codes import Stop
+from uring.cli.importing_timers import TimerImport
 from uring.cli.records import Record
 from uring.client.base import BaseClient
 from uring.client.results import Item
@@ -19,6 +20,7 @@ from uring.inputs.files import InputError
 from uring.keyspace.limits import TXN_OPERATIONS_MAX
 from uring.recipes import running_keys
 from uring.recipes.schedules import state as schedule_state
+from uring.recipes.schedules.keys import CRASHES
 
 BATCH_BYTES_MAX = 256 * 1024
 """As JSON, a text can be six times as long, and the limit of a request is 3 MiB."""
@@ -39,6 +41,9 @@ class Import:
     _advance: Callable[[int], None] = lambda keys: None
     stored: int = field(default=0, init=False)
     left_out: int = field(default=0, init=False)
+    kept_timers: int = field(default=0, init=False)
+    """The number of timers that were not stored, because the cluster has them."""
+    _timers: TimerImport = field(factory=TimerImport, init=False)
     _group: dict[str, Record] = field(factory=dict, init=False)
     _size: int = field(default=0, init=False)
     _sending: Sequence[Record] = field(default=(), init=False)
@@ -77,6 +82,11 @@ class Import:
             if self._includes_running:
                 await self._send_group()
             self._count(self._includes_running and await self._store_running(record))
+        elif record.key.startswith(CRASHES):
+            pass  # the crashes of other processes say nothing about the present ones
+        elif self._timers.take(record):
+            if self._timers.is_full:
+                await self._send_timers()
         elif (progress := schedule_state.progress(record.key, record.value)) is not None:
             self._count(await self._store_progress(record, progress))
         elif (used := await self._used_by_workers(record)) is not None:
@@ -125,7 +135,14 @@ class Import:
                 return False
             revision = present.revision if present else 0
 
+    async def _send_timers(self) -> None:
+        self._sending = self._timers.records
+        keys, kept = await self._timers.store(self._client)
+        self._count(True, keys)
+        self.kept_timers += kept
+
     async def _send_group(self) -> None:
+        await self._send_timers()
         records, self._group, self._size = list(self._group.values()), {}, 0
         new: dict[float, int] = {}
         for batch in _batches(records):

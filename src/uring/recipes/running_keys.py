@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 
-from uring.recipes import groups
+from uring.recipes import groups, timers
 from uring.recipes.locks import is_lock_key
 from uring.recipes.schedules.keys import LIVE, RUN
 
@@ -17,6 +17,7 @@ _WORKER = re.compile(
     rb"(?s)partitions/[^/]+/(?:(?:workers|reports)/\d+|owners/\d+/\d+|stopped/.+)",
 )
 _KEEPER = re.compile(rb"partitions/[^/]+/keeper/(?:crashes|loads|moves|samples/\d+)")
+_TIMER_WORKER = re.compile(timers.PREFIX.encode() + rb"([^/]+)/worker/[^/]+")
 _COUNT = re.compile(rb"(partitions/[^/]+/)count")
 
 
@@ -26,13 +27,15 @@ def is_running(key: bytes, lease: int) -> bool:
 
 
 def purpose_of(key: bytes, lease: int) -> str | None:
-    """Return "worker", "schedule", "group" or "lock" for a key of a process, None for data."""
+    """Return "worker", "schedule", "timer", "group" or "lock"; None for a key with data."""
     if is_worker_key(key):
         return "worker"
     if not is_running(key, lease):
         return None
     if key.startswith(LIVE.encode()):
         return "schedule"
+    if _TIMER_WORKER.fullmatch(key):
+        return "timer"
     return "group" if key.startswith(groups.PREFIX.encode()) else "lock"
 
 
@@ -49,9 +52,16 @@ def is_keeper_key(key: bytes) -> bool:
 def is_run_key(key: bytes) -> bool:
     """Tell whether a key stands for the present run of a schedule.
 
-    The processes of schedules, and the members of groups, have keys in the form of a lock's.
+    The processes of schedules and timers, and the members of groups, have keys in the form of a
+    lock's.  The claim of a timer is data: without it, the timer would never run again.
     """
     return key.startswith(RUN.encode())
+
+
+def claims_of(key: bytes) -> bytes | None:
+    """Return the prefix of the claims that a worker of timers can have; None for other keys."""
+    found = _TIMER_WORKER.fullmatch(key)
+    return None if found is None else key[: found.end(1)] + b"/run/"
 
 
 def workers_that_use(key: bytes) -> bytes | None:

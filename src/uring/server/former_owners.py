@@ -24,7 +24,8 @@ from uring.keyspace.state import Readable, Transaction
 from uring.keyspace.state_machine import RULES
 from uring.partitions.model import PREFIX, Ownership, Partitions, Stopped, load, name_of
 from uring.recipes.locks import is_in_queue, is_lock_key, lock_key
-from uring.recipes.running_keys import is_running, is_worker_key
+from uring.recipes.running_keys import claims_of, is_running, is_worker_key
+from uring.recipes.timers import Claim
 
 
 def replace_owners(state: Readable, transaction: Transaction, revision: int) -> int:
@@ -43,6 +44,9 @@ def replace_owners(state: Readable, transaction: Transaction, revision: int) -> 
     # The order of creation tells who has a lock.
     for item in sorted(items, key=lambda each: each.create_revision):
         replacement.store_again(item)
+    for prefix in dict.fromkeys(filter(None, (claims_of(item.key) for item in items))):
+        for name, record in list(keys.iterate(state, CLIENT + prefix, after(CLIENT + prefix))):
+            replacement.claim_again(KeyValue(name, record))
     for found in partitions:
         replacement.reserve_partitions(found)
     return replacement.batch.revision
@@ -83,6 +87,15 @@ class _Replacement:
         if is_lock_key(item.key, item.lease) and not is_in_queue(name, item.key, lease):
             # uring's clients heed a key of etcd's clients only if it has the lease in its name.
             self._put(CLIENT + lock_key(name, lease), item.value, lease)
+
+    def claim_again(self, item: KeyValue) -> None:
+        """Create the claim of a timer anew, so that its old token is refused.
+
+        The claim is then newer than the key of its worker again, and lasts as long as that.
+        """
+        if Claim.decode(item.value) is not None:
+            self._delete(item.name)
+            self._put(item.name, item.value)
 
     def reserve_partitions(self, found: Partitions) -> None:
         """Let the partitions of each worker wait, as they do for a worker that was stopped.

@@ -1,0 +1,79 @@
+"""Stores the timers of ``uring import``, each together with the keys of its indexes.
+
+The indexes in a file are not used: an export is not made at one moment, so a timer that was running
+or being set may have no key in them, and would never run.
+"""
+
+from __future__ import annotations
+
+import re
+
+from attrs import define, field
+
+from uring.cli.records import Record
+from uring.client.base import BaseClient
+from uring.client.transactions import compare, get_op, put_op
+from uring.client.values import key_to_json
+from uring.keyspace.limits import TXN_OPERATIONS_MAX
+from uring.recipes import timers
+
+TIMERS_MAX = TXN_OPERATIONS_MAX // 3
+"""A timer has up to three keys."""
+CHARACTERS_MAX = 128 * 1024
+"""With the last timer, the indexes and the comparisons, this fits into a request."""
+
+_KEY = re.compile(rf"(?s){timers.PREFIX}([^/]+)/(timer|due|failed|run)/(.+)")
+_INDEXES: dict[str, type[timers.Entry | timers.Failure | timers.Claim]] = {
+    "due": timers.Entry,
+    "failed": timers.Failure,
+    "run": timers.Claim,
+}
+
+
+@define
+class TimerImport:
+    """Collects the timers for one transaction."""
+
+    records: list[Record] = field(factory=list, init=False)
+    _timers: dict[tuple[str, str], timers.Record] = field(factory=dict, init=False)
+    """By the names of the set and of the timer."""
+
+    @property
+    def is_full(self) -> bool:
+        size = sum(5 * len(each.key) + len(each.value) for each in self.records)
+        return len(self.records) >= TIMERS_MAX or size >= CHARACTERS_MAX
+
+    def take(self, record: Record) -> bool:
+        """Tell whether ``record`` belongs to a timer, and so must not be stored in another way."""
+        found = _KEY.fullmatch(record.key)
+        if found is None or record.ttl is not None or not isinstance(key_to_json(record.key), str):
+            return False
+        set_name, kind, name = found.groups()
+        if kind in _INDEXES:
+            return _INDEXES[kind].decode(record.value) is not None
+        timer = timers.Record.decode(record.value)
+        if timer is not None:
+            self.records.append(record)
+            self._timers[set_name, name] = timer
+        return timer is not None
+
+    async def store(self, client: BaseClient) -> tuple[int, int]:
+        """Store the timers that do not exist; return the numbers of new keys and of the others."""
+        new = [(timers.Keys(set_name), name, it) for (set_name, name), it in self._timers.items()]
+        total, self.records, self._timers = len(new), [], {}
+        claims: dict[str, int] = {}  # a cancelled timer with the same name may still be running
+        while new:
+            names = [key for keys, name, _ in new for key in (keys.timer + name, keys.run + name)]
+            puts = [
+                put_op(key, value)
+                for keys, name, timer in new
+                for key, value in keys.changes(name, None, timer, keys.run + name in claims).items()
+                if value is not None
+            ]
+            unchanged = [compare(key, "revision", claims.get(key, 0)) for key in names]
+            done = await client.txn(unchanged, puts, [get_op(key) for key in names])
+            if done.succeeded:
+                return len(puts), total - len(new)
+            claims = {item.key: item.revision for item in done.results if item}
+            new = [(keys, name, it) for keys, name, it in new if keys.timer + name not in claims]
+        return 0, total
