@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import put
 from tests.support.http import Response, SiteTestCase, complete, has_code, has_head, parse
+from tests.support.jobs import schedule_keys, timer_keys
 from uring.api.authentication import PUBLIC
 from uring.api.rest.keys import PREFIXES
 from uring.api.rest.resource import Rest, openapi
@@ -166,6 +167,15 @@ CASES: dict[tuple[str, str], list[Case]] = {
             ("end-wait", 404, {"worker": "w"}),
         )
     },
+    **{
+        (method, f"/schedules/{{name}}/{action}"): [
+            case(200, f"/schedules/nightly/{action}"),
+            case(404, f"/schedules/none/{action}"),
+        ]
+        for method, actions in (("get", ["history"]), ("post", ["pause", "resume", "trigger"]))
+        for action in actions
+    },
+    ("get", "/timers/{name}"): [case(200, "/timers/mail"), case(404, "/timers/none")],
     ("post", "/lease"): [case(201, "/lease", {"ttl": 5})],
     ("get", "/lease/{id}"): [case(200, "/lease/1"), case(404, "/lease/9")],
     ("post", "/lease/{id}"): [case(200, "/lease/1"), case(404, "/lease/9")],
@@ -240,6 +250,9 @@ class ResponseTests(SiteTestCase):
             await Rings(self.engine).add(NewNode("n1"))
             if operation[1].startswith("/partitions"):
                 self.engine.submit([put("partitions/jobs/count", "8")], lambda results: None)
+            if operation[1].startswith(("/schedules", "/timers")):
+                keys = schedule_keys("nightly", 60) | timer_keys("mail", "a", 60)
+                self.engine.submit([put(*each) for each in keys.items()], lambda results: None)
             if operation[0] == "delete":
                 self.engine.known[2] = "127.0.0.1:8082"
             for code, path, body, headers in CASES.get(operation, [case(200, operation[1])]):

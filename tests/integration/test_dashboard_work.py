@@ -2,8 +2,9 @@
 
 from twisted.internet.defer import Deferred
 
-from tests.integration.browsing import DESKTOP, EVIL, BrowserTestCase
+from tests.integration.browsing import DESKTOP, EVIL, PHONE, BrowserTestCase
 from tests.selection import slow
+from tests.support.jobs import crashing_schedule, timer_keys
 
 FOCUSED = "document.activeElement.getAttribute('aria-label')"
 PIXELS = "document.querySelector('.map canvas').toDataURL()"
@@ -58,6 +59,61 @@ class WorkTests(BrowserTestCase):
         await page.click("#confirm-yes")
         await page.until_text("no worker is running")
         self.assertEqual((await found())["waits_for"], [])
+
+    async def test_steer_a_schedule(self):
+        """A schedule is triggered, paused and resumed.  Its runs are listed with their errors."""
+        address = (await self.formed(1)).servers[0].address
+        client, outcomes = self.client(address), [None, ValueError(EVIL)]
+
+        async def job(run):
+            await run.wait_lost(0.2)
+            if error := outcomes.pop():
+                raise error
+
+        client.schedule("shop/100% nightly", cron="0 3 1 1 *").start(job)
+        page = await self.opened(address)
+        await page.click("[aria-label='Last runs of shop/100% nightly']")
+        await page.until_text("No run has ended yet.")
+        for count in (1, 2):
+            await page.click("[aria-label^='Run now']")
+            await page.click("#confirm-yes")
+            await page.until(f"document.querySelectorAll('.runs li').length === {count}")
+        self.assertEqual(len(self.flushLoggedErrors(ValueError)), 1)
+        newer, older = await page.evaluate(
+            "[...document.querySelectorAll('.runs li')].map((each) => each.innerText)"
+        )
+        self.assertRegex(newer, r"\d (ms|s)$")
+        self.assertIn(f"ValueError: {EVIL}", older)
+        self.assertEqual(await page.evaluate("document.images.length"), 0)
+
+        await page.click("[aria-label^='Pause shop']")
+        await page.click("#confirm-yes")
+        await self.until_in(page, "#schedules", "paused", "Resume")
+        self.assertTrue((await client.all_schedules())[0]["paused"])
+        await page.click("[aria-label^='Resume shop']")
+        await self.until_in(page, "#schedules", "next in", "Pause")
+
+    async def test_bad_jobs_on_a_phone(self):
+        """Jobs with problems are named, timers are counted, and no remedy is cut off."""
+        cluster = await self.formed(2)
+        client = self.client(cluster.servers[0].address)
+        keys = crashing_schedule("export", 3) | timer_keys("mail", "soon", 3600)
+        keys |= timer_keys("mail", "late", -300) | timer_keys("mail", "also late", -60)
+        keys |= timer_keys("mail", EVIL, -600, error="OSError: no route", failed=True)
+        for key, value in keys.items():
+            await client.put(key, value)
+        page = await self.opened(cluster.servers[0].address)
+        await page.look_like(*PHONE)
+        await self.until_in(page, "#schedules", "export", "3 attempts in a row", "next attempt in")
+        text = await self.until_in(page, "#timers", f"{EVIL} has failed: OSError: no route")
+        self.assertIn("3 waiting 0 running 2 late 1 failed", " ".join(text.split()))
+        self.assertIn("Late by up to 5 min: no worker runs them.", text)
+        await self.until_in(page, "#health", "3 problems")
+        self.assertEqual(await page.evaluate("document.documentElement.scrollWidth"), PHONE[0])
+        await cluster.servers[1].stop(signal_name="KILL")
+        await page.until("document.querySelector('.finding[open] code')?.offsetHeight > 60")
+        cut = "[...document.querySelectorAll('.command *')].filter((e) => e.scrollHeight > e.clientHeight)"  # noqa: E501
+        self.assertEqual(await page.evaluate(f"{cut}.length"), 0)
 
     async def test_locks_and_schedules(self):
         """A lock is broken only after a confirmation.  Workers and schedules are no locks."""

@@ -19,7 +19,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase, TestCase
 
 from contrib import SOURCE
 from tests.support.fake_engine import FakeEngine
-from uring.api.rest.metrics import make_registry
+from uring.api.rest.metrics import JobCollector, make_registry
 from uring.peers.address import advertised
 from uring.server.options import Options
 from uring.server.security import secure
@@ -92,6 +92,7 @@ class FileTests(TestCase):
 
     def series(self) -> set[str]:
         text = generate_latest(make_registry(FakeEngine(), lambda: (0, 0), {})).decode()
+        text += generate_latest(JobCollector([], [])).decode()
         return set(re.findall(r"^(?:# TYPE )?([a-z_]+)", text, re.MULTILINE)) | {"up"}
 
     def used(self, text: str) -> set[str]:
@@ -141,6 +142,48 @@ class FileTests(TestCase):
         tests = [case(1, *down), case(3, *down, "UringQuorumAtRisk")]
         rules = str(DEPLOYMENT / "prometheus" / "uring.rules.yml")
         path.write_text(json.dumps({"rule_files": [rules], "tests": tests}))
+        await self.checked("promtool", "test", "rules", str(path))
+
+    async def test_alerts_about_work(self) -> None:
+        """Each problem has one alert that names it, also while the leader changes."""
+        cases = [
+            ({"schedule_crashes": 2}, "UringScheduleCrashes"),
+            ({"schedule_crashes": 1}, None),
+            ({"schedule_hanging": 1, "schedule_failed": 1}, "UringScheduleHangs"),
+            ({"schedule_failed": 1}, "UringScheduleFails"),
+            ({"schedule_failed": 1, "schedule_crashes": 5, "schedule_paused": 1}, None),
+            ({"schedule_overdue_seconds": 61}, "UringScheduleLate"),
+            ({"timers_crashing": 1, "timers_failed": 1}, "UringTimersCrash"),
+            ({"timers_hanging": 1, "timers_failed": 1}, "UringTimersHang"),
+            ({"timers_failed": 1}, "UringTimersFail"),
+            ({"timers_overdue_seconds": 61}, "UringTimersLate"),
+            ({"partitions_unserved": 3, "partitions_paused": 2}, "UringPartitionsUnserved"),
+            ({"partitions_unserved": 2, "partitions_paused": 2}, None),
+        ]
+        names = {name for values, _ in cases for name in values}
+
+        def case(values: dict[str, int], alert: str | None) -> dict[str, object]:
+            leaders = {1: "{}x4 stale", 2: "_x5 {}x4"}
+            firing = 'group by (alertname, name) (ALERTS{alertstate="firing"})'
+            expected = [{"labels": f'{{alertname="{alert}", name="x"}}', "value": 1}]
+            return {
+                "interval": "1m",
+                "input_series": [
+                    {
+                        "series": f'uring_{name}{{job="uring", instance="{node}", name="x"}}',
+                        "values": pattern.format(values.get(name, 0)),
+                    }
+                    for name in names
+                    for node, pattern in leaders.items()
+                ],
+                "promql_expr_test": [
+                    {"expr": firing, "eval_time": time, "exp_samples": expected if alert else []}
+                    for time in ("2m", "5m", "6m")
+                ],
+            }
+
+        path, rules = Path(self.mktemp()), str(DEPLOYMENT / "prometheus" / "uring.rules.yml")
+        path.write_text(json.dumps({"rule_files": [rules], "tests": [case(*it) for it in cases]}))
         await self.checked("promtool", "test", "rules", str(path))
 
     async def test_systemd(self) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Iterable, Sequence
+from datetime import datetime
 from typing import Any
 
 import click
@@ -61,6 +62,16 @@ def show_table(rows: Iterable[Sequence[Any]], *heads: str) -> None:
             for cell, width, right in zip(line, widths, numeric, strict=True)
         )
         click.echo("  ".join(cells).rstrip())
+
+
+def local_time(seconds: float) -> str:
+    """Return a time since 1970 in the time zone of this machine."""
+    return datetime.fromtimestamp(seconds).astimezone().isoformat(timespec="seconds")
+
+
+def timetable_text(cron: str | None, every: float | None, zone: str) -> str:
+    """Return when a schedule or a timer is due."""
+    return f"{cron} {zone}" if cron else f"every {every:g} s" if every else "once"
 
 
 def one_line(value: Any) -> str:

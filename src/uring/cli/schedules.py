@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import time
-from datetime import datetime
 from typing import Any
 
 import click
 from attrs import asdict
 
-from uring.cli.output import show, show_json, show_table
+from uring.cli.output import local_time, show, show_json, show_table, timetable_text
 from uring.cli.runner import with_blocking_client
 from uring.cli.settings import Settings
 from uring.client.schedules import control
@@ -38,10 +37,10 @@ def list_(client: Client, settings: Settings) -> None:
     rows = [
         (
             each["name"],
-            f"{each['cron']} {each['zone']}" if each["cron"] else f"every {each['every']:g} s",
+            timetable_text(each["cron"], each["every"], each["zone"]),
             each["processes"],
-            each["last"] and _local(each["last"]["due"]),
-            None if each["paused"] else _local(each["next"]),
+            each["last"] and local_time(each["last"]["due"]),
+            None if each["paused"] else local_time(each["next"]),
             _condition(each),
         )
         for each in found
@@ -60,9 +59,9 @@ def show_(client: Client, settings: Settings, name: str) -> None:
         return
     rows = [
         (
-            _local(each.due.timestamp()),
+            local_time(each.due.timestamp()),
             each.attempt,
-            _local(each.started.timestamp()),
+            local_time(each.started.timestamp()),
             each.duration,
             each.process,
             each.error,
@@ -112,15 +111,17 @@ def _now() -> int:
     return int(time.time() * 1000)
 
 
-def _local(seconds: float) -> str:
-    return datetime.fromtimestamp(seconds).astimezone().isoformat(timespec="seconds")
-
-
 def _condition(found: dict[str, Any]) -> str:
+    """Nodes of 0.3 do not tell all of this."""
+    retry_at = found.get("retry_at")
     conditions = {
         "paused": found["paused"],
         "running": found["running"],
+        "triggered": found.get("triggered"),
+        f"crashing ({found.get('crashes')} times in a row)": found.get("crashing"),
+        "hanging": found.get("hanging"),
         f"overdue by {found['overdue']} s": found["overdue"],
         "failed": found["last"] and found["last"]["error"],
+        f"next attempt at {retry_at and local_time(retry_at)}": retry_at,
     }
     return ", ".join(text for text, holds in conditions.items() if holds) or "ok"

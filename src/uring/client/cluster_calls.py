@@ -230,6 +230,13 @@ class ClusterCalls:
         """Return all schedules by name, with their last and next runs."""
         return await self._do("GetSchedules", stale=stale)
 
+    async def all_timers(self, stale: bool = False) -> list[dict[str, Any]]:
+        """Return all sets of timers by name, with how many wait, are late or have failed."""
+        try:
+            return await self._do("GetAllTimers", stale=stale)
+        except NotFound:
+            raise NotFound("this node has an older release, which cannot count timers") from None
+
     async def all_partitions(self, stale: bool = False) -> list[dict[str, Any]]:
         """Return all partitions by name, with their workers and the unserved ones."""
         return await self._do("GetAllPartitions", stale=stale)

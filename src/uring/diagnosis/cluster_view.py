@@ -79,6 +79,8 @@ class ProbeResult:
     """The answer to GET /partitions."""
     schedules: tuple[Mapping[str, Any], ...] = ()
     """The answer to GET /schedules."""
+    timers: tuple[Mapping[str, Any], ...] = ()
+    """The answer to GET /timers."""
     ring_nodes: tuple[Mapping[str, Any], ...] = ()
     """The workers of the ring, from GET /mring/handoff."""
     checks: tuple[str, ...] = ()

@@ -40,6 +40,8 @@ class Kind(StrEnum):
     NOT_DRAINING = "drain cannot finish"
     TOO_HEAVY = "partition too heavy"
     OLD_KEEPER = "old keeper"
+    CRASHING_JOB = "crashing job"
+    HANGING_JOB = "hanging job"
     OVERDUE = "overdue run"
     FAILED_RUN = "failed run"
     LAGGING = "lagging member"

@@ -1,4 +1,4 @@
-"""Findings about schedules whose runs are overdue or have failed."""
+"""Findings about the jobs of schedules and timers that crash, hang, fail or are late."""
 
 from __future__ import annotations
 
@@ -8,29 +8,98 @@ from typing import Any
 
 from uring.diagnosis.findings import Finding, Kind
 
+_WHY_IT_ENDS = "find the cause in the logs of these processes, and of their kernel (out of memory?)"
+_LIMIT = "time_limit= ends such runs, and on_stuck='kill' also their threads"
+
 
 def check_schedules(schedules: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
-    """Yield the findings in an answer to GET /schedules."""
+    """Yield the findings in an answer to GET /schedules.  Nodes of 0.3 tell less."""
     for each in schedules:
-        subject, name, last = f"schedule {each['name']!r}", shlex.quote(each["name"]), each["last"]
-        look = f"uring schedules show {name}"
-        if each["overdue"]:
-            if each["running"]:
-                reason = f"the previous run has not ended in {each['running']['process']}"
-                advice = f"{look}  # if the job hangs, end that process"
-            elif each["processes"]:
-                reason = "its processes do not start it"
-                advice = f"{look}  # read their logs, and check their clocks"
-            else:
-                reason = "no process runs it"
-                advice = f"uring schedules remove {name}  # if it is not needed; else start one"
-            text = f"a run is {each['overdue']} s late: {reason}"
-            yield Finding(Kind.OVERDUE, subject, text, next=[advice])
-        if last and last["error"] and not each["paused"]:
-            yield Finding(
-                Kind.FAILED_RUN,
-                subject,
-                f"attempt {last['attempt']} of its last run has failed in {last['process']}",
-                [" ".join(last["error"].split())],
-                [look, f"uring schedules run {name}  # after the cause is removed"],
-            )
+        if each["overdue"] and not (each.get("crashing") and each["running"]):
+            yield _overdue_schedule(each)
+        if not each["paused"]:
+            yield from _bad_schedule(each)
+
+
+def _overdue_schedule(found: Mapping[str, Any]) -> Finding:
+    name = shlex.quote(found["name"])
+    look = f"uring schedules show {name}"
+    if found["running"]:
+        reason = f"the previous run has not ended in {found['running']['process']}"
+        advice = [f"{look}  # if the job hangs, end that process", _LIMIT]
+    elif found["processes"]:
+        reason = "its processes do not start it"
+        advice = [f"{look}  # read their logs, and check their clocks"]
+    else:
+        reason = "no process runs it"
+        advice = [f"uring schedules remove {name}  # if it is not needed; else start one"]
+    text = f"a run is {found['overdue']} s late: {reason}"
+    return Finding(Kind.OVERDUE, f"schedule {found['name']!r}", text, next=advice)
+
+
+def _bad_schedule(found: Mapping[str, Any]) -> Iterator[Finding]:
+    subject, name, last = f"schedule {found['name']!r}", shlex.quote(found["name"]), found["last"]
+    look = f"uring schedules show {name}"
+    if found.get("crashing"):
+        yield Finding(
+            Kind.CRASHING_JOB,
+            subject,
+            f"its process has ended in {found['crashes']} attempts in a row",
+            next=[
+                f"{look}  # {_WHY_IT_ENDS}",
+                f"uring schedules pause {name}  # prevents further attempts",
+            ],
+        )
+    if last and last["error"]:
+        has_timed_out = found.get("hanging") and last["error"].startswith("TimeoutError")
+        outcome = "has passed its time limit" if has_timed_out else "has failed"
+        yield Finding(
+            Kind.HANGING_JOB if has_timed_out else Kind.FAILED_RUN,
+            subject,
+            f"attempt {last['attempt']} of its last run {outcome} in {last['process']}",
+            [" ".join(last["error"].split())],
+            [look, f"uring schedules run {name}  # after the cause is removed"],
+        )
+
+
+def check_timers(sets: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
+    """Yield the findings in an answer to GET /timers."""
+    for each in sets:
+        yield from _check_set(each)
+
+
+def _check_set(found: Mapping[str, Any]) -> Iterator[Finding]:
+    def finding(kind: Kind, problem: str, text: str, *advice: str) -> Finding:
+        evidence = [
+            f"timer {each['timer']!r}: {' '.join(each['detail'].split())}"
+            for each in found["examples"][problem]
+        ]
+        return Finding(kind, f"timers {found['name']!r}", text, evidence, advice)
+
+    name = shlex.quote(found["name"])
+    look = f"uring timers list {name} --failed"
+    cancel = f"uring timers cancel {name} TIMER"
+    if found["crashing"]:
+        text = f"the process of {_timers(found['crashing'])} has ended in several attempts in a row"
+        advice = f"{look}  # {_WHY_IT_ENDS}", f"{cancel}  # prevents further attempts"
+        yield finding(Kind.CRASHING_JOB, "crashing", text, *advice)
+    if found["hanging"]:
+        text = f"the job of {_timers(found['hanging'])} has not ended in time"
+        yield finding(Kind.HANGING_JOB, "hanging", text, f"uring timers show {name} TIMER", _LIMIT)
+    if found["late"]:
+        if found["workers"]:
+            reason = f"the workers run {found['running']}, the longest for {found['longest_run']} s"
+            remedy = f"start more workers, or raise concurrency=; if jobs hang, {_LIMIT}"
+        else:
+            reason = "no worker is running"
+            remedy = f"start the program that calls client.timers({found['name']!r}).run"
+        text = f"{_timers(found['late'])} should have started, up to {found['overdue']} s ago"
+        yield finding(Kind.OVERDUE, "late", f"{text}: {reason}", remedy)
+    if found["examples"]["failed"]:
+        text = f"the last attempt of {_timers(found['failed'])} has failed"
+        remedy = f"{cancel}  # or set it again, after the cause is removed"
+        yield finding(Kind.FAILED_RUN, "failed", text, look, remedy)
+
+
+def _timers(count: int) -> str:
+    return "1 timer" if count == 1 else f"{count} timers"

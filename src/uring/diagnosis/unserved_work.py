@@ -9,7 +9,7 @@ from typing import Any
 
 from uring.diagnosis.cluster_view import ProbeResult
 from uring.diagnosis.findings import Finding, Kind
-from uring.diagnosis.schedules import check_schedules
+from uring.diagnosis.schedules import check_schedules, check_timers
 
 STOP_SECONDS = 10.0
 """The time after which work that should stop, but has not ended, is reported."""
@@ -27,6 +27,7 @@ def check_work(results: Sequence[ProbeResult]) -> Iterator[Finding]:
     """Yield the findings about work."""
     for result in results:
         yield from check_schedules(result.schedules)
+        yield from check_timers(result.timers)
         for each in result.partitions:
             yield from _check_partitions(each)
             yield from _check_owners(each)

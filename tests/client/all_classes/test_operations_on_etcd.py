@@ -58,6 +58,7 @@ def outcomes(client):
         call("all_leases")
     call("break_lock", "jobs")
     call("all_schedules")
+    call("all_timers")
     call("all_partitions")
     call("add_token", "read")
     call("remove_token", "none")

@@ -5,6 +5,7 @@ import "./leases.js";
 import "./locks.js";
 import "./partitions.js";
 import "./schedules.js";
+import "./timers.js";
 import { drawFindings, drawHealth } from "./findings.js";
 import { keyText, roleText, shown } from "./formats.js";
 import { keysChanged } from "./keys.js";

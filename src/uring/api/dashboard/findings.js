@@ -25,9 +25,7 @@ async function copy(code, button) {
 }
 
 function command(text) {
-  const code = element("code", null, element("span", null, text));
-  code.tabIndex = 0; // a long one shows two lines, and all of it once it is chosen
-  code.title = text;
+  const code = element("code", null, text);
   const button = element("button", null, "Copy");
   button.type = "button";
   button.addEventListener("click", () => copy(code, button));

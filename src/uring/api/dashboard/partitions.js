@@ -4,19 +4,10 @@ import { darkScheme } from "./colors.js";
 import { element, update } from "./page.js";
 import { Panel } from "./panels.js";
 import { PartitionCard } from "./partition_card.js";
-import { accepted, look, rights } from "./requests.js";
+import { readSets } from "./requests.js";
 
 const OPEN_AT_FIRST = 3;
 let cards = new Map();
-
-// A token with prefixes cannot list all sets, but it can read those that it names.
-async function read() {
-  const answer = await look("/partitions");
-  const names = new Set(rights.prefixes.map((prefix) => /^partitions\/([^/]+)\/?$/.exec(prefix)?.[1]).filter(Boolean));
-  if (answer.code !== 403 || !names.size) return accepted(answer);
-  const answers = await Promise.all([...names].map((name) => look(`/partitions/${encodeURIComponent(name)}`)));
-  return answers.filter(({ code }) => code !== 404).map(accepted);
-}
 
 function draw(data) {
   const sets = data ?? [];
@@ -28,5 +19,5 @@ function draw(data) {
   panel.problems = [...cards.values()].reduce((sum, card) => sum + card.problems, 0);
 }
 
-const panel = new Panel("partitions", 2000, read, draw);
+const panel = new Panel("partitions", 2000, () => readSets("partitions"), draw);
 darkScheme.addEventListener("change", () => panel.redraw());

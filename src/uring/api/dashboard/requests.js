@@ -50,6 +50,15 @@ export function accepted(answer) {
 export const look = (path) => ask(`${path}${path.includes("?") ? "&" : "?"}consistency=stale`);
 export const read = async (path) => accepted(await look(path));
 
+// Reads the sets of "partitions" or "timers".  A token with prefixes cannot list them all, but it can read those that it names.
+export async function readSets(kind) {
+  const answer = await look(`/${kind}`), pattern = new RegExp(`^${kind}/([^/]+)/?$`);
+  const names = new Set(rights.prefixes.map((prefix) => pattern.exec(prefix)?.[1]).filter(Boolean));
+  if (answer.code !== 403 || !names.size) return accepted(answer);
+  const answers = await Promise.all([...names].map((name) => look(`/${kind}/${encodeURIComponent(name)}`)));
+  return answers.filter(({ code }) => code !== 404).map(accepted);
+}
+
 // Reads a list whose pages begin after a lease, until isEnough(items, pages); isWhole tells whether it has ended.
 export async function readPages(path, field, isEnough) {
   const items = [];

@@ -43,6 +43,28 @@ _PARTITION_DETAILS = {
     "partition_workers_on_probation": "Workers that get no partitions yet because they crashed",
     "partition_imbalance": "The load of the fullest worker, relative to the best that is possible",
 }
+_SCHEDULES = {
+    "overdue": (
+        "schedule_overdue_seconds",
+        "How late a run is that has not started, or 0; only the leader has these metrics",
+    ),
+    "failed": ("schedule_failed", "Whether the last run has failed"),
+    "crashes": ("schedule_crashes", "Attempts in a row in which the process has ended"),
+    "hanging": ("schedule_hanging", "Whether a run has passed its time limit, or blocks the next"),
+    "paused": ("schedule_paused", "Whether a schedule is paused"),
+    "processes": ("schedule_processes", "Processes that run a schedule"),
+}
+_TIMERS = {
+    "waiting": ("timers_waiting", "Timers that wait, by set; only the leader has these metrics"),
+    "late": ("timers_late", "Timers that should have started at least 10 s ago"),
+    "overdue": ("timers_overdue_seconds", "How late the first of them is, or 0"),
+    "running": ("timers_running", "Timers whose job is running"),
+    "longest_run": ("timers_longest_run_seconds", "How long the oldest of these runs has lasted"),
+    "failed": ("timers_failed", "Timers whose last attempt has failed"),
+    "crashing": ("timers_crashing", "Timers whose process has ended in several attempts in a row"),
+    "hanging": ("timers_hanging", "Timers that have passed their time limit, or block a next run"),
+    "workers": ("timers_workers", "Workers that run a set of timers"),
+}
 _GAUGES = {
     "term": "The node's term",
     "last_index": "The last entry of the log",
@@ -145,21 +167,20 @@ class NodeCollector(Collector):
 
 
 @define(eq=False)
-class ScheduleCollector(Collector):
+class JobCollector(Collector):
+    """The metrics of the answers to GET /schedules and GET /timers."""
+
     schedules: Sequence[Mapping[str, Any]]
-    """As in GET /schedules."""
+    timers: Sequence[Mapping[str, Any]]
 
     def collect(self) -> Iterator[core.Metric]:
-        def labelled(name: str, text: str, value: Callable[[Any], float]) -> core.Metric:
-            values = {each["name"]: value(each) for each in self.schedules}
-            return _labelled(f"schedule_{name}", text, "name", values)
-
-        text = "How late a run is that has not started, or 0; only the leader has these metrics"
-        yield labelled("overdue_seconds", text, lambda it: it["overdue"])
-        text = "Whether the last run has failed"
-        yield labelled("failed", text, lambda it: bool(it["last"] and it["last"]["error"]))
-        yield labelled("paused", "Whether a schedule is paused", lambda it: it["paused"])
-        yield labelled("processes", "Processes that run a schedule", lambda it: it["processes"])
+        schedules = [
+            {**each, "failed": bool(each["last"] and each["last"]["error"])}
+            for each in self.schedules
+        ]
+        for metrics, found in ((_SCHEDULES, schedules), (_TIMERS, self.timers)):
+            for field, (name, text) in metrics.items():
+                yield _labelled(name, text, "name", {each["name"]: each[field] for each in found})
 
 
 def _gauge(name: str, text: str, value: float) -> core.Metric:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import TypeVar
+from typing import Any, TypeVar
 from urllib.parse import unquote_to_bytes
 
 from msgspec import Struct
@@ -54,6 +54,11 @@ def text_after(uri: bytes, prefix: bytes) -> str:
             "a path cannot contain control characters; use the WebSocket for such keys"
         )
     return text
+
+
+def name_in(request: Any) -> str:
+    """Return the second part of the path.  The one that a handler gets may still be escaped."""
+    return text_after(request.path.split(b"/")[2], b"")
 
 
 def parse_id(text: str, least: int = 1) -> int:

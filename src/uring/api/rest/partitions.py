@@ -7,7 +7,7 @@ from typing import Any
 from attrs import define
 from twisted.web.http import Request
 
-from uring.api.rest.parameters import text_after
+from uring.api.rest.parameters import name_in
 from uring.api.rest.routes import Routes, body
 from uring.api.schema.arguments import Arguments
 from uring.api.schema.partitions import GetAllPartitions, GetPartitions, Numbers, Steer
@@ -21,11 +21,6 @@ class PartitionsBody(Arguments, frozen=True):
     partitions: Numbers
 
 
-def _name_in(request: Request) -> str:
-    """Return the name in the path.  The one that a handler gets may still be escaped."""
-    return text_after(request.path.split(b"/")[2], b"")
-
-
 @define(eq=False, slots=False)
 class PartitionRoutes(Routes):
     app = Routes.app
@@ -36,17 +31,17 @@ class PartitionRoutes(Routes):
 
     @app.route("/partitions/<name>", methods=["GET"])
     async def partitions(self, request: Request, name: str) -> bytes:
-        return await self.run(request, GetPartitions(_name_in(request)))
+        return await self.run(request, GetPartitions(name_in(request)))
 
     @app.route("/partitions/<name>/drain", methods=["POST"], defaults={"action": "drain"})
     @app.route("/partitions/<name>/undrain", methods=["POST"], defaults={"action": "undrain"})
     @app.route("/partitions/<name>/end-wait", methods=["POST"], defaults={"action": "end-wait"})
     async def steer_worker(self, request: Request, name: str, action: Any) -> bytes:
         worker = body(request, WorkerBody).worker
-        return await self.run(request, Steer(_name_in(request), action, worker))
+        return await self.run(request, Steer(name_in(request), action, worker))
 
     @app.route("/partitions/<name>/pause", methods=["POST"], defaults={"action": "pause"})
     @app.route("/partitions/<name>/resume", methods=["POST"], defaults={"action": "resume"})
     async def steer_partitions(self, request: Request, name: str, action: Any) -> bytes:
         parts = body(request, PartitionsBody).partitions
-        return await self.run(request, Steer(_name_in(request), action, partitions=parts))
+        return await self.run(request, Steer(name_in(request), action, partitions=parts))

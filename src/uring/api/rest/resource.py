@@ -18,13 +18,15 @@ from werkzeug import exceptions
 from uring.api.dashboard import Dashboard, page, wants_page
 from uring.api.rest.cluster import ClusterRoutes
 from uring.api.rest.keyspace import KeyspaceRoutes
-from uring.api.rest.metrics import CONTENT_TYPE, ScheduleCollector, make_registry
+from uring.api.rest.metrics import CONTENT_TYPE, JobCollector, make_registry
 from uring.api.rest.parameters import parse_query
 from uring.api.rest.partitions import PartitionRoutes
 from uring.api.rest.ring import RingRoutes
 from uring.api.rest.routes import as_json, refuse, sized
+from uring.api.rest.schedules import ScheduleRoutes
 from uring.api.rest.server_sent_events import serve_events
 from uring.api.schema import replies
+from uring.api.schema.arguments import ReadingTask
 from uring.api.schema.asyncapi import asyncapi
 from uring.api.schema.schedules import GetSchedules
 from uring.api.schema.status import (
@@ -37,6 +39,7 @@ from uring.api.schema.status import (
     ready,
     report,
 )
+from uring.api.schema.timers import GetAllTimers
 from uring.errors import MethodNotAllowed, NotFound, UringError
 
 _log = Logger(namespace="uring.rest")
@@ -48,7 +51,7 @@ def openapi() -> bytes:
 
 
 @define(eq=False, slots=False)
-class Rest(KeyspaceRoutes, RingRoutes, PartitionRoutes, ClusterRoutes, Dashboard):
+class Rest(KeyspaceRoutes, RingRoutes, PartitionRoutes, ScheduleRoutes, ClusterRoutes, Dashboard):
     """All routes except those of single keys."""
 
     version: str
@@ -97,17 +100,19 @@ class Rest(KeyspaceRoutes, RingRoutes, PartitionRoutes, ClusterRoutes, Dashboard
     async def metrics(self, request: Request) -> bytes:
         if self._registry is None:
             self._registry = make_registry(self.engine, lambda: self.counts(), self.bounds)
-        schedules = ScheduleCollector(await self._measured_schedules())
-        text = generate_latest(self._registry) + generate_latest(schedules)
+        jobs = JobCollector(
+            await self._measure(GetSchedules()), await self._measure(GetAllTimers())
+        )
+        text = generate_latest(self._registry) + generate_latest(jobs)
         return sized(request, CONTENT_TYPE, text)
 
-    async def _measured_schedules(self) -> list[dict[str, Any]]:
-        """Return the schedules on the leader, or with etcd; a follower might have to wait."""
+    async def _measure(self, task: ReadingTask) -> list[dict[str, Any]]:
+        """Return the list of a task on the leader, or with etcd; a follower might have to wait."""
         status = self.engine.status()
         if status["role"] in ("Leader", "Gateway") and not status["unavailable"]:
             with suppress(UringError):  # the token has prefixes, for example
-                _, schedules, _ = await GetSchedules().run(self.engine, is_stale=True)
-                return list(schedules)
+                _, found, _ = await task.run(self.engine, is_stale=True)
+                return list(found)
         return []
 
     @app.route("/livez", methods=["GET"])

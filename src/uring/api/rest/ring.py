@@ -1,4 +1,4 @@
-"""The routes of the ring and of schedules."""
+"""The routes of the ring."""
 
 from __future__ import annotations
 
@@ -10,17 +10,12 @@ from uring.api.rest.parameters import parse_id, parse_query, text_after
 from uring.api.rest.routes import Routes, as_json, body, refuse
 from uring.api.schema import ring, transfers
 from uring.api.schema.decode import convert
-from uring.api.schema.schedules import GetSchedules
 from uring.errors import NotFound
 
 
 @define(eq=False, slots=False)
 class RingRoutes(Routes):
     app = Routes.app
-
-    @app.route("/schedules", methods=["GET"])
-    async def schedules(self, request: Request) -> bytes:
-        return await self.run(request, GetSchedules())
 
     @app.route("/mring", methods=["GET"])
     async def ring_size(self, request: Request) -> bytes:

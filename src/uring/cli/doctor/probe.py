@@ -91,9 +91,11 @@ async def _probe(settings: Settings, address: str, named: bool, brief: bool = Fa
             _attempt(_ring_nodes(client)),
             _attempt(client.all_partitions()),
             _attempt(client.all_schedules()),
+            _attempt(client.all_timers()),
             _attempt(client.probe_disk()),
         )
-        (handoffs, read_error), (partitions, _), (schedules, _), (writes_ms, write_error) = answers
+        (handoffs, read_error), (partitions, _), (schedules, _), (timers, _) = answers[:-1]
+        writes_ms, write_error = answers[-1]
         return evolve(
             result,
             read_error=read_error,
@@ -101,6 +103,7 @@ async def _probe(settings: Settings, address: str, named: bool, brief: bool = Fa
             write_error=write_error,
             partitions=tuple(partitions or ()),
             schedules=tuple(schedules or ()),
+            timers=tuple(timers or ()),
             ring_nodes=tuple(handoffs or ()),
         )
     except UringError as error:

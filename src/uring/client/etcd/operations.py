@@ -10,6 +10,7 @@ from uring.api.schema import holders, members, partitions, replies, ring, status
 from uring.api.schema.arguments import Outcome, ReadingTask, Task
 from uring.api.schema.decode import convert, decode
 from uring.api.schema.schedules import GetSchedules
+from uring.api.schema.timers import GetAllTimers
 from uring.api.schema.values import dumps
 from uring.api.websocket.command_lists import run_commands
 from uring.client.etcd.engine import RunningEngine
@@ -37,7 +38,7 @@ TASKS = (
         *(members.TransferLeader, tokens.GetTokens, tokens.AddToken, tokens.RemoveToken),
         *(ring.GetSize, ring.SetSize, ring.GetNodes, ring.AddNode, ring.RemoveNode, ring.Plan),
         *(ring.Commit, ring.Abandon, transfers.GetVnode, transfers.GetHandoffs),
-        *(holders.ListLocks, holders.BreakLock, holders.ListLeases, GetSchedules),
+        *(holders.ListLocks, holders.BreakLock, holders.ListLeases, GetSchedules, GetAllTimers),
         *(partitions.GetAllPartitions, partitions.GetPartitions, partitions.Steer),
     )
     | _ABOUT_THE_ENGINE

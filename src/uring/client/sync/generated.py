@@ -870,6 +870,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """Return all schedules by name, with their last and next runs."""
         return self._wait(self._core.all_schedules, stale)
 
+    def all_timers(self, stale: bool = False) -> list[dict[str, Any]]:
+        """Return all sets of timers by name, with how many wait, are late or have failed."""
+        return self._wait(self._core.all_timers, stale)
+
     def all_partitions(self, stale: bool = False) -> list[dict[str, Any]]:
         """Return all partitions by name, with their workers and the unserved ones."""
         return self._wait(self._core.all_partitions, stale)

@@ -40,6 +40,7 @@ ROUTES = {
     "BreakLock": "POST /locks/break",
     "ListLeases": "GET /lease",
     "GetSchedules": "GET /schedules",
+    "GetAllTimers": "GET /timers",
     "GetAllPartitions": "GET /partitions",
     "GetPartitions": "GET /partitions/:name",
     "Steer": "POST /partitions/:name/:action",

@@ -72,3 +72,57 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is late with everything it does"
+  # Only the leader has these metrics.  "max by" keeps an alert when another node becomes the leader.
+  - name: uring-work
+    rules:
+      - alert: UringScheduleCrashes
+        expr: max by (job, name) (uring_schedule_crashes >= 2 unless uring_schedule_paused == 1)
+        labels: {severity: critical}
+        annotations:
+          summary: "The job of the schedule {{ $labels.name }} has ended its process {{ $value }} times in a row"
+          description: "uring schedules show names the processes. uring schedules pause prevents further attempts."
+      - alert: UringScheduleHangs
+        expr: max by (job, name) (uring_schedule_hanging == 1 unless uring_schedule_paused == 1)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The job of the schedule {{ $labels.name }} has passed its time limit, or blocks its next run"
+      - alert: UringScheduleFails
+        expr: max by (job, name) (uring_schedule_failed == 1 unless uring_schedule_hanging == 1 unless uring_schedule_paused == 1)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last run of the schedule {{ $labels.name }} has failed; uring schedules show has the error"
+      - alert: UringScheduleLate
+        expr: max by (job, name) (uring_schedule_overdue_seconds > 60)
+        labels: {severity: warning}
+        annotations:
+          summary: "A run of the schedule {{ $labels.name }} is {{ $value | humanizeDuration }} late; uring doctor says why"
+      - alert: UringTimersCrash
+        expr: max by (job, name) (uring_timers_crashing > 0)
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} timers of the set {{ $labels.name }} end their workers; uring doctor names them"
+      - alert: UringTimersHang
+        expr: max by (job, name) (uring_timers_hanging > 0)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} timers of the set {{ $labels.name }} have passed their time limit, or block their next runs"
+      - alert: UringTimersFail
+        expr: max by (job, name) (uring_timers_failed > uring_timers_crashing + uring_timers_hanging)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} timers of the set {{ $labels.name }} have failed; uring timers list --failed has the errors"
+      - alert: UringTimersLate
+        expr: max by (job, name) (uring_timers_overdue_seconds > 60)
+        labels: {severity: warning}
+        annotations:
+          summary: "Timers of the set {{ $labels.name }} are up to {{ $value | humanizeDuration }} late; uring doctor says why"
+      - alert: UringPartitionsUnserved
+        expr: max by (job, name) (uring_partitions_unserved - (uring_partitions_paused or 0 * uring_partitions_unserved) > 0)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Nobody serves {{ $value }} partitions of {{ $labels.name }}; uring doctor says why"

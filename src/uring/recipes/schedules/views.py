@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Any
 
-from uring.recipes.schedules.keys import RUN, STATE, WORKER
-from uring.recipes.schedules.state import Attempt, State, decode_offers
+import msgspec
+
+from uring.recipes.schedules.attempts import SUSPECT_CRASHES, TIMED_OUT
+from uring.recipes.schedules.keys import CRASHES, RUN, STATE, WORKER
+from uring.recipes.schedules.state import (
+    Attempt,
+    Crashes,
+    State,
+    decode_attempt,
+    decode_offers,
+    past_attempts,
+)
 
 OVERDUE_SECONDS = 10
 """The time after which a run that has not started is overdue."""
@@ -17,28 +27,53 @@ OVERDUE_SECONDS = 10
 def view_all(live: Iterable[tuple[bytes, bytes]], now: float) -> list[dict[str, Any]]:
     """Return all schedules, from the live keys with their values; ``now`` is the wall clock."""
     states: dict[str, State] = {}
+    crashes: dict[str, bytes] = {}
     running, processes = set[str](), Counter[str]()
     for name, value in live:
         with suppress(ValueError):  # somebody has stored something else
             key = name.decode()
             if key.startswith(STATE):
                 states[key.removeprefix(STATE)] = State.decode(value)
+            elif key.startswith(CRASHES):
+                crashes[key.removeprefix(CRASHES)] = value
             elif key.startswith(RUN):
                 running.add(key.removeprefix(RUN))
             elif key.startswith(WORKER):
                 processes.update(decode_offers(value).keys())
-    return [_view(name, it, name in running, processes[name], now) for name, it in states.items()]
+    return [
+        _view(name, it, Crashes.of(it, crashes.get(name)), name in running, processes[name], now)
+        for name, it in states.items()
+    ]
 
 
-def _view(name: str, state: State, is_running: bool, processes: int, now: float) -> dict[str, Any]:
+def view_history(state: State, history: Sequence[bytes | None]) -> list[dict[str, Any] | None]:
+    """Return the attempts that are over, the newest first, given the values of their keys."""
+    values = [each if each and _is_attempt(each) else None for each in history]
+    return [_attempt(each) for each in past_attempts(state, values)]
+
+
+def _is_attempt(value: bytes) -> bool:
+    with suppress(msgspec.DecodeError, UnicodeError):
+        return decode_attempt(value) is not None
+    return False
+
+
+def _view(
+    name: str, state: State, crashes: Crashes, is_running: bool, processes: int, now: float
+) -> dict[str, Any]:
     timetable, current = state.timetable, state.current
     next_due = state.next
     if current is not None and current.ended is None and current.started / 1000 > now + 1:
         is_running, next_due = False, current.due  # it was claimed ahead of its time
+    not_before = 0 if is_running else _end_of_pause(state, crashes)
     waiting = [state.requested] if state.paused else [state.requested, state.next]
-    if current is not None and current.ended is None and not (is_running or state.paused):
-        waiting.append(current.started)  # it was interrupted
-    late = max((now - each / 1000 for each in waiting if each is not None), default=0)
+    if current is not None and not (is_running or state.paused):
+        waiting.append(current.started)  # it has failed, or was interrupted
+    times = (max(each, not_before) / 1000 for each in waiting if each is not None)
+    late = now - min(times, default=now)
+    overdue = int(late) if late >= OVERDUE_SECONDS else 0
+    is_blocking = current and is_running and now - current.started / 1000 >= OVERDUE_SECONDS
+    error = (state.last and state.last.error) or ""
     return {
         "name": name,
         "cron": timetable.cron,
@@ -47,10 +82,21 @@ def _view(name: str, state: State, is_running: bool, processes: int, now: float)
         "paused": state.paused,
         "processes": processes,
         "next": next_due / 1000,
-        "overdue": int(late) if late >= OVERDUE_SECONDS else 0,
+        "overdue": overdue,
         "running": _attempt(current) if is_running else None,
         "last": _attempt(state.last),
+        "triggered": state.requested is not None,
+        "retry_at": not_before / 1000 if not_before / 1000 > now else None,
+        "crashes": crashes.crashes,
+        "crashing": crashes.crashes >= SUSPECT_CRASHES,
+        "hanging": bool(overdue and is_blocking) or error.startswith(TIMED_OUT),
     }
+
+
+def _end_of_pause(state: State, crashes: Crashes) -> int:
+    """Return the time before which no attempt starts, because of failures or crashes."""
+    is_retried = state.current is not None and state.current.ended is not None and state.failures
+    return max(crashes.not_before, (is_retried and state.pending) or 0)
 
 
 def _attempt(found: Attempt | None) -> dict[str, Any] | None:

@@ -1,0 +1,169 @@
+"""The tasks that count the timers of each set, and name those with problems.
+
+The counts come from the indexes of a set, so that the timers and their data are not read.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from msgspec.structs import replace
+
+from uring.api.schema.arguments import Outcome, ReadingTask
+from uring.engine.interface import Engine
+from uring.engine.requests import compute, read
+from uring.errors import NotFound
+from uring.keyspace.commands import Range, RangeResult
+from uring.keyspace.keys import after
+from uring.keyspace.records import CLIENT, KeyValue
+from uring.recipes.schedules.attempts import INTERRUPTED, SUSPECT_CRASHES, TIMED_OUT
+from uring.recipes.schedules.views import OVERDUE_SECONDS
+from uring.recipes.timers import PREFIX, Claim, Failure, Keys, Record
+
+SETS_MAX = 1000
+EXAMINED_MAX = 10_000
+"""The number of failures and of claims that are read for each set.  Further ones are counted."""
+EXAMPLES_MAX = 5
+FEW_KEYS = 100
+"""More keys are decoded in a thread."""
+
+
+class GetAllTimers(ReadingTask, frozen=True):
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        everything = _range(PREFIX, limit=SETS_MAX, keys_only=True, delimiter=b"/")
+        folders = replace(everything, prefix=len(everything.key))
+        (found,) = await read(engine, folders, stale=is_stale)
+        views = []
+        for folder in found.folders:
+            with suppress(UnicodeError, NotFound):  # programs may keep other keys there
+                name = folder[len(everything.key) : -1].decode()
+                views.append(await _view(engine, name, is_stale))
+        return 200, views, None
+
+
+class GetTimers(ReadingTask, frozen=True):
+    name: str
+
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        return 200, await _view(engine, self.name, is_stale), None
+
+
+def _range(prefix: str, **options: Any) -> Range:
+    key = CLIENT + prefix.encode()
+    return Range(key, after(key), **options)
+
+
+async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
+    """Raises NotFound if the set has neither timers nor workers."""
+    keys, now = Keys(name), int(time.time() * 1000)
+    late_end = CLIENT + keys.due_before(now - OVERDUE_SECONDS * 1000).encode()
+    due = _range(keys.due, count_only=True)
+    first, late, later, workers, runs, failed = await read(
+        engine,
+        _range(keys.due, limit=EXAMPLES_MAX, keys_only=True),
+        replace(due, end=late_end),
+        replace(due, key=late_end),
+        _range(keys.worker, keys_only=True),
+        _range(keys.run, limit=EXAMINED_MAX, count_all=True),
+        _range(keys.failed, limit=EXAMINED_MAX, count_all=True),
+        stale=is_stale,
+    )
+    is_large = len(runs.items) + len(failed.items) > FEW_KEYS
+    running, interrupted = await compute(engine, partial(_claims, keys, runs, workers), is_large)
+    problems, harmless = await compute(engine, partial(_failures, keys, failed), is_large)
+    waiting = sorted([*_due_times(keys, first), *interrupted])
+    if not (waiting or running or any(problems.values()) or any(it.lease for it in workers.items)):
+        raise NotFound(f"there are no timers {name!r}, and no workers for them")
+    problems["hanging"] |= await _blocking(engine, keys, running[:EXAMPLES_MAX], now, is_stale)
+    problems["late"] = {
+        timer: f"due {(now - start) // 1000} s ago"
+        for start, timer in waiting
+        if _is_late(start, now)
+    }
+    return {
+        "name": name,
+        "workers": workers.count,
+        "waiting": late.count + later.count + len(interrupted),
+        "next": waiting[0][0] / 1000 if waiting else None,
+        "late": late.count + sum(_is_late(start, now) for start, _ in interrupted),
+        "overdue": (now - waiting[0][0]) // 1000 if problems["late"] else 0,
+        "running": runs.count - len(interrupted),
+        "longest_run": max(0, now - running[0][0].started) // 1000 if running else 0,
+        "failed": failed.count - harmless,
+        "crashing": len(problems["crashing"]),
+        "hanging": len(problems["hanging"]),
+        "examples": {
+            kind: [{"timer": timer, "detail": found[timer]} for timer in [*found][:EXAMPLES_MAX]]
+            for kind, found in problems.items()
+        },
+    }
+
+
+def _is_late(start: int, now: int) -> bool:
+    return start < now - OVERDUE_SECONDS * 1000
+
+
+def _name(item: KeyValue, prefix: str) -> str:
+    return item.key.decode(errors="replace").removeprefix(prefix)
+
+
+def _due_times(keys: Keys, index: RangeResult) -> Iterator[tuple[int, str]]:
+    for item in index.items:
+        with suppress(ValueError):  # somebody has stored something else
+            yield keys.parse_due(item.key.decode())
+
+
+def _claims(
+    keys: Keys, runs: RangeResult, workers: RangeResult
+) -> tuple[list[tuple[Claim, str]], list[tuple[int, str]]]:
+    """Return the timers that run, the oldest claim first, and the starts of interrupted ones."""
+    since = {_name(item, ""): item.create_revision for item in workers.items}
+    running, interrupted = [], []
+    for item in runs.items:
+        if (claim := Claim.decode(item.value)) is None:
+            continue
+        # After a copy to another cluster, a newer worker can have the same lease ID.
+        if 0 < since.get(keys.worker_key(claim.lease), 0) <= item.create_revision:
+            running.append((claim, _name(item, keys.run)))
+        else:
+            interrupted.append((claim.started, _name(item, keys.run)))
+    return sorted(running, key=lambda each: each[0].started), interrupted
+
+
+def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]], int]:
+    """Return the details by problem and timer, and the number of keys that are no problem."""
+    problems: dict[str, dict[str, str]] = {"crashing": {}, "hanging": {}, "failed": {}}
+    for item in failed.items:
+        failure, name = Failure.decode(item.value), _name(item, keys.failed)
+        if failure is None:
+            continue
+        if failure.error.startswith(TIMED_OUT):
+            problems["hanging"][name] = failure.error
+        elif failure.crashes >= SUSPECT_CRASHES and not failure.failed:
+            problems["crashing"][name] = f"its process has ended {failure.crashes} times in a row"
+        elif failure.error != INTERRUPTED:  # one interruption is normal when a worker is lost
+            problems["failed"][name] = failure.error
+    return problems, len(failed.items) - sum(map(len, problems.values()))
+
+
+async def _blocking(
+    engine: Engine, keys: Keys, running: Sequence[tuple[Claim, str]], now: int, is_stale: bool
+) -> dict[str, str]:
+    """Return the details of the recurring timers whose runs make their next ones late."""
+    blocking = {}
+    for claim, name in running:
+        if not _is_late(claim.started, now):
+            break
+        (found,) = await read(engine, Range(CLIENT + (keys.timer + name).encode()), stale=is_stale)
+        record = Record.decode(found.items[0].value) if found.items else None
+        if record is None or not record.is_recurring:
+            continue
+        with suppress(ValueError):  # this machine does not know its zone
+            if _is_late(record.timetable.after(claim.started), now):
+                seconds = (now - claim.started) // 1000
+                blocking[name] = f"it has been running for {seconds} s in {claim.process}"
+    return blocking
