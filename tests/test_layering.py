@@ -46,9 +46,10 @@ PACKAGES: dict[str, str] = {
     "cli": """auth.tokens client diagnosis errors etcd_engine.address etcd_engine.grpc etcd_protocol
         inputs keyspace.limits node.backup node.monitoring.disk_probe peers.address
         peers.certificate_names recipes runtime server store""",
-    "testing": "engine errors server",
-    "pytest_plugin": "client errors testing",
-    "integrations": "client errors inputs recipes runtime testing",
+    "testing": "client engine errors server",
+    "testbed": "client errors testing",
+    "pytest_plugin": "client testbed",
+    "integrations": "client errors inputs recipes runtime testbed testing",
     "service": "server",
     "options": "server",
     "recover": "cli",

@@ -14,7 +14,8 @@ All other tests let it run in a thread, for example as a fixture of pytest::
         with running_node() as node:
             yield node.etcd
 
-Each node is a cluster of its own, without any keys.
+Each node is a cluster of its own, without any keys.  Each ``Client()`` without endpoints uses the
+newest node that runs.
 """
 
 from __future__ import annotations
@@ -27,10 +28,11 @@ from tempfile import TemporaryDirectory
 from threading import Thread
 from typing import Any, TypeVar
 
-from attrs import define
+from attrs import define, field
 from twisted.internet.defer import Deferred
 from twisted.internet.threads import blockingCallFromThread
 
+from uring.client.redirection import redirected_to
 from uring.engine.interface import Engine
 from uring.server.embedded import EmbeddedNode
 
@@ -50,6 +52,7 @@ class TestingNode:
     """The "host:port" for etcd's clients."""
     _service: EmbeddedNode
     _directory: TemporaryDirectory[str]
+    _redirection: ExitStack = field(factory=ExitStack, init=False)
 
     __test__ = False
     """This keeps pytest from looking for tests in a class with such a name."""
@@ -69,12 +72,19 @@ class TestingNode:
 
     async def stop(self) -> None:
         """Stop the node, and delete its data."""
+        self._redirection.close()
         await self._service.stopService()
         self._directory.cleanup()
 
 
 async def start_node(*options: str) -> TestingNode:
     """Start a node in the running reactor, with additional ``options`` of the command line."""
+    node = await _start(options)
+    node._redirection.enter_context(redirected_to(node.endpoint))
+    return node
+
+
+async def _start(options: tuple[str, ...]) -> TestingNode:
     directory = TemporaryDirectory(
         prefix="uring-", dir=_MEMORY if os.access(_MEMORY, os.W_OK) else None
     )
@@ -117,8 +127,9 @@ def running_node(*options: str) -> Iterator[TestingNode]:
     def wait_for(coroutine: Coroutine[Any, Any, T]) -> T:
         return blockingCallFromThread(reactor, Deferred.fromCoroutine, coroutine)  # type: ignore[arg-type]
 
-    node = wait_for(start_node(*options))
+    node = wait_for(_start(options))
     try:
-        yield node
+        with redirected_to(node.endpoint):  # in this thread, because clients wait for the node
+            yield node
     finally:
         wait_for(node.stop())

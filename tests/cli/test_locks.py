@@ -13,7 +13,7 @@ from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
 from uring.client import LockLost, LockTimeout
 from uring.client.sync import Client
-from uring.pytest_plugin.node import Host
+from uring.testbed.node import fresh_node
 
 
 @slow
@@ -21,7 +21,7 @@ class LocksTests(SynchronousTestCase):
     def setUp(self):
         self.stack = ExitStack()
         self.addCleanup(self.stack.close)
-        self.node = self.stack.enter_context(self.stack.enter_context(Host()).node())
+        self.node = self.stack.enter_context(fresh_node())
         self.threads = self.stack.enter_context(ThreadPoolExecutor())
         self.client = self.stack.enter_context(Client(self.node.endpoint))
 

@@ -14,13 +14,13 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
 from uring.client.sync import Client
-from uring.pytest_plugin.node import Host
+from uring.testbed.node import fresh_node
 
 
 @slow
 class CronTests(SynchronousTestCase):
     def setUp(self):
-        self.node = self.enterContext(self.enterContext(Host()).node())
+        self.node = self.enterContext(fresh_node())
         self.client = self.enterContext(Client(self.node.endpoint))
         self.command = [sys.executable, "-m", "uring", "-e", self.node.endpoint]
         self.log = Path(self.mktemp())

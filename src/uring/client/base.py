@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from copy import copy
 from typing import TYPE_CHECKING, Any, BinaryIO, Literal, Self
 
 from uring.client.arguments import TTL_SECONDS, check_flag, check_number, check_text
@@ -40,6 +41,9 @@ class BaseClient(KeyCalls, ClusterCalls):
 
     def __init__(self, context: Context) -> None:
         self._context, self._limits = context, context.configuration.limits
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {**vars(self), "_context": copy(self._context)}
 
     @property
     def _transport(self) -> Transport:  # type: ignore[override]
@@ -87,6 +91,14 @@ class BaseClient(KeyCalls, ClusterCalls):
         them, or when the leases have ended.
         """
         await self._context.close()
+
+    def follow_test_node(self) -> Self:
+        """Use the node of a test while there is one, as a client without endpoints does.
+
+        This is for endpoints from the settings of a program.  Returns the client.
+        """
+        self._context.follow_test_node()
+        return self
 
     def move_on(self) -> None:
         """Ask the next endpoint from now on."""

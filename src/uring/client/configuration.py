@@ -18,6 +18,8 @@ from uring.runtime.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
 TIMEOUT_SECONDS = 10.0
 """Longer than the election of a leader, and than the time-outs of a node."""
 _TIMEOUT_SECONDS_MIN = 0.001
+TESTING_VARIABLE = "URING_TESTING"
+"""Set while a test has a node; see ``redirection.py``."""
 
 
 class Configuration(NamedTuple):
@@ -32,6 +34,15 @@ class Configuration(NamedTuple):
     """The files of the client's own certificate and its key."""
     on_wait: Callable[[], None] | None = None
     """Called once, when no node can answer, before all of them are tried again."""
+    follows_tests: bool = False
+    """Whether the node of a test replaces the cluster."""
+
+    def in_effect(self) -> Configuration:
+        """Return a copy with the address of the test's node, if that applies now."""
+        if not (self.follows_tests and _variable(TESTING_VARIABLE)):
+            return self._replace()
+        nodes, etcd = _addresses(_variable("URING_ENDPOINTS"))
+        return self._replace(endpoints=nodes, etcd=etcd)
 
 
 def configure(
@@ -72,7 +83,10 @@ def configure(
     if token is None and local_token_file is not None:
         token = read_secret(local_token_file, local_token_file)
     authorization(token)
-    return Configuration(nodes, etcd, timeout, limits, ca, token, _certificate(cert, key))
+    certificate = _certificate(cert, key)
+    return Configuration(
+        nodes, etcd, timeout, limits, ca, token, certificate, follows_tests=not endpoints
+    )
 
 
 def _certificate(cert: Any, key: Any) -> tuple[str, str] | None:

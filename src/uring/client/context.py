@@ -9,6 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 from weakref import WeakKeyDictionary
 
+from uring.client import redirection
 from uring.client.configuration import Configuration
 from uring.client.former_leases import FormerLeases, LeaseCalls
 from uring.client.key_calls import KeyCalls
@@ -66,11 +67,38 @@ class Context:
     def __init__(
         self, runtime: Runtime, configuration: Configuration, http: Http | None = None
     ) -> None:
-        self.runtime, self.configuration, self._http = runtime, configuration, http
+        self.runtime, self._http = runtime, http
         self.timeout = configuration.timeout
         self.uses_witness = True
-        self._open_etcd = _prepare_etcd(runtime, configuration) if configuration.etcd else None
+        self._configure(configuration)
+
+    def _configure(self, own: Configuration) -> None:
+        self._own = own
+        self.configuration = given = own.in_effect()
+        """This becomes another object whenever the node of a test changes."""
+        self._open_etcd = _prepare_etcd(self.runtime, given) if given.etcd else None
         self._states: dict[Hashable, LoopState] = {}
+        if own.follows_tests:
+            redirection.followers.add(self)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """A copy has the same configuration, and no connections."""
+        changes = {"timeout": self.timeout, "uses_witness": self.uses_witness}
+        return Context, (self.runtime, self._own, self._http), changes
+
+    def follow_test_node(self) -> None:
+        if not self._own.follows_tests:
+            self._own = self._own._replace(follows_tests=True)
+            redirection.followers.add(self)
+            if self._own.in_effect() != self._own:
+                self.reconfigure()
+
+    def reconfigure(self) -> None:
+        """Close the client in all loops, and continue with the configuration that applies now."""
+        for loop, state in list(self._states.items()):
+            if not self.runtime.has_ended(loop):
+                self.runtime.run_in(loop, partial(self.close, state))
+        self._configure(self._own)
 
     @property
     def state(self) -> LoopState:
@@ -121,9 +149,9 @@ class Context:
 
         return await connect(self.runtime, self.transport, self.timeout)
 
-    async def close(self) -> None:
+    async def close(self, state: LoopState | None = None) -> None:
         """Stop the workers, then the resources, and then the transport and the witness."""
-        runtime, state = self.runtime, self.state
+        runtime, state = self.runtime, state or self.state
         workers = list(state.workers)
         for worker in workers:
             worker.stop()
@@ -143,7 +171,9 @@ class Context:
         await state.disconnect()
         if state.witness is not None:
             await state.witness.close()
-        self._states.pop(self.runtime.current_loop(), None)  # the client can be used again
+        loop = self.runtime.current_loop()
+        if self._states.get(loop) is state:
+            del self._states[loop]  # the client can be used again
         self._forget_ended_loops()
 
     def _new_state(self, loop: Hashable) -> LoopState:

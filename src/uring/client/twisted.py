@@ -62,6 +62,12 @@ class Client(BaseClient):
         )
         self._configure(given, reactor, http)
 
+    def __getstate__(self) -> dict[str, Any]:
+        return {**super().__getstate__(), "reactor": None}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        vars(self).update(state, reactor=state["_context"].runtime.reactor)
+
     @classmethod
     def _configured(cls, configuration: Configuration) -> Self:
         """Return a client that ignores the environment, for the command line."""
@@ -70,13 +76,10 @@ class Client(BaseClient):
         return client
 
     def _configure(self, given: Configuration, reactor: Any = None, http: Any = None) -> None:
-        if reactor is None:
-            from twisted.internet import reactor as default_reactor
-
-            reactor = default_reactor
-        self.reactor = reactor
+        runtime = TwistedRuntime(reactor)
+        self.reactor = runtime.reactor
         if http is not None:
             from uring.client.transport.treq_client import TreqClient
 
-            http = TreqClient(reactor, http)
-        super().__init__(Context(TwistedRuntime(reactor), given, http))
+            http = TreqClient(runtime.reactor, http)
+        super().__init__(Context(runtime, given, http))

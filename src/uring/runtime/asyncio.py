@@ -92,6 +92,10 @@ class AsyncioRuntime(Runtime):
     def has_ended(self, loop: Any) -> bool:
         return loop is not None and loop.is_closed()
 
+    def run_in(self, loop: Any, work: Callable[[], Awaitable[None]]) -> None:
+        if loop is not None:
+            _call_in(loop, lambda: self.spawn(work()))
+
     def at_end(self, close: Callable[[], Awaitable[None]]) -> object:
         """``asyncio.run`` closes asynchronous generators after all tasks have ended."""
 

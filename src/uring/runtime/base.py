@@ -222,6 +222,13 @@ class Runtime(ABC):
         """Tell whether a result of :meth:`current_loop` will never run again."""
         return False
 
+    def run_in(self, loop: Hashable, work: Callable[[], Awaitable[None]]) -> None:
+        """Start ``work`` in a result of :meth:`current_loop`, from any thread.
+
+        Only the blocking runtime waits for its end.
+        """
+        self.threadsafe()(lambda: self.spawn(work()))
+
     def at_end(self, close: Callable[[], Awaitable[None]]) -> object:
         """Await ``close()`` when the loop ends, or when the result is garbage, if possible."""
         return None

@@ -163,6 +163,9 @@ class ThreadedRuntime(Runtime):
         self._spares: dict[SelectorLoop, dict[_SpareThread, None]] = {}
         """By loop, because a forked child does not have the threads of its parent."""
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        return ThreadedRuntime, (self._present,)
+
     def call_later(self, seconds: float, function: Callable[[], object]) -> Cancellable:
         return process_loop().call_later(seconds, function)
 
@@ -194,6 +197,10 @@ class ThreadedRuntime(Runtime):
 
     def has_ended(self, loop: Any) -> bool:
         return loop.is_abandoned
+
+    def run_in(self, loop: Hashable, work: Callable[[], Awaitable[None]]) -> None:
+        if loop is process_loop():
+            run(work(), protected=True)
 
     def at_end(self, close: Callable[[], Awaitable[None]]) -> object:
         token = _Token()

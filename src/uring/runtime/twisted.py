@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator
+import sys
+from collections.abc import Awaitable, Callable, Hashable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -10,6 +11,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorCore, IReactorFDSet, IReadDescriptor
 from twisted.logger import Logger
 from twisted.python.failure import Failure
+from twisted.python.threadable import isInIOThread
 from zope.interface import implementer
 
 from uring.runtime.base import Cancellable, Ended, Future, Runtime, monotonic
@@ -84,11 +86,20 @@ class TwistedRuntime(Runtime):
     Cancelled = CancelledError
     log: Any = Logger(namespace="uring.client")
 
-    def __init__(self, reactor: Any) -> None:
+    def __init__(self, reactor: Any = None) -> None:
+        if reactor is None:
+            from twisted.internet import reactor as default_reactor
+
+            reactor = default_reactor
         self.reactor = reactor
         self.seconds = monotonic_clock(reactor)
         self.wall_time = reactor.seconds
         self.has_processes = IReactorFDSet.providedBy(reactor)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """The global reactor stands for that of the process that gets the copy."""
+        is_global = self.reactor is sys.modules.get("twisted.internet.reactor")
+        return TwistedRuntime, (None if is_global else self.reactor,)
 
     def call_later(self, seconds: float, function: Callable[[], object]) -> Cancellable:
         return _Timer(self.reactor.callLater(seconds, function))
@@ -98,6 +109,12 @@ class TwistedRuntime(Runtime):
 
     def threadsafe(self) -> Callable[[Callable[[], object]], None]:
         return lambda function: self.reactor.callFromThread(function)
+
+    def run_in(self, loop: Hashable, work: Callable[[], Awaitable[None]]) -> None:
+        if getattr(self.reactor, "running", False) and not isInIOThread():
+            self.reactor.callFromThread(lambda: self.spawn(work()))
+        else:
+            self.spawn(work())
 
     def future(self) -> Future[Any]:
         return DeferredFuture()

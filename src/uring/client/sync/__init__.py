@@ -10,7 +10,8 @@ the work.  ``facade.py`` runs that method in the event loop of the process, and 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Self
+from copy import copy
+from typing import TYPE_CHECKING, Any, Self
 
 import uring.client
 from uring.client import base
@@ -115,6 +116,9 @@ class Client(BaseClient):
         client = cls.__new__(cls)
         client._configure(configuration)
         return client
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {**vars(self), "_core": copy(self._core)}
 
     def _configure(self, configuration: Configuration) -> None:
         self._core = base.BaseClient(Context(ThreadedRuntime(present), configuration))

@@ -39,6 +39,15 @@ class Facade:
         name = getattr(self._core, "title", None) or getattr(self._core, "name", "")
         return f"<uring.client.sync.{type(self).__name__}{name and ': '}{name}>"
 
+    def __getstate__(self) -> dict[str, Any]:
+        if self._loop is not None:
+            raise TypeError(f"{self!r} is in use, so it cannot be copied; pass the client instead")
+        return vars(self)
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        vars(self).update(state)
+        Facade._instances.setdefault(id(self._core), self)
+
     def _is_inherited(self, name: str) -> bool:
         """Tell whether a forked child calls the method ``name``; raise if that is not allowed."""
         if self._loop is None:

@@ -1025,6 +1025,13 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """
         self._wait(self._core.close)
 
+    def follow_test_node(self) -> Self:
+        """Use the node of a test while there is one, as a client without endpoints does.
+
+        This is for endpoints from the settings of a program.  Returns the client.
+        """
+        return self._call(self._core.follow_test_node)
+
     def move_on(self) -> None:
         """Ask the next endpoint from now on."""
         self._call(self._core.move_on)

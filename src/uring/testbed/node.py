@@ -1,17 +1,19 @@
-"""The node of a test, as the test sees it."""
+"""The node of a test, as the test sees it, and the process that runs it."""
 
 from __future__ import annotations
 
+import atexit
+import os
 import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Self
 
 from attrs import frozen
 
 from uring.client.locks.holders import holders_of
 from uring.client.locks.queue import queue_of
+from uring.client.redirection import redirected_to
 from uring.client.sync import Client
 from uring.errors import NotFound
 
@@ -22,18 +24,24 @@ class Host:
     In the process of the tests, the reactor would conflict with forks, gevent and other reactors.
     """
 
-    def __enter__(self) -> Self:
+    def __init__(self) -> None:
+        self._pid = os.getpid()
         self._process = subprocess.Popen(
-            [sys.executable, "-P", "-m", "uring.pytest_plugin.host"],
+            [sys.executable, "-P", "-m", "uring.testbed.host"],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
             start_new_session=True,  # after Ctrl-C, the tests still clean up
         )
-        return self
+        atexit.register(self._end)
 
-    def __exit__(self, *raised: object) -> None:
-        self._process.communicate("\n")  # a forked child may keep the pipe open
+    @property
+    def is_usable(self) -> bool:
+        return self._pid == os.getpid() and self._process.poll() is None
+
+    def _end(self) -> None:
+        if self.is_usable:
+            self._process.communicate("\n")  # a forked child may keep the pipe open
 
     def ask(self, command: str) -> list[str]:
         assert self._process.stdin is not None and self._process.stdout is not None
@@ -43,13 +51,23 @@ class Host:
             raise RuntimeError("the process of uring_node has ended; its error is on stderr")
         return str(answer).split()
 
-    @contextmanager
-    def node(self) -> Iterator[UringNode]:
-        endpoint, etcd = self.ask("create")
-        try:
-            yield UringNode(endpoint, etcd, self)
-        finally:
-            self.ask("remove")
+
+_idle_hosts: list[Host] = []
+
+
+@contextmanager
+def fresh_node() -> Iterator[UringNode]:
+    """Run a node without keys, which each ``Client()`` uses within the block."""
+    _idle_hosts[:] = [each for each in _idle_hosts if each.is_usable]
+    host = _idle_hosts.pop() if _idle_hosts else Host()
+    endpoint, etcd = host.ask("create")
+    try:
+        with redirected_to(endpoint):
+            yield UringNode(endpoint, etcd, host)
+    finally:
+        if host.is_usable:
+            host.ask("remove")
+            _idle_hosts.append(host)
 
 
 @frozen

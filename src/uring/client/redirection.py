@@ -1,0 +1,87 @@
+"""Lets the clients of a program use the node of a test, instead of their own cluster.
+
+Child processes learn of the node from two variables: URING_ENDPOINTS has its address, and
+URING_TESTING says that this address also replaces those from the settings of the program.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any, Protocol
+from weakref import WeakSet
+
+from uring.client.configuration import TESTING_VARIABLE
+
+_ENDPOINTS = "URING_ENDPOINTS"
+
+
+class Follower(Protocol):
+    def reconfigure(self) -> None: ...
+
+
+followers: WeakSet[Follower] = WeakSet()
+"""The contexts of the clients that follow the node of a test."""
+
+
+class _Redirection:
+    def __init__(self, endpoint: str) -> None:
+        self.endpoint = endpoint
+        self.replaced = _variables()
+
+
+_active: list[_Redirection] = []
+"""The last one is in effect."""
+
+
+@contextmanager
+def redirected_to(endpoint: str) -> Iterator[None]:
+    """Let the clients use ``endpoint`` within the block.  Blocks can end in any order."""
+    own, before = _Redirection(endpoint), _present_endpoint()
+    _active.append(own)
+    try:
+        _switch({_ENDPOINTS: endpoint, TESTING_VARIABLE: "1"}, before != endpoint)
+        yield
+    finally:
+        place = _active.index(own)
+        del _active[place]
+        if place < len(_active):
+            _active[place].replaced = own.replaced
+        else:
+            if os.environ.get(_ENDPOINTS) != endpoint:  # a fixture has set it, and will restore it
+                del own.replaced[_ENDPOINTS]
+            _switch(own.replaced, _present_endpoint() != endpoint)
+
+
+def _variables() -> dict[str, str | None]:
+    return {name: os.environ.get(name) for name in (_ENDPOINTS, TESTING_VARIABLE)}
+
+
+def _present_endpoint() -> str | None:
+    return _active[-1].endpoint if _active else None
+
+
+def _switch(variables: Mapping[str, str | None], has_changed: bool = True) -> None:
+    """Set the variables; if the node has changed, let the clients read them again."""
+    from multiprocessing import current_process
+
+    for name, value in variables.items():
+        if value is None:
+            os.environ.pop(name, None)
+        else:
+            os.environ[name] = value
+    inherited = getattr(current_process(), "_config", {})  # each new Process gets a copy
+    inherited[__name__] = _ForkServerUpdate()
+    for each in list(followers) if has_changed else ():
+        each.reconfigure()
+
+
+class _ForkServerUpdate:
+    """Switches a child of multiprocessing to the present node, when the child unpickles this.
+
+    The children of a fork server inherit the variables from the time at which it was started.
+    """
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _switch, (_variables(),)
