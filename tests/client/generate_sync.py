@@ -65,6 +65,7 @@ HEAD = '''"""The blocking classes.  Do not edit: run ``python -m tests.client.ge
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from typing import TYPE_CHECKING, overload
 
 from uring.client.sync.facade import Facade
@@ -125,6 +126,11 @@ def method(node, doc: str | None) -> str:
     how = "_call"
     if isinstance(node, ast.AsyncFunctionDef):
         how = "_iterate" if any(isinstance(it, ast.Yield) for it in ast.walk(node)) else "_wait"
+    if node.name == "locked":  # the function must block in its own thread, with a blocking lock
+        options = ", ".join(["ttl=ttl", *passed[2:]])
+        body = f"return decorator(name, partial(self.lock, {options}), is_blocking=True)"
+        late = "from uring.client.locks.decorator import decorator"
+        return f"{head}\n{docstring(doc, ' ' * 8)}        {late}\n\n        {body}\n"
     call = f"self.{how}({', '.join([f'self._core.{node.name}', *passed])})"
     body = call if returns == "None" else f"return {call}"
     return f"{head}\n{docstring(doc, ' ' * 8)}        {body}\n"
@@ -201,7 +207,7 @@ def imports(body: str, kinds) -> str:
     ]
     needed = {it.id for part in evaluated for it in ast.walk(part) if isinstance(it, ast.Name)}
     used = {node.id for node in ast.walk(tree) if isinstance(node, ast.Name)}
-    used -= {kind.__name__ for kind in kinds} | {"Iterator", "overload", "Facade"}
+    used -= {kind.__name__ for kind in kinds} | {"Iterator", "overload", "partial", "Facade"}
     origins: dict[str, str] = {}
     for owner in (each for kind in kinds for each in kind.__mro__):
         if owner.__module__.startswith("uring."):

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from uring.client.locks.elections import Leadership as Leadership
     from uring.client.locks.errors import LockTimeout as LockTimeout
     from uring.client.locks.errors import LockUnavailable as LockUnavailable
+    from uring.client.locks.errors import SelfDeadlock as SelfDeadlock
     from uring.client.locks.lock import Lock as Lock
     from uring.client.partitions.owners import Owner as Owner
     from uring.client.partitions.partition import Partition as Partition
@@ -55,7 +56,7 @@ _MODULES = {
     "fencing": ("LockLost",),
     "groups": ("Group", "Member"),
     "locks.elections": ("Election", "Leader", "Leadership"),
-    "locks.errors": ("LockTimeout", "LockUnavailable"),
+    "locks.errors": ("LockTimeout", "LockUnavailable", "SelfDeadlock"),
     "locks.lock": ("Lock",),
     "partitions.owners": ("Owner",),
     "partitions.partition": ("Partition",),

@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from uring.client import RingNode as RingNode
     from uring.client import Run as Run
     from uring.client import Schedule as Schedule
+    from uring.client import SelfDeadlock as SelfDeadlock
     from uring.client import Settings as Settings
     from uring.client import Snapshot as Snapshot
     from uring.client import Subscription as Subscription

@@ -6,11 +6,13 @@ Each recipe is imported when it is first used, so that short programs start quic
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from copy import copy
-from typing import TYPE_CHECKING, Any, BinaryIO, Literal, Self
+from functools import partial
+from typing import TYPE_CHECKING, Any, BinaryIO, Literal, ParamSpec, Self, TypeVar
 
 from uring.client.arguments import TTL_SECONDS, check_flag, check_number, check_text
+from uring.client.blocks import can_await, end_block
 from uring.client.cluster_calls import ClusterCalls
 from uring.client.context import Context, process_name
 from uring.client.key_calls import KeyCalls
@@ -30,6 +32,9 @@ if TYPE_CHECKING:
     from uring.client.watches.watch import Watch
     from uring.client.websocket_session import WebSocketSession
     from uring.client.witness.launcher import Witness
+
+P = ParamSpec("P")
+T = TypeVar("T")
 
 
 class BaseClient(KeyCalls, ClusterCalls):
@@ -79,8 +84,10 @@ class BaseClient(KeyCalls, ClusterCalls):
         return self
 
     async def __aexit__(self, kind: Any, *raised: object) -> None:
-        if kind is not GeneratorExit:  # after which nothing can be awaited
-            await self.close()
+        runtime = self._context.runtime
+        # A discarded task of asyncio does not tell its loop, whose end closes the connections.
+        if runtime.has_one_loop or can_await(kind, raised):
+            await end_block(runtime, runtime.threadsafe(), self.close, kind, raised)
 
     async def close(self) -> None:
         """Stop partitions, schedules and elections, and end all watches and connections.
@@ -170,6 +177,30 @@ class BaseClient(KeyCalls, ClusterCalls):
             most = check_number("limit", limit, 1)
         value = process_name() if value is None else value
         return Lock(self._context, name, ttl, wait, value, check_flag("witness", witness), most)
+
+    def locked(
+        self,
+        name: str,
+        ttl: float = TTL_SECONDS,
+        *,
+        wait: float | None = None,
+        value: Value | None = None,
+        witness: bool = False,
+        limit: int | None = None,
+        shared: bool = False,
+    ) -> Callable[[Callable[P, Coroutine[Any, Any, T]]], Callable[P, Coroutine[Any, Any, T]]]:
+        """Return a decorator, with which each call of a function takes a turn at a lock.
+
+        A ``name`` such as "customer/{customer}" is filled from the arguments of the call.  The
+        options are those of :meth:`lock`.  Raises ValueError or TypeError for an invalid argument,
+        and the decorator does so for an unknown field, or for a function of the wrong kind.
+        """
+        from uring.client.locks.decorator import decorator
+
+        lock = partial(
+            self.lock, ttl=ttl, wait=wait, value=value, witness=witness, limit=limit, shared=shared
+        )
+        return decorator(name, lock, is_blocking=False)
 
     def election(
         self, name: str, ttl: float = TTL_SECONDS, *, witness: bool | None = None

@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Self
 
 from uring.client.arguments import check_flag, check_length, check_text, check_ttl
+from uring.client.blocks import InLoop, end_block
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.leases import HeldLease
 from uring.client.locks.followed_queue import FollowedQueue
@@ -38,6 +39,7 @@ class Member:
         self._joined_at = 0
         self._following: FollowedKeys | None = None
         self._staying: Cancellable | None = None
+        self._in_loop: InLoop
 
     @property
     def key(self) -> str:
@@ -53,18 +55,18 @@ class Member:
         return await self.start()
 
     async def __aexit__(self, kind: Any, *raised: object) -> None:
-        if kind is not GeneratorExit:  # after which nothing can be awaited
-            await self.close()
+        await end_block(self._runtime, self._in_loop, self.close, kind, raised)
 
     async def start(self) -> Self:
         """Join the group, until :meth:`close`.  Raises UringError."""
         if self._lease is not None:
             raise RuntimeError("this member is in the group already; call join() again")
         self._context.state.resources[self] = None
+        self._in_loop = self._runtime.threadsafe()
         try:
             await self._join()
-        except (Exception, self._runtime.Cancelled):
-            await self.close()
+        except BaseException as error:
+            await self.__aexit__(type(error))
             raise
         self._staying = self._runtime.spawn(self._stay())
         return self

@@ -178,6 +178,8 @@ class Runtime(ABC):
     seconds: Callable[[], float] = staticmethod(monotonic)
     wall_time: Callable[[], float] = staticmethod(lambda: time.time())
     """Reads the clock of the machine, which can be wrong, and can jump."""
+    has_one_loop = False
+    """Whether ``threadsafe`` itself can be called in any thread."""
     has_processes = True
     """False if time is only simulated, so that there can be no witness."""
 

@@ -84,6 +84,7 @@ class TwistedRuntime(Runtime):
     """In tests, ``reactor`` can also be a Clock."""
 
     Cancelled = CancelledError
+    has_one_loop = True
     log: Any = Logger(namespace="uring.client")
 
     def __init__(self, reactor: Any = None) -> None:

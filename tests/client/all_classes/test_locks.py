@@ -68,7 +68,7 @@ class LockTests:
 
     def test_timeout(self):
         """A time-out leaves no key."""
-        with self.client.lock("jobs") as lock:
+        with self.new_client().lock("jobs") as lock:
             for wait in (0, 0.001, 0.1):
                 self.assertRaises(LockTimeout, self.client.lock("jobs", wait=wait).acquire)
                 self.assertEqual(self.keys(), [lock.key])

@@ -24,3 +24,7 @@ class Unanswered(Unavailable, OutcomeUnknown):
     """
 
     definite = True
+
+
+class SelfDeadlock(LockTimeout):
+    """A lock was requested within its own block, which would have to end first."""

@@ -10,15 +10,17 @@ from typing import TYPE_CHECKING, Any, Self
 from attrs import define, field, setters
 
 from uring.client.arguments import check_timeout, check_ttl
+from uring.client.blocks import InLoop, end_block
 from uring.client.fencing import FencedKey, LockLost
 from uring.client.leases import HeldLease
-from uring.client.locks.errors import LockTimeout, LockUnavailable, Unanswered
+from uring.client.locks.errors import LockTimeout, LockUnavailable, SelfDeadlock, Unanswered
 from uring.client.locks.holders import Holders, describe, read_holders
+from uring.client.locks.nesting import Block, begin_block, enclosing_locks
 from uring.client.locks.queue import Place, check_name
 from uring.client.locks.semaphores import SharedPlace
 from uring.client.values import Value, check_value
 from uring.errors import OutcomeUnknown, UringError
-from uring.recipes.locks import lock_key
+from uring.recipes.locks import count_holders, lock_key
 from uring.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
@@ -59,7 +61,10 @@ class Lock(FencedKey):
     _releasing: Task[None] | None = field(default=None, init=False)
     _end_interrupts: Callable[[], bool] | None = field(default=None, init=False)
     """None unless the lock is used in a block, whose end reports a loss."""
-    _in_loop: Callable[[Callable[[], object]], None] = field(init=False)
+    _in_loop: InLoop = field(init=False)
+    _block: Block | None = field(default=None, init=False)
+    _is_left: bool = field(default=False, init=False)
+    """Whether its block has ended, although the release may not have begun."""
 
     def __attrs_post_init__(self) -> None:
         self._runtime = self._context.runtime
@@ -90,15 +95,16 @@ class Lock(FencedKey):
         return f"the lock {self.name!r}"
 
     async def __aenter__(self) -> Self:
-        await self.acquire()
+        self._check_caller(is_block=True, is_blocking=False)
+        await self._acquire()
         self._end_interrupts = self._runtime.interrupt_on(self._when_lost())
         return self
 
     async def __aexit__(self, kind: Any, *raised: object) -> None:
-        if kind is GeneratorExit:
-            # The coroutine was discarded, perhaps in another thread, and cannot await anything.
-            self._in_loop(lambda: self._runtime.spawn(self.release()))
-            return
+        self._is_left = True
+        await end_block(self._runtime, self._in_loop, partial(self._exit, kind), kind, raised)
+
+    async def _exit(self, kind: Any) -> None:
         if (
             self._end_interrupts is not None
             and self._end_interrupts()
@@ -118,9 +124,33 @@ class Lock(FencedKey):
         LockUnavailable.  Raises another Unavailable if no node could serve for the time-out of the
         client, or for a third of ``ttl`` if that is longer.  After an error or a cancellation,
         nothing remains for longer than ``ttl``.
+
+        Raises SelfDeadlock at once within a block that would have to end first.
         """
+        self._check_caller(is_block=False, is_blocking=False)
+        return await self._acquire()
+
+    def _check_caller(self, is_block: bool, is_blocking: bool) -> None:
+        """Raise if the caller can never get this turn; call this in its thread and task."""
         if self._lease is not None:
             raise RuntimeError("a Lock can be acquired only once; call client.lock() again")
+        own = [
+            each
+            for each in enclosing_locks(is_blocking)
+            if isinstance(each, Lock)
+            and (each._context, each.name, each.is_held) == (self._context, self.name, True)
+        ]
+        if count_holders(each.limit for each in (*own, self)) <= len(own):
+            error = SelfDeadlock(
+                f"{self.title} is requested within its own block, and would never be free; it is "
+                f"held by {own[0].value!r}.  Locks are not reentrant: pass the outer one on"
+            )
+            error.holders = tuple(each.value for each in own)
+            raise error
+        if is_block and self._block is None:
+            self._block = begin_block(self, is_blocking)
+
+    async def _acquire(self) -> int:
         self._releasing, self._in_loop = None, self._runtime.threadsafe()
         self._context.state.resources[self] = None
         deadline = self._runtime.seconds() + self.wait if self.wait else None
@@ -171,6 +201,9 @@ class Lock(FencedKey):
 
     async def _release(self, seconds: float) -> None:
         self._check()
+        block, self._block = self._block, None
+        if block is not None:
+            block.end()
         was_held, valid_for = bool(self.token), self._lease.seconds_left if self._lease else 0.0
         self._acquired, self.token, self._loss_waiters = False, 0, {}
         if self._place is not None and self._releasing is None:
@@ -201,7 +234,7 @@ class Lock(FencedKey):
 
         The lease of a holder is not revoked, because its work may take some time to end.
         """
-        if self.token:
+        if self.token and not self._is_left:
             assert self._place is not None and self._guarding is not None
             self._place.lease.stop()
             self._place.close()

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Self
 from attrs import define, field
 
 from uring.client.arguments import check_length, check_seconds, check_text, check_timeout
+from uring.client.blocks import InLoop, end_block
 from uring.client.errors import InvalidValue
 from uring.client.fencing import LockLost
 from uring.client.former_leases import LeaseCalls
@@ -67,7 +68,7 @@ class Partitions:
     _joining: Cancellable | None = field(default=None, init=False)
     _is_member: bool = field(default=False, init=False)
     """Whether this worker has joined, and not left yet."""
-    _in_loop: Callable[[Callable[[], object]], None] = field(init=False)
+    _in_loop: InLoop = field(init=False)
     _new: dict[Partition, None] = field(factory=dict, init=False)
     """Partitions that the iteration has not yielded yet."""
     _is_stopping: bool = field(default=False, init=False)
@@ -176,10 +177,9 @@ class Partitions:
         return self
 
     async def __aexit__(self, kind: Any, *raised: object) -> None:
-        if kind is GeneratorExit:
-            # The coroutine was discarded, perhaps in another thread, and cannot await anything.
-            self._in_loop(lambda: self._runtime.spawn(self._leave()))
-            return
+        await end_block(self._runtime, self._in_loop, self._exit_block, kind, raised)
+
+    async def _exit_block(self) -> None:
         leaving = self._runtime.start(self._leave())
         try:
             await leaving.wait()

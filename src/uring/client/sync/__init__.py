@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from uring.client import PastRun as PastRun
     from uring.client import Reply as Reply
     from uring.client import RingNode as RingNode
+    from uring.client import SelfDeadlock as SelfDeadlock
     from uring.client import Snapshot as Snapshot
     from uring.client import Swap as Swap
     from uring.client import TxnResult as TxnResult

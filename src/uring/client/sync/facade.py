@@ -95,6 +95,12 @@ class Facade:
         try:
             if self._is_inherited(name):
                 return _INHERITED[name]
+            if name in _ACQUIRING and hasattr(self._core, "_check_caller"):
+                self._core._check_caller(is_block=name == "__aenter__", is_blocking=True)
+            if name == "__aexit__" and args[:1] == (GeneratorExit,):
+                args = (BaseException, *args[1:])  # unlike a coroutine, a generator can still wait
+                if process_loop().is_caller():  # the garbage collector has interrupted the client
+                    return process_loop().call_from_thread(lambda: start(method(*args)))
             work = method(*args, **options)
             result = run(work, undo, protected=name in _ACQUIRING or name in _RELEASING)
             has_succeeded = True

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any, BinaryIO, Literal, Self, overload
 
 from uring.client.arguments import TTL_SECONDS
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
     from zoneinfo import ZoneInfo
 
     from uring.client.base import BaseClient as CoreBaseClient
+    from uring.client.fencing import P
     from uring.client.groups import Group as CoreGroup
     from uring.client.groups import Member as CoreMember
     from uring.client.locks.elections import Election as CoreElection
@@ -30,6 +32,7 @@ if TYPE_CHECKING:
     from uring.client.schedules.schedule import Schedule as CoreSchedule
     from uring.client.settings import Settings as CoreSettings
     from uring.client.values import Value
+    from uring.client.watches.subscription import T
     from uring.client.watches.watch import News
     from uring.client.watches.watch import Watch as CoreWatch
 
@@ -183,6 +186,8 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
         LockUnavailable.  Raises another Unavailable if no node could serve for the time-out of the
         client, or for a third of ``ttl`` if that is longer.  After an error or a cancellation,
         nothing remains for longer than ``ttl``.
+
+        Raises SelfDeadlock at once within a block that would have to end first.
         """
         return self._wait(self._core.acquire)
 
@@ -1090,6 +1095,39 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
             witness=witness,
             limit=limit,
             shared=shared,
+        )
+
+    def locked(
+        self,
+        name: str,
+        ttl: float = TTL_SECONDS,
+        *,
+        wait: float | None = None,
+        value: Value | None = None,
+        witness: bool = False,
+        limit: int | None = None,
+        shared: bool = False,
+    ) -> Callable[[Callable[P, T]], Callable[P, T]]:
+        """Return a decorator, with which each call of a function takes a turn at a lock.
+
+        A ``name`` such as "customer/{customer}" is filled from the arguments of the call.  The
+        options are those of :meth:`lock`.  Raises ValueError or TypeError for an invalid argument,
+        and the decorator does so for an unknown field, or for a function of the wrong kind.
+        """
+        from uring.client.locks.decorator import decorator
+
+        return decorator(
+            name,
+            partial(
+                self.lock,
+                ttl=ttl,
+                wait=wait,
+                value=value,
+                witness=witness,
+                limit=limit,
+                shared=shared,
+            ),
+            is_blocking=True,
         )
 
     def election(

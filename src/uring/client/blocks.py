@@ -1,0 +1,46 @@
+"""The end of an ``async with`` block, also in a generator or coroutine that is closed."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Awaitable, Callable
+from inspect import CO_ASYNC_GENERATOR
+from typing import Any, TypeAlias
+
+from uring.runtime.base import Runtime
+
+InLoop: TypeAlias = Callable[[Callable[[], object]], None]
+"""A result of :meth:`Runtime.threadsafe`."""
+
+
+async def end_block(
+    runtime: Runtime,
+    in_loop: InLoop,
+    end: Callable[[], Awaitable[None]],
+    kind: Any,
+    raised: tuple[Any, ...],
+) -> None:
+    """Await ``end()``, or start it in the background if the block cannot await anything.
+
+    ``kind`` and ``raised`` are the arguments of ``__aexit__``.
+    """
+    if can_await(kind, raised):
+        await end()
+    else:  # this may be a finalizer, which can run anywhere, also in another thread
+        in_loop(lambda: runtime.spawn(end()))
+
+
+def can_await(kind: Any, raised: tuple[Any, ...]) -> bool:
+    """Tell whether a block that ends with this exception may still await something.
+
+    After GeneratorExit, a coroutine must not.  An asynchronous generator may within ``aclose()``,
+    but that is certain only under an event loop that also finalizes generators by it.
+    """
+    if kind is not GeneratorExit:
+        return True
+    origin = raised[-1] if raised else None
+    if origin is None or sys.get_asyncgen_hooks().finalizer is None:
+        return False
+    while origin.tb_next is not None:
+        origin = origin.tb_next
+    return bool(origin.tb_frame.f_code.co_flags & CO_ASYNC_GENERATOR)

@@ -1,0 +1,109 @@
+"""The decorator :meth:`uring.client.Client.locked`."""
+
+from __future__ import annotations
+
+import inspect
+import re
+from collections.abc import Callable, Iterator
+from functools import wraps
+from string import Formatter
+from typing import Any
+
+from uring.client.arguments import check_text
+from uring.client.errors import InvalidType, InvalidValue
+
+
+def decorator(name: str, lock: Callable[[str], Any], is_blocking: bool) -> Callable[[Any], Any]:
+    """Return a decorator that calls a function within the block of ``lock(filled name)``."""
+    if callable(name):
+        raise InvalidType('locked needs the name of the lock, as in @client.locked("jobs")')
+    template = NameTemplate(check_text("the name", name))
+    lock(template.example)  # checks the name and the options, and asks no node
+
+    def decorate(function: Any) -> Any:
+        if isinstance(function, staticmethod | classmethod):
+            return type(function)(decorate(function.__func__))
+        _check_kind(function, is_blocking)
+        name_of = template.for_function(function)
+
+        def call(*args: Any, **kwargs: Any) -> Any:
+            with lock(name_of(args, kwargs)):
+                result = function(*args, **kwargs)
+                if inspect.iscoroutine(result):  # it would run without the lock
+                    result.close()
+                    raise InvalidType(f"{function!r} must not return a coroutine")
+                return result
+
+        async def await_call(*args: Any, **kwargs: Any) -> Any:
+            async with lock(name_of(args, kwargs)):
+                return await function(*args, **kwargs)
+
+        return wraps(function)(call if is_blocking else await_call)
+
+    return decorate
+
+
+class NameTemplate:
+    """The name of a lock with fields of ``str.format``, each of which begins with a parameter."""
+
+    def __init__(self, text: str) -> None:
+        self._text = text
+        try:
+            self._parameters = {re.split(r"[.\[]", each)[0] for each in _fields(text)}
+        except ValueError as error:
+            raise InvalidValue(f"{text!r}: {error}; write {{{{ and }}}} for braces") from None
+        parts = Formatter().parse(text)
+        self.example = "".join(start + "x" * (field is not None) for start, field, _, _ in parts)
+
+    def for_function(self, function: Any) -> Callable[[tuple[Any, ...], dict[str, Any]], str]:
+        """Return what fills the name from the arguments of a call of ``function``."""
+        if not self._parameters:
+            return lambda args, kwargs: self.example
+        signature = inspect.signature(function)
+        for unknown in sorted(self._parameters - signature.parameters.keys()):
+            raise InvalidValue(
+                f"{self._text!r}: the field {{{unknown}}} is not a parameter of "
+                f"{getattr(function, '__name__', function)}({', '.join(signature.parameters)})"
+            )
+
+        def fill(args: tuple[Any, ...], kwargs: dict[str, Any]) -> str:
+            bound = signature.bind(*args, **kwargs)
+            bound.apply_defaults()
+            return _NameFormatter().vformat(self._text, (), bound.arguments)
+
+        return fill
+
+
+class _NameFormatter(Formatter):
+    def format_field(self, value: Any, format_spec: str) -> Any:
+        text = super().format_field(value, format_spec)
+        if text == object.__repr__(value):  # each process would take another lock
+            raise InvalidValue(
+                f"{text} cannot name a lock, because it contains an address in memory; use an "
+                "attribute, as in {customer.id}"
+            )
+        return text
+
+
+def _fields(text: str) -> Iterator[str]:
+    for _, field, format_spec, conversion in Formatter().parse(text):
+        if field is not None:
+            Formatter().convert_field("", conversion)
+            yield field
+            yield from _fields(format_spec or "")
+
+
+def _check_kind(function: Any, is_blocking: bool) -> None:
+    if not callable(function) or isinstance(function, type):
+        raise InvalidType(f"locked decorates a function, not {function!r}")
+    inner = inspect.unwrap(function)  # other decorators, such as those of contextlib, hide the kind
+    if inspect.isgeneratorfunction(inner) or inspect.isasyncgenfunction(inner):
+        raise InvalidType(
+            f"{function!r} is a generator, which would run after the lock is released; use a block "
+            "of client.lock() within it"
+        )
+    if is_blocking and inspect.iscoroutinefunction(function):
+        raise InvalidType(f"{function!r} is `async def`; lock it with uring.client.asyncio")
+    is_async = any(map(inspect.iscoroutinefunction, (function, inner)))
+    if not is_blocking and not is_async:
+        raise InvalidType(f"{function!r} is not `async def`; lock it with uring.client.sync")

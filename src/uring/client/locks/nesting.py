@@ -1,0 +1,77 @@
+"""The blocks of locks that enclose a caller, which cannot end while the caller waits.
+
+A block encloses a caller if its frame is on the caller's stack.  That holds for threads, greenlets
+and tasks alike, and is false for a task that was started within the block.  A pool can use one
+thread for unrelated work, so a block must also be in the caller's context.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextvars import ContextVar
+from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR, CO_ITERABLE_COROUTINE
+from itertools import dropwhile, pairwise, takewhile
+from types import FrameType
+
+from attrs import define
+
+_AWAITED = CO_COROUTINE | CO_ITERABLE_COROUTINE | CO_ASYNC_GENERATOR
+_GENERATOR = CO_GENERATOR | CO_ASYNC_GENERATOR
+
+
+@define(eq=False)
+class Block:
+    lock: object
+    frame: FrameType | None
+    """The frame that the block runs in or above; None after its end."""
+
+    def end(self) -> None:
+        self.lock = self.frame = None
+
+
+_blocks: ContextVar[tuple[Block, ...]] = ContextVar("uring_blocks", default=())
+
+
+def begin_block(lock: object, is_blocking: bool) -> Block:
+    """Note that the caller enters the block of ``lock``."""
+    block = Block(lock, _frame_of_block(list(_stack(is_blocking))))
+    _blocks.set((*(each for each in _blocks.get() if each.frame is not None), block))
+    return block
+
+
+def enclosing_locks(is_blocking: bool) -> list[object]:
+    """Return the locks whose blocks enclose the caller, the outermost first."""
+    blocks = [each for each in _blocks.get() if each.frame is not None]
+    stack = set(_stack(is_blocking)) if blocks else ()
+    return [each.lock for each in blocks if each.frame in stack]
+
+
+def _stack(is_blocking: bool) -> Iterator[FrameType]:
+    """Return the frames that wait with the caller: those of its thread, or else of its task."""
+    frames = _frames(sys._getframe(1))
+    if is_blocking:
+        return frames
+    return takewhile(_is_awaited, dropwhile(lambda frame: not _is_awaited(frame), frames))
+
+
+def _is_awaited(frame: FrameType) -> bool:
+    return bool(frame.f_code.co_flags & _AWAITED)
+
+
+def _frames(frame: FrameType | None) -> Iterator[FrameType]:
+    while frame is not None:
+        yield frame
+        frame = frame.f_back
+
+
+def _frame_of_block(stack: list[FrameType]) -> FrameType:
+    """Return the outermost frame, unless the block is in a generator that is no context manager.
+
+    The consumer of a generator is outside its blocks: another task or thread may close it.
+    """
+    for frame, caller in pairwise(stack):
+        is_manager = caller.f_code.co_name in ("__enter__", "__aenter__")
+        if frame.f_code.co_flags & _GENERATOR and not is_manager:
+            return frame
+    return stack[-1]
