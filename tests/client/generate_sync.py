@@ -27,8 +27,9 @@ CLASSES = (
     "uring.client.partitions.partitions.Partitions",
     "uring.client.groups.Member",
     "uring.client.groups.Group",
-    "uring.client.schedules.schedule.Run",
+    "uring.client.schedules.run.Run",
     "uring.client.schedules.schedule.Schedule",
+    "uring.client.timers.timers.Timers",
     "uring.client.settings.Settings",
     "uring.client.base.BaseClient",
 )
@@ -36,7 +37,6 @@ CLASSES = (
 
 LEFT_OUT = {
     "FencedKey.run",  # these need an event loop of the caller
-    "FencedKey.to_thread",
     "FencedKey.when_lost",
     "Partition.run",
     "BaseClient.connect_websocket",
@@ -68,7 +68,7 @@ from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING, overload
 
-from uring.client.sync.facade import Facade
+from uring.client.sync.facade import Facade, JobResult
 '''
 
 
@@ -79,6 +79,8 @@ class Blocking(ast.NodeTransformer):
         self.variables = variables
 
     def visit_Subscript(self, node):
+        if ast.unparse(node) == "Callable[[Run], Awaitable[Any]]":
+            return ast.parse("Callable[[Run], JobResult]", mode="eval").body
         self.generic_visit(node)
         name, inner = ast.unparse(node.value), node.slice
         if name in ("Awaitable", "Coroutine"):

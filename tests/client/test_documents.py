@@ -45,7 +45,8 @@ class ExampleTests(ProcessTestCase):
 class CompletenessTests(SynchronousTestCase):
     def test_everything_is_there(self):
         """Every public class and function is named, and every call of a client, lock and socket."""
-        text = TEXT + "".join(path.read_text("utf-8") for path in DOCS.glob("RECIPES.md"))
+        others = (DOCS / name for name in ("RECIPES.md", "SCHEDULES.md"))
+        text = TEXT + "".join(path.read_text("utf-8") for path in others)
         names = {*uring.client.asyncio.__all__, *uring.client.sync.__all__}
         for kind in (Client, Lock, WebSocketSession):
             names |= {name for name, _ in inspect.getmembers(kind) if not name.startswith("_")}

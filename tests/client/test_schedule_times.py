@@ -24,7 +24,7 @@ def run_all(state, now, missed="all", offered_since=0):
         state = State.decode(encode(state.begin(now, "me", missed, offered_since)))
         if state.current is not None:
             dues.append(state.current.due)
-            state = state.end(evolve(state.current, ended=now), 0)
+            state = state.end(evolve(state.current, ended=now), False)
     return dues, state
 
 
@@ -108,5 +108,5 @@ class StateTests(SynchronousTestCase):
         while (now := state.pending) < 120_000:
             state = state.begin(now, "me", "last", 0)
             attempts.append((state.current.attempt, state.current.due, now))
-            state = state.end(evolve(state.current, ended=now, error="no"), 2)
+            state = state.end(evolve(state.current, ended=now, error="no"), state.failures < 2)
         self.assertEqual(attempts, [(1, 60_000, 60_000), (2, 60_000, 61_000), (3, 60_000, 63_000)])

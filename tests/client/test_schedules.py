@@ -77,15 +77,6 @@ class ScheduleTests(SchedulesTestCase):
         self.pass_time(4)
         self.assertEqual([each[1:3] for each in self.runs], [(due, 1) for due in range(2, 16, 2)])
 
-    def test_stopped_after_an_early_claim(self):
-        """A process that continues after the end of its lease calls no job for the old claims."""
-        self.process("a", [f"job-{number}" for number in range(21)], every=10, missed="all")
-        self.pass_time(9.45)
-        self.assertEqual(len(self.keys("schedules/live/run/")), 21)
-        self.clock.advance(TTL + 1)
-        self.pass_time(2 * TTL)
-        self.assertEqual(Counter(each[1:3] for each in self.runs), {(10, 2): 21})
-
     def test_rolling_deployment(self):
         """The new expression applies from its appearance, also if an old process restarts."""
         old = [self.process(name, every=2) for name in "ab"]

@@ -1,4 +1,4 @@
-"""The Python client: keys, watches, locks, elections, schedules, settings and partitions of work.
+"""The Python client: keys, watches, locks, elections, schedules, timers, settings and partitions.
 
 :mod:`uring.client.sync` has the ``Client`` for blocking code, :mod:`uring.client.asyncio` the one
 for asyncio, and this module the one for Twisted.  No other name here needs Twisted::
@@ -38,9 +38,11 @@ if TYPE_CHECKING:
     from uring.client.results import Swap as Swap
     from uring.client.results import TxnResult as TxnResult
     from uring.client.schedules.control import PastRun as PastRun
-    from uring.client.schedules.schedule import Run as Run
+    from uring.client.schedules.run import Run as Run
     from uring.client.schedules.schedule import Schedule as Schedule
     from uring.client.settings import Settings as Settings
+    from uring.client.timers.records import Timer as Timer
+    from uring.client.timers.timers import Timers as Timers
     from uring.client.transactions import compare as compare
     from uring.client.transactions import delete_op as delete_op
     from uring.client.transactions import get_op as get_op
@@ -63,8 +65,11 @@ _MODULES = {
     "partitions.partitions": ("Partitions",),
     "results": ("Item", "Page", "Reply", "RingNode", "Swap", "TxnResult"),
     "schedules.control": ("PastRun",),
-    "schedules.schedule": ("Run", "Schedule"),
+    "schedules.run": ("Run",),
+    "schedules.schedule": ("Schedule",),
     "settings": ("Settings",),
+    "timers.records": ("Timer",),
+    "timers.timers": ("Timers",),
     "transactions": ("compare", "delete_op", "get_op", "put_op"),
     "twisted": ("Client",),
     "watches.subscription": ("Subscription",),

@@ -40,6 +40,8 @@ if TYPE_CHECKING:
     from uring.client import Snapshot as Snapshot
     from uring.client import Subscription as Subscription
     from uring.client import Swap as Swap
+    from uring.client import Timer as Timer
+    from uring.client import Timers as Timers
     from uring.client import TxnResult as TxnResult
     from uring.client import Watch as Watch
     from uring.client import WebSocketSession as WebSocketSession

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from uring.client.partitions.partitions import Partitions
     from uring.client.schedules.schedule import Schedule
     from uring.client.settings import Settings
+    from uring.client.timers.timers import Timers
     from uring.client.transport.failover import Transport
     from uring.client.watches.watch import Watch
     from uring.client.websocket_session import WebSocketSession
@@ -224,30 +225,41 @@ class BaseClient(KeyCalls, ClusterCalls):
         missed: Literal["all", "last", "none"] = "last",
         retries: int = 0,
         ttl: float = TTL_SECONDS,
+        max_attempts: int | None = None,
+        time_limit: float | None = None,
+        on_stuck: Literal["kill"] | None = None,
     ) -> Schedule:
         """Return the schedule ``name``, whose job runs in one of the processes that run it.
 
         It is due at the times of the expression ``cron`` in the time ``zone``, or ``every`` so many
         seconds.  ``missed`` says which of the times at which nobody could run are run later.  A job
         that raises is repeated up to ``retries`` times.  If a machine fails, its runs are repeated
-        after ``ttl`` seconds.  Raises ValueError or TypeError for an invalid argument.
+        after ``ttl`` seconds.  The name alone is enough to pause, resume, trigger or remove it.
+
+        A run whose job ends its process is given up after ``max_attempts``.  A run has failed after
+        ``time_limit`` seconds, and with ``on_stuck="kill"``, a job that still does not end is
+        killed with its process.  Raises ValueError or TypeError for an invalid argument.
         """
+        from uring.client.schedules.job import Options
         from uring.client.schedules.schedule import Schedule
 
-        return Schedule(self._context, name, cron, every, zone, missed, retries, ttl)
+        options = Options.check(retries, max_attempts, time_limit, on_stuck)
+        return Schedule(self._context, name, cron, every, zone, missed, ttl, options)
+
+    def timers(self, name: str, *, ttl: float = TTL_SECONDS) -> Timers:
+        """Return the set of timers ``name``, which any process can set, cancel and run.
+
+        If a machine fails, its runs are repeated after ``ttl`` seconds.
+        """
+        from uring.client.timers.timers import Timers
+
+        return Timers(self._context, name, ttl)
 
     async def run_schedules(self) -> None:
-        """Do as :meth:`Schedule.run` does, for all schedules that :meth:`Schedule.start` began."""
-        from uring.client.schedules.schedule import Schedule, until_stopped
+        """Do as :meth:`Schedule.run` does, for all schedules and timers that ``start`` begins."""
+        from uring.client.schedules.service import run_all
 
-        schedules = [each for each in self._context.state.workers if isinstance(each, Schedule)]
-
-        def stop() -> None:
-            for each in schedules:
-                each.stop()
-
-        with self._context.runtime.stopped_by_sigterm(stop):
-            await until_stopped(self._context.runtime, schedules)
+        await run_all(self._context)
 
     def settings(
         self, prefix: str, *, decode: Callable[[Any], Decoded] | None = None, lazy: bool = False

@@ -8,7 +8,7 @@ the end of a worker cannot lose a timer.  Times are in milliseconds since 1970.
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import Literal, Self
+from typing import Any, Literal, Self
 
 import msgspec
 from msgspec.structs import replace
@@ -98,6 +98,17 @@ class Record(_Json, frozen=True):
     def is_recurring(self) -> bool:
         return self.timetable.cron is not None or self.timetable.every is not None
 
+    @property
+    def run_id(self) -> str:
+        return f"{self.id}-{self.due}"
+
+    def decode_data(self) -> Any:
+        """Raises InvalidValue."""
+        try:
+            return msgspec.json.decode(self.data)
+        except (msgspec.DecodeError, RecursionError) as error:
+            raise InvalidValue(f"the data of the timer cannot be read: {error}") from None
+
     def begin(self, now: int) -> Self:
         """Count an attempt that starts ``now``.  Raises InvalidValue for an unknown zone."""
         due = self.due
@@ -166,7 +177,7 @@ class Keys:
 
         A timer that ``is_running`` enters the index when its claim is deleted.
         """
-        changes: dict[str, str | None] = {self.timer + name: new and new.encode()}
+        changes = {self.timer + name: None if new is None else new.encode()}
         if old is not None and not (old.failed or is_running):
             changes[self.due_key(name, old.start)] = None
         if old is not None and old.error is not None:

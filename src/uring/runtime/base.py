@@ -273,10 +273,6 @@ class Runtime(ABC):
             )
         return running
 
-    def expecting_work(self) -> AbstractContextManager[None]:
-        """Prepare one :meth:`call_work` within the block, so that it starts faster."""
-        return nullcontext()
-
     def start(self, work: Awaitable[T], on_end: Callable[[], object] | None = None) -> Task[T]:
         """Start work whose result or error the caller will look at."""
         return Task(self, work, on_end)
@@ -334,9 +330,6 @@ class Runtime(ABC):
             except BaseException as error:
                 in_loop(partial(ended, None, error))
 
-        self._run_in_thread(run)
-
-    def _run_in_thread(self, run: Callable[[], None]) -> None:
         threading.Thread(target=run, name="uring-work", daemon=True).start()
 
     async def to_thread(self, function: Callable[[], T]) -> T:

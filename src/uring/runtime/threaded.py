@@ -7,8 +7,8 @@ import os
 import socket
 import threading
 import weakref
-from collections.abc import Awaitable, Callable, Generator, Hashable, Iterator
-from contextlib import AbstractContextManager, contextmanager, suppress
+from collections.abc import Awaitable, Callable, Generator, Hashable
+from contextlib import AbstractContextManager
 from functools import partial
 from selectors import EVENT_READ
 from typing import Any, Generic, TypeVar
@@ -135,23 +135,6 @@ class _Token:
     """An object whose end can be observed."""
 
 
-class _SpareThread:
-    """A thread that waits for its only work."""
-
-    def __init__(self) -> None:
-        self._run: Callable[[], None]
-        self._has_work = threading.Lock()
-        self._has_work.acquire()
-
-    def wait(self) -> None:
-        self._has_work.acquire()
-        self._run()
-
-    def give(self, run: Callable[[], None]) -> None:
-        self._run = run
-        self._has_work.release()
-
-
 class ThreadedRuntime(Runtime):
     """``present`` turns an object of the core into the one that the user's functions get."""
 
@@ -160,8 +143,6 @@ class ThreadedRuntime(Runtime):
 
     def __init__(self, present: Callable[[Any], Any] = lambda each: each) -> None:
         self._present = present
-        self._spares: dict[SelectorLoop, dict[_SpareThread, None]] = {}
-        """By loop, because a forked child does not have the threads of its parent."""
 
     def __reduce__(self) -> tuple[Any, ...]:
         return ThreadedRuntime, (self._present,)
@@ -209,26 +190,6 @@ class ThreadedRuntime(Runtime):
 
     def check_work(self, work: object) -> None:
         self.check_blocking(work)
-
-    @contextmanager
-    def expecting_work(self) -> Iterator[None]:
-        """Starting a thread waits until it runs, which adds up if many jobs are due together."""
-        spare, spares = _SpareThread(), self._spares.setdefault(process_loop(), {})
-        with suppress(RuntimeError):  # there are too many threads, which the work will report
-            super()._run_in_thread(spare.wait)
-            spares[spare] = None
-        try:
-            yield
-        finally:
-            if spare in spares:
-                del spares[spare]
-                spare.give(lambda: None)
-
-    def _run_in_thread(self, run: Callable[[], None]) -> None:
-        if spares := self._spares.get(process_loop()):
-            spares.popitem()[0].give(run)
-        else:
-            super()._run_in_thread(run)
 
     def call_work(self, work: Callable[..., Any], holder: Holder) -> Awaitable[Any]:
         presented = self._present(holder)

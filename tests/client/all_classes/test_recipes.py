@@ -46,7 +46,6 @@ class ScheduleTests:
 
         schedule = self.client.schedule("yearly", "@yearly")
         schedule.start(self.flavour.work(job))
-        self.wait_until(lambda: self.keys("schedules/live/state/"))
         schedule.trigger()
         first = runs.get(timeout=WAIT_SECONDS)
         self.client.revoke(self.client.get(first.key, detail=True).lease)
@@ -72,14 +71,14 @@ class ScheduleTests:
         self.assertEqual([each.error for each in schedule.history()], [None])
 
     @slow
-    def test_early_claims(self):
-        """Runs that a stopping client has claimed ahead start on time elsewhere, as attempt 1."""
+    def test_many_schedules(self):
+        """When a client stops, its schedules continue in another one, without a second attempt."""
         runs, clients = [], [self.client, self.new_client()]
         job = self.flavour.work(lambda run: runs.append((run, run.due.timestamp(), time.time())))
         for client in clients:
             for number in range(21):
                 client.schedule(f"job-{number}", every=1, missed="all").start(job)
-        self.wait_until(lambda: len(runs) >= 21 and len(self.keys("schedules/live/run/")) == 21)
+        self.wait_until(lambda: len(runs) >= 21)
         clients[1].close()
         wanted = len(runs) + 42
         self.wait_until(lambda: len(runs) >= wanted)

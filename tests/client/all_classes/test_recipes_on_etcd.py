@@ -1,5 +1,6 @@
 """The recipes with the data in etcd."""
 
+from tests.client.all_classes import test_jobs as jobs
 from tests.client.all_classes import test_recipes as recipes
 from tests.client.all_classes.base import BlockingTestCase, for_all_classes
 from tests.engine.test_engines import run_etcd
@@ -20,6 +21,11 @@ class OnEtcd(BlockingTestCase):
 class RecipeTests(recipes.SeveralHoldersTests, recipes.ElectionRunTests, recipes.GroupTests):
     test_schedule = recipes.ScheduleTests.test_each_time_once
     test_lost_run = recipes.ScheduleTests.test_lost_run_is_repeated
-    test_many_schedules = recipes.ScheduleTests.test_early_claims
+    test_many_schedules = recipes.ScheduleTests.test_many_schedules
     test_settings = recipes.SettingsTests.test_follows
     test_settings_together = recipes.SettingsTests.test_transaction_is_one_change
+
+
+@for_all_classes(base=OnEtcd)
+class TimerTests(jobs.TimerTests):
+    pass

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from datetime import datetime
 
-from attrs import evolve, frozen
+from attrs import frozen
 
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.errors import Conflict, NotFound
-from uring.recipes.schedules.keys import HISTORY_LENGTH, RUN, STATE, history_key
-from uring.recipes.schedules.state import State, decode_attempt, encode
+from uring.recipes.schedules.keys import RUN, STATE, all_keys, history_keys
+from uring.recipes.schedules.state import State, encode, past_attempts
 
 
 @frozen
@@ -30,13 +30,10 @@ class PastRun:
 
 async def history(calls: KeyCalls, name: str) -> list[PastRun]:
     """Return the last attempts that have ended, the newest first.  Raises NotFound."""
-    slots = [get_op(history_key(name, slot)) for slot in range(HISTORY_LENGTH)]
-    stored, *items = (await calls.txn(then=[get_op(STATE + name), *slots], repeatable=True)).results
+    reads = [get_op(key) for key in (STATE + name, *history_keys(name))]
+    stored, *items = (await calls.txn(then=reads, repeatable=True)).results
     state = State.decode(_existing(name, stored).value)
-    newest_first = (items[(state.count - back) % HISTORY_LENGTH] for back in range(HISTORY_LENGTH))
-    attempts = [decode_attempt(item.value) for item in newest_first if item is not None]
-    if state.current is not None and state.current.ended is None and len(attempts) == len(items):
-        del attempts[0]  # the key of the running attempt still has the oldest one
+    attempts = past_attempts(state, [None if item is None else item.value for item in items])
     local = state.timetable.as_datetime
     return [
         PastRun(
@@ -53,27 +50,23 @@ async def history(calls: KeyCalls, name: str) -> list[PastRun]:
 
 async def pause(calls: KeyCalls, name: str) -> None:
     """Start no more runs.  Raises NotFound."""
-    await _change(calls, name, lambda state: evolve(state, paused=True))
+    await _change(calls, name, State.pause)
 
 
 async def resume(calls: KeyCalls, name: str, now: int) -> None:
     """Continue with the first due time after ``now``.  Raises NotFound."""
-
-    def resumed(state: State) -> State:
-        return evolve(state.skip_until(now), paused=False) if state.paused else state
-
-    await _change(calls, name, resumed)
+    await _change(calls, name, lambda state: state.resume(now))
 
 
 async def trigger(calls: KeyCalls, name: str, now: int) -> None:
     """Ask for an additional run, unless one is waiting already.  Raises NotFound."""
-    await _change(calls, name, lambda state: evolve(state, requested=state.requested or now))
+    await _change(calls, name, lambda state: state.trigger(now))
 
 
 async def remove(calls: KeyCalls, name: str) -> None:
     """Delete the state and the history.  Raises NotFound, or Conflict during a run."""
-    keys = [STATE + name, *(history_key(name, slot) for slot in range(HISTORY_LENGTH))]
-    done = await calls.txn([compare(RUN + name, "created", 0)], [delete_op(key) for key in keys])
+    deletes = [delete_op(key) for key in all_keys(name)]
+    done = await calls.txn([compare(RUN + name, "created", 0)], deletes)
     if not done.succeeded:
         raise Conflict(f"the schedule {name!r} is running now; stop its processes first")
     _existing(name, done.results[0])

@@ -68,6 +68,9 @@ class Turns:
             self._orders[name, own] = Order(keys.index(own), len(keys), newest, since)
         return self._orders[name, own]
 
+    def is_offered_by_others(self, name: str, own: str) -> bool:
+        return any(name in each for key, each in self._offers.items() if key != own)
+
     def wait(self, rank: int, late: float, now: float) -> float:
         """Return 0 if a process should do now what is ``late`` by some seconds, else its wait."""
         if (left := rank * TURN_SECONDS - late) > 0 or not rank:

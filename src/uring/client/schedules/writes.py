@@ -1,4 +1,4 @@
-"""Sends the writes of many schedules in few transactions, because many are due at the same time."""
+"""Sends the writes of many runs in few transactions, because many are due at the same time."""
 
 from __future__ import annotations
 
@@ -17,6 +17,8 @@ from uring.runtime.base import Condition, Runtime, Task
 
 OPERATIONS_MAX = 128
 """The comparisons, and the changes, that a transaction can have at our nodes and in etcd."""
+CHARACTERS_MAX = 1 << 18
+"""The length of all values, which is then within etcd's limit for a request."""
 _CLOSED = "the client was closed"
 
 
@@ -24,7 +26,14 @@ class Outcome(NamedTuple):
     revision: int
     """That of the changes; 0 if a comparison has failed."""
     found: dict[str, Item]
-    """After a failure, those of the compared keys that exist."""
+    """Those of the keys that exist, which were read, or after a failure were compared."""
+
+    def holds(self, comparisons: list[dict[str, Any]]) -> bool:
+        """Tell after a failure whether these comparisons have held."""
+        return all(
+            getattr(self.found.get(each["key"]), each["target"], 0) == each["to"]
+            for each in comparisons
+        )
 
 
 @define(eq=False)
@@ -34,12 +43,6 @@ class _Write:
     changes: list[dict[str, Any]]
     ended: Condition
     result: Outcome | BaseException | None = None
-
-    def holds(self, found: dict[str, Item]) -> bool:
-        return all(
-            getattr(found.get(each["key"]), each["target"], 0) == each["to"]
-            for each in self.comparisons
-        )
 
 
 class Writer:
@@ -54,7 +57,7 @@ class Writer:
     async def write(
         self, name: str, comparisons: list[dict[str, Any]], changes: list[dict[str, Any]]
     ) -> Outcome:
-        """Change keys of the schedule ``name`` if the comparisons hold.  Raises UringError.
+        """Change keys of one schedule or timer if the comparisons hold.  Raises UringError.
 
         They must compare revisions for equality, and fail after the changes, so that a request
         can be repeated.
@@ -81,7 +84,7 @@ class Writer:
         self._end(self._waiting, Unavailable(_CLOSED))
 
     async def _send_all(self) -> None:
-        await self._runtime.sleep(0)  # other schedules whose timers have fired add their writes
+        await self._runtime.sleep(0)  # others that are ready add their writes
         while self._waiting:
             try:
                 await self._send(self._next_batch())
@@ -93,17 +96,19 @@ class Writer:
 
     def _next_batch(self) -> list[_Write]:
         batch: dict[str, _Write] = {}  # a transaction cannot change a key twice
-        operations = 0
+        operations = characters = 0
         for each in self._waiting:
             operations += max(len(each.comparisons), len(each.changes))
-            if operations > OPERATIONS_MAX:
+            characters += sum(len(it["Put"]["store"]) for it in each.changes if "Put" in it)
+            if batch and (operations > OPERATIONS_MAX or characters > CHARACTERS_MAX):
                 break
             batch.setdefault(each.name, each)
         return list(batch.values())
 
     async def _send(self, batch: list[_Write]) -> None:
         """End the writes of ``batch``, but for those that have failed only because of others."""
-        comparisons = [each for write in batch for each in write.comparisons]
+        distinct = {tuple(it.values()): it for write in batch for it in write.comparisons}
+        comparisons = list(distinct.values())
         changes = [each for write in batch for each in write.changes]
         reads = [get_op(each["key"]) for each in comparisons]
         try:
@@ -117,11 +122,13 @@ class Writer:
             for write in batch:  # the refusal may concern only one of them
                 await self._send([write])
             return
+        asked = zip(changes if done.succeeded else reads, done.results, strict=False)
+        found = {item.key: item for each, item in asked if item is not None and "Get" in each}
         if done.succeeded:
-            self._end(batch, Outcome(done.revision, {}))
+            self._end(batch, Outcome(done.revision, found))
         else:
-            found = {item.key: item for item in done.results if item is not None}
-            self._end([each for each in batch if not each.holds(found)], Outcome(0, found))
+            failure = Outcome(0, found)
+            self._end([each for each in batch if not failure.holds(each.comparisons)], failure)
 
     def _end(self, writes: Iterable[_Write], result: Outcome | BaseException) -> None:
         ended = list(writes)

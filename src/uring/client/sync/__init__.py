@@ -29,6 +29,7 @@ from uring.client.sync.generated import Partitions as Partitions
 from uring.client.sync.generated import Run as Run
 from uring.client.sync.generated import Schedule as Schedule
 from uring.client.sync.generated import Settings as Settings
+from uring.client.sync.generated import Timers as Timers
 from uring.client.sync.generated import Watch as Watch
 from uring.runtime.threaded import ThreadedRuntime
 
@@ -47,6 +48,7 @@ if TYPE_CHECKING:
     from uring.client import SelfDeadlock as SelfDeadlock
     from uring.client import Snapshot as Snapshot
     from uring.client import Swap as Swap
+    from uring.client import Timer as Timer
     from uring.client import TxnResult as TxnResult
     from uring.client import compare as compare
     from uring.client import delete_op as delete_op

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sized
 from inspect import CORO_CREATED, getcoroutinestate
-from typing import Any, ClassVar
+from typing import Any, ClassVar, TypeAlias
 from weakref import WeakValueDictionary
 
 from uring.runtime import sigterm
 from uring.runtime.selector_loop import SelectorLoop
 from uring.runtime.threaded import process_loop, run, start
 
+JobResult: TypeAlias = float | Sized | None
+"""What a blocking job may return.  The result is ignored, but a coroutine must not match."""
 _ACQUIRING = frozenset({"acquire", "__aenter__"})
 _RELEASING = frozenset({"release", "resign", "__aexit__"})
 _BINDING = _ACQUIRING | {"run", "start", "read", "__aiter__", "__anext__"}

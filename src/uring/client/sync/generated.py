@@ -7,7 +7,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, BinaryIO, Literal, Self, overload
 
 from uring.client.arguments import TTL_SECONDS
-from uring.client.sync.facade import Facade
+from uring.client.sync.facade import Facade, JobResult
+from uring.client.timers.timers import CONCURRENCY
 from uring.client.values import Decoded
 
 if TYPE_CHECKING:
@@ -28,9 +29,11 @@ if TYPE_CHECKING:
     from uring.client.partitions.partitions import Partitions as CorePartitions
     from uring.client.results import Item, Page, Reply, RingNode, Swap, TxnResult
     from uring.client.schedules.control import PastRun
-    from uring.client.schedules.schedule import Run as CoreRun
+    from uring.client.schedules.run import Run as CoreRun
     from uring.client.schedules.schedule import Schedule as CoreSchedule
     from uring.client.settings import Settings as CoreSettings
+    from uring.client.timers.records import Timer
+    from uring.client.timers.timers import Timers as CoreTimers
     from uring.client.values import Value
     from uring.client.watches.subscription import T
     from uring.client.watches.watch import News
@@ -142,6 +145,14 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
     def put(self, key: str, value: Value) -> int:
         """Store ``value``, and return its revision.  Raises LockLost if nothing was stored."""
         return self._wait(self._core.put, key, value)
+
+    def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+        """Call blocking code in a thread of its own, and return its result.
+
+        A thread cannot be cancelled, so this returns or raises only after the thread has ended; the
+        code should look at :attr:`is_held` from time to time.  Raises LockLost as :meth:`run` does.
+        """
+        return self._wait(self._core.to_thread, function, *args, **kwargs)
 
     @property
     def name(self) -> str:
@@ -312,6 +323,14 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
     def put(self, key: str, value: Value) -> int:
         """Store ``value``, and return its revision.  Raises LockLost if nothing was stored."""
         return self._wait(self._core.put, key, value)
+
+    def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+        """Call blocking code in a thread of its own, and return its result.
+
+        A thread cannot be cancelled, so this returns or raises only after the thread has ended; the
+        code should look at :attr:`is_held` from time to time.  Raises LockLost as :meth:`run` does.
+        """
+        return self._wait(self._core.to_thread, function, *args, **kwargs)
 
     @property
     def number(self) -> int:
@@ -515,14 +534,14 @@ class Group(Facade, core="uring.client.groups.Group"):
         return self._iterate(self._core.observe)
 
 
-class Run(Facade, core="uring.client.schedules.schedule.Run"):
+class Run(Facade, core="uring.client.schedules.run.Run"):
     """One attempt to run a job, with ``token``, ``put``, ``txn`` and ``wait_lost`` of a lock."""
 
     _core: CoreRun
 
     @property
     def token(self) -> int:
-        """The fencing token, greater than those of all previous attempts and runs."""
+        """The fencing token, greater than those of all previous attempts and runs with this key."""
         return self._get(lambda: self._core.token)
 
     @property
@@ -558,10 +577,9 @@ class Run(Facade, core="uring.client.schedules.schedule.Run"):
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
     ) -> TxnResult:
-        """Run ``then`` if every comparison holds and the key is still held.
+        """Run ``then`` if every comparison holds and the run is still held.
 
-        Raises LockLost, without any effect, if the key is not held.  For a transaction with an else
-        branch, use :attr:`fence`.
+        Raises LockLost, without any effect, if the run is not held.
         """
         return self._wait(self._core.txn, compare, then)
 
@@ -569,10 +587,23 @@ class Run(Facade, core="uring.client.schedules.schedule.Run"):
         """Store ``value``, and return its revision.  Raises LockLost if nothing was stored."""
         return self._wait(self._core.put, key, value)
 
+    def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+        """Call blocking code in a thread of its own, and return its result.
+
+        A thread cannot be cancelled, so this returns or raises only after the thread has ended; the
+        code should look at :attr:`is_held` from time to time.  Raises LockLost as :meth:`run` does.
+        """
+        return self._wait(self._core.to_thread, function, *args, **kwargs)
+
     @property
     def name(self) -> str:
-        """The name of the schedule."""
+        """The name of the schedule, or of the set of timers."""
         return self._get(lambda: self._core.name)
+
+    @property
+    def id(self) -> str:
+        """The same for all attempts of a run, and different for any other run."""
+        return self._get(lambda: self._core.id)
 
     @property
     def due(self) -> datetime:
@@ -583,6 +614,16 @@ class Run(Facade, core="uring.client.schedules.schedule.Run"):
     def attempt(self) -> int:
         """1 at first, and greater after each failure or interruption."""
         return self._get(lambda: self._core.attempt)
+
+    @property
+    def timer(self) -> str | None:
+        """The name of the timer; None for a schedule."""
+        return self._get(lambda: self._core.timer)
+
+    @property
+    def data(self) -> Any:
+        """The data of the timer."""
+        return self._get(lambda: self._core.data)
 
 
 class Schedule(Facade, core="uring.client.schedules.schedule.Schedule"):
@@ -599,7 +640,11 @@ class Schedule(Facade, core="uring.client.schedules.schedule.Schedule"):
         """Whether this process waits for its job in order to stop; a long job may hurry then."""
         return self._get(lambda: self._core.is_stopping)
 
-    def run(self, job: Callable[[Run], Any]) -> None:
+    def stop(self) -> None:
+        """Start no more runs in this process."""
+        self._call(self._core.stop)
+
+    def run(self, job: Callable[[Run], JobResult]) -> None:
         """Call ``job(run)`` for each run that this process gets, until SIGTERM or :meth:`stop`.
 
         Both wait for a job that is running.  A cancellation or Ctrl-C tells it to stop, and
@@ -607,13 +652,13 @@ class Schedule(Facade, core="uring.client.schedules.schedule.Schedule"):
         """
         self._wait(self._core.run, job)
 
-    def start(self, job: Callable[[Run], Any]) -> None:
+    def start(self, job: Callable[[Run], JobResult]) -> None:
         """Do as :meth:`run` does, in the background, until :meth:`stop` or ``client.close()``."""
         self._call(self._core.start, job)
 
-    def stop(self) -> None:
-        """Start no more runs in this process."""
-        self._call(self._core.stop)
+    def local_run(self, due: datetime | None = None, token: int = 1) -> Run:
+        """Return a run with which a test can call the job.  It is always held."""
+        return self._call(self._core.local_run, due, token)
 
     def history(self) -> list[PastRun]:
         """Return the last 20 attempts that have ended, the newest first.  Raises NotFound."""
@@ -630,6 +675,130 @@ class Schedule(Facade, core="uring.client.schedules.schedule.Schedule"):
     def trigger(self) -> None:
         """Let one of the processes start an additional run, also in a pause.  Raises NotFound."""
         self._wait(self._core.trigger)
+
+    def remove(self) -> None:
+        """Delete the state and the history; a process that runs the schedule creates it anew.
+
+        Raises NotFound, or Conflict during a run.
+        """
+        self._wait(self._core.remove)
+
+
+class Timers(Facade, core="uring.client.timers.timers.Timers"):
+    """The set of timers ``name``, made by :meth:`Client.timers`."""
+
+    _core: CoreTimers
+
+    @property
+    def name(self) -> str:
+        return self._get(lambda: self._core.name)
+
+    @property
+    def is_stopping(self) -> bool:
+        """Whether this process waits for its job in order to stop; a long job may hurry then."""
+        return self._get(lambda: self._core.is_stopping)
+
+    def stop(self) -> None:
+        """Start no more runs in this process."""
+        self._call(self._core.stop)
+
+    def set(
+        self,
+        name: str,
+        *,
+        after: float | timedelta | None = None,
+        at: datetime | None = None,
+        cron: str | None = None,
+        every: float | timedelta | None = None,
+        zone: str | ZoneInfo = "UTC",
+        missed: Literal["all", "last"] = "last",
+        data: Any = None,
+    ) -> Timer:
+        """Set the timer ``name``, in place of any former one, and return it.
+
+        It is due once, ``after`` some seconds or ``at`` a time, or again and again as a schedule
+        is.  The job gets ``data``, which is JSON of at most 64 KiB.  Raises ValueError or
+        TypeError for an invalid argument.
+        """
+        return self._wait(
+            self._core.set,
+            name,
+            after=after,
+            at=at,
+            cron=cron,
+            every=every,
+            zone=zone,
+            missed=missed,
+            data=data,
+        )
+
+    def check(self, name: str, **arguments: Any) -> None:
+        """Raise what :meth:`set` would raise for invalid arguments, without a request."""
+        self._call(self._core.check, name, **arguments)
+
+    def cancel(self, name: str) -> bool:
+        """Delete the timer ``name``, and return whether there was one.  A running job goes on."""
+        return self._wait(self._core.cancel, name)
+
+    def get(self, name: str) -> Timer | None:
+        """Return the timer ``name``, or None."""
+        return self._wait(self._core.get, name)
+
+    def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer]:
+        """Return the timers whose names begin with ``prefix``, by name; at most ``limit``."""
+        return self._wait(self._core.list, prefix, limit=limit)
+
+    def run(
+        self,
+        job: Callable[[Run], JobResult],
+        *,
+        concurrency: int = CONCURRENCY,
+        retries: int = 0,
+        max_attempts: int | None = None,
+        time_limit: float | None = None,
+        on_stuck: Literal["kill"] | None = None,
+    ) -> None:
+        """Call ``job(run)`` for each timer that this process gets, until SIGTERM or :meth:`stop`.
+
+        Up to ``concurrency`` jobs run at a time.  The other options, and the ways of ending, are
+        those of a schedule.
+        """
+        self._wait(
+            self._core.run,
+            job,
+            concurrency=concurrency,
+            retries=retries,
+            max_attempts=max_attempts,
+            time_limit=time_limit,
+            on_stuck=on_stuck,
+        )
+
+    def start(
+        self,
+        job: Callable[[Run], JobResult],
+        *,
+        concurrency: int = CONCURRENCY,
+        retries: int = 0,
+        max_attempts: int | None = None,
+        time_limit: float | None = None,
+        on_stuck: Literal["kill"] | None = None,
+    ) -> None:
+        """Do as :meth:`run` does, in the background, until :meth:`stop` or ``client.close()``."""
+        self._call(
+            self._core.start,
+            job,
+            concurrency=concurrency,
+            retries=retries,
+            max_attempts=max_attempts,
+            time_limit=time_limit,
+            on_stuck=on_stuck,
+        )
+
+    def local_run(
+        self, name: str, data: Any = None, due: datetime | None = None, token: int = 1
+    ) -> Run:
+        """Return a run with which a test can call the job.  It is always held."""
+        return self._call(self._core.local_run, name, data, due, token)
 
 
 class Settings(Facade, Mapping[str, Decoded], core="uring.client.settings.Settings"):
@@ -1149,13 +1318,20 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         missed: Literal["all", "last", "none"] = "last",
         retries: int = 0,
         ttl: float = TTL_SECONDS,
+        max_attempts: int | None = None,
+        time_limit: float | None = None,
+        on_stuck: Literal["kill"] | None = None,
     ) -> Schedule:
         """Return the schedule ``name``, whose job runs in one of the processes that run it.
 
         It is due at the times of the expression ``cron`` in the time ``zone``, or ``every`` so many
         seconds.  ``missed`` says which of the times at which nobody could run are run later.  A job
         that raises is repeated up to ``retries`` times.  If a machine fails, its runs are repeated
-        after ``ttl`` seconds.  Raises ValueError or TypeError for an invalid argument.
+        after ``ttl`` seconds.  The name alone is enough to pause, resume, trigger or remove it.
+
+        A run whose job ends its process is given up after ``max_attempts``.  A run has failed after
+        ``time_limit`` seconds, and with ``on_stuck="kill"``, a job that still does not end is
+        killed with its process.  Raises ValueError or TypeError for an invalid argument.
         """
         return self._call(
             self._core.schedule,
@@ -1166,10 +1342,20 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
             missed=missed,
             retries=retries,
             ttl=ttl,
+            max_attempts=max_attempts,
+            time_limit=time_limit,
+            on_stuck=on_stuck,
         )
 
+    def timers(self, name: str, *, ttl: float = TTL_SECONDS) -> Timers:
+        """Return the set of timers ``name``, which any process can set, cancel and run.
+
+        If a machine fails, its runs are repeated after ``ttl`` seconds.
+        """
+        return self._call(self._core.timers, name, ttl=ttl)
+
     def run_schedules(self) -> None:
-        """Do as :meth:`Schedule.run` does, for all schedules that :meth:`Schedule.start` began."""
+        """Do as :meth:`Schedule.run` does, for all schedules and timers that ``start`` begins."""
         self._wait(self._core.run_schedules)
 
     def settings(

@@ -1,4 +1,4 @@
-"""The names of the keys of schedules, which docs/RECIPES.md describes."""
+"""The names of the keys of schedules, which docs/SCHEDULES.md describes."""
 
 from __future__ import annotations
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from hashlib import blake2b
 from typing import Literal, Self
 
 import msgspec
@@ -49,7 +50,7 @@ class State:
     current: Attempt | None = None
     """The latest attempt of a run that is not over: it runs, was interrupted, or is retried."""
     is_early: bool = False
-    """Whether that attempt was claimed before its due time, at which it then starts."""
+    """Whether a process of 0.3 has claimed that attempt before its due time."""
     failures: int = 0
     """The number of failed attempts of that run."""
     last: Attempt | None = None
@@ -92,6 +93,8 @@ class State:
 
     def with_timetable(self, timetable: Timetable, now: int) -> Self:
         """Use another timetable for the times after ``now``."""
+        if self.external:  # whose timetable cannot be evaluated
+            return evolve(self, timetable=timetable, next=timetable.after(now), external=False)
         now = max(now, self.begun, *(end for _, end in self.former))  # clocks differ
         if self.next > now:
             return evolve(self, timetable=timetable, next=timetable.after(now), former=())
@@ -111,12 +114,10 @@ class State:
 
         ``offered_since`` is the time since which one of the present processes runs the schedule.
         """
-        is_early = self.current is None and self.requested is None and now < self.next
-        now = self.next if is_early else now
         if self.current is not None:
             state, due, attempt = self, self.current.due, self.current.attempt + 1
         elif self.requested is not None:
-            state, due, attempt = evolve(self, requested=None), self.requested, 1
+            state, due, attempt = evolve(self, requested=None), self._unused(self.requested), 1
         else:
             due, attempt = (
                 self.next if missed == "all" else latest_due(self._after, self.next, now),
@@ -127,18 +128,24 @@ class State:
             if missed == "none" and due < max(offered_since, free_since or 0, now - LATE_MS):
                 return state
         current = Attempt(due, attempt, process, now)
-        return evolve(state, current=current, is_early=is_early, count=self.count + 1)
+        return evolve(state, current=current, is_early=False, count=self.count + 1)
 
     def take_back(self) -> Self:
         """Undo an early claim whose job has not started."""
         assert self.current is not None
         return evolve(self, current=None, next=self.current.due, count=self.count - 1)
 
-    def end(self, ended: Attempt, retries: int) -> Self:
-        """Record that the current attempt has returned or raised."""
-        if ended.error is not None and self.failures < retries:
-            return evolve(self, current=ended, failures=self.failures + 1, last=ended)
-        return evolve(self, current=None, failures=0, last=ended)
+    def end(self, ended: Attempt, is_repeated: bool) -> Self:
+        """Record that the current attempt has returned, has raised, or is given up."""
+        current, failures = (ended, self.failures + 1) if is_repeated else (None, 0)
+        return evolve(self, current=current, is_early=False, failures=failures, last=ended)
+
+    def _unused(self, time: int) -> int:
+        """Return the due time of a triggered run, which must not be that of another run."""
+        last = self.last and self.last.due
+        while time == last or self._after(time - 1) == time:
+            time += 1
+        return time
 
     def _after(self, time: int) -> int:
         for timetable, end in self.former:
@@ -191,6 +198,11 @@ class Worker(msgspec.Struct):
 
     process: str
     schedules: dict[str, Offer]
+
+
+def run_id(name: str, due: int) -> str:
+    """Return what identifies a run among those of all schedules and timers."""
+    return f"{blake2b(name.encode(), digest_size=16).hexdigest()}-{due}"
 
 
 def encode(value: State | Attempt | Crashes | Worker) -> str:

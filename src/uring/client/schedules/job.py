@@ -1,0 +1,233 @@
+"""Calls the job of a schedule or a timer, and tells how that has ended."""
+
+from __future__ import annotations
+
+import math
+import os
+import signal
+from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
+
+from attrs import frozen
+
+from uring.client.arguments import check_number, check_seconds, check_timeout
+from uring.client.errors import InvalidValue
+from uring.client.schedules.company import Company, Mark
+from uring.client.schedules.run import Run
+from uring.client.witness.program import MARGIN
+from uring.recipes.schedules.attempts import TIMED_OUT, Rules
+from uring.runtime.base import Task
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+ERROR_LENGTH = 500
+GRACE_SECONDS = 0.5
+"""The time in which a job must end after its time limit.  After that, it is stuck."""
+RECORD_SECONDS = 1.0
+"""The time for recording a stuck job, before its process is killed."""
+STUCK_MAX = 8
+"""The number of stuck calls of a job that a process leaves behind, before it waits for them."""
+
+
+@frozen
+class Options:
+    """What happens to a job that fails, hangs or ends its process."""
+
+    rules: Rules
+    time_limit: float | None
+    kills: bool
+
+    @classmethod
+    def check(
+        cls,
+        retries: int,
+        max_attempts: int | None,
+        time_limit: float | None,
+        on_stuck: Literal["kill"] | None,
+    ) -> Options:
+        """Return the options for the arguments of a user.  Raises ValueError or TypeError."""
+        if max_attempts is not None:
+            check_number("max_attempts", max_attempts, 1)
+        if time_limit is not None:
+            time_limit = check_timeout("time_limit", check_seconds("time_limit", time_limit, 0.001))
+        if on_stuck not in (None, "kill"):
+            raise InvalidValue(f'on_stuck must be "kill" or None, not {on_stuck!r}')
+        return cls(
+            Rules(check_number("retries", retries), max_attempts), time_limit, bool(on_stuck)
+        )
+
+    @property
+    def silent_for(self) -> float | None:
+        """How long a job may block the event loop, which then cannot enforce the time limit."""
+        return None if self.kills else self.time_limit
+
+
+class Ending(NamedTuple):
+    """How a job has returned, raised, or passed its time limit."""
+
+    seconds: float
+    error: str | None
+    ends_process: bool
+
+
+Record: TypeAlias = Callable[[Ending | None], Awaitable[None]]
+
+
+class Job:
+    """A function of the user.
+
+    ``on_exit`` gets its SystemExit or KeyboardInterrupt, after that was recorded.  ``on_free`` is
+    called when a call that was stuck has ended.
+    """
+
+    def __init__(
+        self,
+        context: Context,
+        function: Callable[[Run], Any],
+        options: Options,
+        on_exit: Callable[[BaseException], None],
+        on_free: Callable[[], None],
+    ) -> None:
+        context.runtime.check_work(function)
+        self.options, self.company = options, Company.of(context)
+        self.runs: dict[Run, None] = {}
+        """Those for which the job is being called."""
+        self.stuck = 0
+        self.is_stopping = self._is_interrupted = False
+        self._runtime, self._function = context.runtime, function
+        self._on_exit, self._on_free = on_exit, on_free
+
+    def interrupt(self) -> None:
+        """Tell the job to stop, now and in attempts that were claimed already."""
+        self._is_interrupted = True
+        for run in list(self.runs):
+            run._lose("its process is stopping")
+
+    async def attempt(self, run: Run, mark: Mark, record: Record) -> None:
+        """Call the job, and then ``record``; with None if the run was lost and must be repeated."""
+        assert run._lease is not None
+        with run._lease.in_use():
+            await self._attempt(run, mark, record)
+
+    async def _attempt(self, run: Run, mark: Mark, record: Record) -> None:
+        self.runs[run] = None
+        call: Task[BaseException | None] | None = None
+        try:
+            await self.company.enter(run, mark if self.options.rules.is_last(run.attempt) else None)
+            if self._is_interrupted:
+                run._lose("its process is stopping")
+            began = self._runtime.seconds()
+            run._deadline = began + (self.options.time_limit or math.inf)
+            call = self._runtime.start(self._call(run), run._changed.notify)
+            await self._wait(run, call)
+            self._end(run)
+            await self._conclude(run, call, self._runtime.seconds() - began, record)
+        except self._runtime.Cancelled:
+            if call is not None and not run._has_ended:
+                run._lose("its process is stopping")
+                with self._runtime.shielded():
+                    await self._wait(run, call)
+            raise
+        finally:
+            self._end(run)
+            if call is None or call.is_done:
+                self.company.leave(run)
+
+    async def _call(self, run: Run) -> BaseException | None:
+        """Return the error of the job, so that asyncio does not end its loop for SystemExit."""
+        try:
+            run._raise_loss()  # the process may have been stopped since its claim
+            await self._runtime.call_work(self._function, run)
+        except BaseException as error:
+            return error
+        finally:
+            run._check()
+            run._deadline = math.inf
+        return None
+
+    async def _wait(self, run: Run, call: Task[Any]) -> None:
+        """Wait until the job has ended, or is stuck.  Cancel it when the run is lost."""
+        lease, limit, kills = run._lease, self.options.time_limit, self.options.kills
+        assert lease is not None
+        # The witness can also end a process whose event loop is blocked.
+        latest = (limit or 0) + GRACE_SECONDS + RECORD_SECONDS
+        with lease.killed_after(latest) if kills and limit else nullcontext():
+            while not call.is_done and run._loss is None:
+                await run._changed.wait(self._until(run._deadline))
+                if not call.is_done:
+                    run._check()
+            if call.is_done:
+                return
+            call.cancel()
+            grace = self._until(run._deadline + GRACE_SECONDS)
+            if kills and not run._is_overdue:  # before the lease can end
+                grace = lease.ttl * MARGIN / 2
+            await call.wait(grace)
+
+    def _until(self, time: float) -> float | None:
+        return None if time == math.inf else max(0.0, time - self._runtime.seconds())
+
+    def _end(self, run: Run) -> None:
+        self.runs.pop(run, None)
+        run._end()
+
+    async def _conclude(
+        self,
+        run: Run,
+        call: Task[BaseException | None],
+        seconds: float,
+        record: Record,
+    ) -> None:
+        runtime = self._runtime
+        error = (call.error or call.result()) if call.is_done else None
+        if isinstance(error, runtime.Cancelled) and self.is_stopping:
+            run._lose("its process is stopping")
+        exits = isinstance(error, SystemExit | KeyboardInterrupt)
+        kills = self.options.kills and not call.is_done
+        ending = None
+        if run._is_overdue:
+            runtime.log.warn("{loss}", loss=run._loss)
+            ending = Ending(seconds, f"{TIMED_OUT} of {self.options.time_limit:g} s", kills)
+        elif run._loss is not None:
+            runtime.log.warn("{loss}; it will be repeated", loss=run._loss)
+        else:
+            text = _describe(error)
+            if error is not None and text is not None:
+                runtime.log_error("{run} has failed", error, run=run.title)
+            ending = Ending(seconds, text, exits and text is not None)
+        if not call.is_done:
+            self.stuck += 1
+            self.company.keep(run)
+            runtime.spawn(self._outlast(run, call))
+        if kills:
+            runtime.log.warn("{run} is stuck, so this process is killed", run=run.title)
+            if ending is not None:
+                await runtime.start(record(ending)).wait(RECORD_SECONDS)
+            kill_process()
+            return
+        await record(ending)
+        if error is not None and exits:
+            self._on_exit(error)
+
+    async def _outlast(self, run: Run, call: Task[Any]) -> None:
+        await call.wait()
+        self.stuck -= 1
+        self.company.leave(run)
+        self._on_free()
+
+
+def kill_process() -> None:
+    os.kill(os.getpid(), getattr(signal, "SIGKILL", signal.SIGTERM))  # Windows has only SIGTERM
+    os._exit(128 + 9)  # the first process of a container ignores its own signals
+
+
+def _describe(error: BaseException | None) -> str | None:
+    if error is None or (isinstance(error, SystemExit) and not error.code):
+        return None
+    try:
+        text = f"{type(error).__name__}: {error}".removesuffix(": ")[:ERROR_LENGTH]
+    except Exception:  # in its __str__
+        text = type(error).__name__
+    return text.encode(errors="replace").decode()  # JSON has no lone surrogates

@@ -1,0 +1,100 @@
+"""One attempt to run the job of a schedule or a timer."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from datetime import datetime
+from typing import TYPE_CHECKING, Any
+
+from attrs import define, field
+
+from uring.client.fencing import FencedKey
+from uring.client.key_calls import KeyCalls
+from uring.client.leases import HeldLease
+from uring.client.results import TxnResult
+from uring.runtime.base import Condition, Runtime
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+
+@define(eq=False)
+class Run(FencedKey):
+    """One attempt to run a job, with ``token``, ``put``, ``txn`` and ``wait_lost`` of a lock."""
+
+    _context: Context
+    _lease: HeldLease | None
+    """None in a local run, of which the cluster knows nothing."""
+    _key: str
+    name: str
+    """The name of the schedule, or of the set of timers."""
+    id: str
+    """The same for all attempts of a run, and different for any other run."""
+    due: datetime
+    """The time for which the job runs; all attempts of a run have the same one."""
+    attempt: int
+    """1 at first, and greater after each failure or interruption."""
+    token: int
+    """The fencing token, greater than those of all previous attempts and runs with this key."""
+    timer: str | None = None
+    """The name of the timer; None for a schedule."""
+    data: Any = None
+    """The data of the timer."""
+    _deadline: float = field(default=math.inf, init=False)
+    _is_overdue: bool = field(default=False, init=False)
+    """Whether the run was lost by its time limit."""
+    _has_ended: bool = field(default=False, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._runtime: Runtime = self._context.runtime
+        self._changed = Condition(self._runtime)
+        if self._lease is not None:
+            self._calls: KeyCalls = self._lease.calls
+
+    @property
+    def key(self) -> str:
+        """The key that exists during this attempt."""
+        return self._key
+
+    @property
+    def title(self) -> str:
+        """The name of the run in messages."""
+        timer = "" if self.timer is None else f"the timer {self.timer!r} of "
+        return f"the run of {timer}{self.name!r} for {self.due}"
+
+    @property
+    def is_held(self) -> bool:
+        """Whether this is certainly the only run: False before another one can start.
+
+        It can be read from any thread.
+        """
+        if self._has_ended or self._loss is not None or self._runtime.seconds() >= self._deadline:
+            return False
+        return self._lease is None or self._lease.seconds_left > 0
+
+    async def txn(
+        self,
+        compare: Sequence[Mapping[str, Any]] = (),
+        then: Sequence[Mapping[str, Any]] = (),
+    ) -> TxnResult:
+        """Run ``then`` if every comparison holds and the run is still held.
+
+        Raises LockLost, without any effect, if the run is not held.
+        """
+        if self._lease is None:
+            return await self._context.calls.txn(compare, then)
+        if self._runtime.seconds() >= self._deadline:  # its key may still exist for a moment
+            self._raise_loss()
+        return await super().txn(compare, then)
+
+    def _check(self) -> None:
+        if self._loss is None and self._runtime.seconds() >= self._deadline:
+            self._is_overdue = True
+            self._lose("its time limit is over")
+        if self._lease is not None:
+            self._lease.check()
+
+    def _end(self) -> None:
+        self._has_ended = True
+        self._changed.notify()

@@ -1,0 +1,166 @@
+"""Starts and stops the work of a process for a schedule, or for a set of timers."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+from typing import TYPE_CHECKING, Any
+
+from uring.client.schedules.job import Job, Options
+from uring.client.schedules.run import Run
+from uring.runtime.base import Task
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+LOOK_SECONDS = 30.0
+"""The longest wait without a look at the clock, which may have been set."""
+HURRY_SECONDS = 2.0
+"""How long a cancellation waits for the handing over of runs, which then continues by itself."""
+
+
+class Service:
+    """The base of schedules and timers."""
+
+    name: str
+
+    def __init__(self, context: Context) -> None:
+        self._context, self._runtime = context, context.runtime
+        self._job: Job | None = None
+        self._serving: Task[None] | None = None
+        self._waiter: Waiter | None = None
+        self._is_stopping = False
+
+    @property
+    def is_stopping(self) -> bool:
+        """Whether this process waits for its job in order to stop; a long job may hurry then."""
+        return self._is_stopping
+
+    def stop(self) -> None:
+        """Start no more runs in this process."""
+        self._is_stopping = True
+        if self._job is not None:
+            self._job.is_stopping = True
+        self._wake()
+
+    def _wake(self) -> None:
+        """Look at what there is to do."""
+        raise NotImplementedError
+
+    def _start(
+        self,
+        function: Callable[[Run], Any],
+        options: Options,
+        serve: Callable[[Job], Awaitable[None]],
+        waiter: Waiter | None,
+    ) -> None:
+        """Begin to ``serve``; without a ``waiter``, in the background."""
+        job = Job(self._context, function, options, self._exit, self._wake)
+        if self._job is not None:
+            raise RuntimeError("this object was started before; ask the client for another one")
+        state = self._context.state
+        self._job, job.is_stopping, state.workers[self] = job, self._is_stopping, None
+        if waiter := waiter or state.shared(Waiter).get(None):
+            waiter.add(self)
+        self._serving = self._runtime.start(serve(job), self._ended)
+
+    async def _run(self, start: Callable[[Waiter], None]) -> None:
+        waiter = Waiter(self._context)
+        with self._runtime.stopped_by_sigterm(waiter.stop):
+            start(waiter)
+            await waiter.wait()
+
+    def _ended(self) -> None:
+        serving = self._serving
+        if serving is None or serving.error is None or serving.is_cancelled:
+            return
+        if self._waiter is None or self._waiter.waits_for_all:
+            self._runtime.log_error("the work for {name} ends", serving.error, name=self.name)
+
+    def _exit(self, error: BaseException) -> None:
+        """End the program for a job, if that is possible.  Otherwise, the work goes on."""
+
+        async def end_loop() -> None:
+            raise error  # which only asyncio passes on
+
+        if self._waiter is not None:
+            self._waiter.exit(error)
+        else:
+            self._runtime.start(end_loop())
+
+    async def _until_stopped(self) -> None:
+        if self._serving is not None:
+            await self._serving.wait()
+
+
+class Waiter:
+    """A call that waits for the end of services, and stops them together."""
+
+    def __init__(self, context: Context, waits_for_all: bool = False) -> None:
+        self.waits_for_all = waits_for_all
+        self._runtime = context.runtime
+        self._services: dict[Service, None] = {}
+        self._error: BaseException | None = None
+        self._is_stopping = False
+
+    def add(self, service: Service) -> None:
+        self._services[service] = None
+        service._waiter = service._waiter or self
+        if self._is_stopping:
+            service.stop()
+
+    def stop(self) -> None:
+        self._is_stopping = True
+        for each in list(self._services):
+            each.stop()
+
+    def exit(self, error: BaseException) -> None:
+        """Raise ``error`` when all jobs have ended."""
+        self._error = error
+        self.stop()
+
+    async def wait(self) -> None:
+        """Wait for the services, also for those that are added meanwhile; raise the first error.
+
+        A cancellation interrupts their runs, and is raised when the jobs have ended or are stuck.
+        """
+        try:
+            while self._services:
+                each = next(iter(self._services))
+                await each._until_stopped()
+                del self._services[each]
+                if self._error is None and each._serving is not None:
+                    self._error = each._serving.error
+        except self._runtime.Cancelled:
+            self.stop()
+            await self._runtime.start(self._hurry(list(self._services))).finish()
+            raise
+        if self._error is not None:
+            raise self._error
+
+    async def _hurry(self, services: Iterable[Service]) -> None:
+        """Wait for the jobs, but only a little for the nodes."""
+        jobs = [each._job for each in services if each._job is not None]
+        for job in jobs:
+            job.interrupt()
+        for run in [run for job in jobs for run in job.runs]:
+            while not run._has_ended:
+                await run._changed.wait()
+        deadline = self._runtime.seconds() + HURRY_SECONDS
+        for each in services:
+            if each._serving is not None:
+                await each._serving.wait(deadline - self._runtime.seconds())
+
+
+async def run_all(context: Context) -> None:
+    """Wait for all schedules and timers of a client, and stop them on SIGTERM."""
+    waiter, waiters = Waiter(context, waits_for_all=True), context.state.shared(Waiter)
+    for each in list(context.state.workers):
+        if isinstance(each, Service):
+            waiter.add(each)
+    waiters[None] = waiter
+    try:
+        with context.runtime.stopped_by_sigterm(waiter.stop):
+            await waiter.wait()
+    finally:
+        if waiters.get(None) is waiter:
+            del waiters[None]

@@ -1,0 +1,106 @@
+"""Turns the arguments of a timer into its record, and a record into what programs see."""
+
+from __future__ import annotations
+
+import math
+import os
+from datetime import datetime, timedelta
+from typing import Any, Literal
+from zoneinfo import ZoneInfo
+
+import msgspec
+from attrs import frozen
+
+from uring.client.arguments import KEY_BYTES_MAX, check_length, check_seconds, check_text
+from uring.client.errors import InvalidType, InvalidValue
+from uring.client.schedules.timetable import TIME_MAX, check_time, check_zone, make_timetable
+from uring.client.transport import json_text
+from uring.recipes.schedules.timetable import Timetable
+from uring.recipes.timers import DATA_BYTES_MAX, Record
+
+
+@frozen
+class Timer:
+    """A timer that waits, runs, or is given up."""
+
+    name: str
+    due: datetime
+    """The time of its present or next run."""
+    data: Any
+    error: str | None
+    """That of the last attempt."""
+    cron: str | None
+    every: float | None
+    zone: str
+    attempts: int
+    """The number of attempts for ``due`` that are over."""
+    failed: bool
+    """Whether it is given up.  It then stays until it is set again or cancelled."""
+
+
+def as_timer(name: str, record: Record) -> Timer:
+    timetable = record.timetable
+    return Timer(
+        name,
+        timetable.as_datetime(record.due),
+        record.decode_data(),
+        record.error,
+        timetable.cron,
+        timetable.every and timetable.every / 1000,
+        timetable.zone,
+        record.attempts,
+        record.failed,
+    )
+
+
+def check_name(what: str, name: str, most: int) -> str:
+    """Return ``name``, which must be a text of 1 to ``most`` bytes."""
+    if not check_text(what, name):
+        raise InvalidValue(f"{what} must not be empty")
+    if name.encode(errors="replace").decode() != name:
+        raise InvalidValue(f"{what} must be valid Unicode, not {name!r}")
+    return check_length(what, name, KEY_BYTES_MAX - most)
+
+
+def make_record(
+    now: float,
+    after: float | timedelta | None,
+    at: datetime | None,
+    cron: str | None,
+    every: float | timedelta | None,
+    zone: str | ZoneInfo,
+    missed: Literal["all", "last"],
+    data: Any,
+) -> Record:
+    """Return a new timer; ``now`` is in seconds.  Raises ValueError or TypeError."""
+    if sum(each is not None for each in (after, at, cron, every)) != 1:
+        raise InvalidValue("a timer needs exactly one of after=SECONDS, at=, cron= and every=")
+    if missed not in ("all", "last"):
+        raise InvalidValue(f'for a timer, missed must be "all" or "last", not {missed!r}')
+    timetable = Timetable(None, None, check_zone(zone))
+    if at is not None:
+        due = check_time("at", at)
+    elif after is not None:
+        seconds = after.total_seconds() if isinstance(after, timedelta) else after
+        due = math.ceil((now + check_seconds("after", seconds, 0, TIME_MAX / 1000 - now)) * 1000)
+    else:
+        timetable = make_timetable(cron, every, zone, int(now * 1000))
+        due = timetable.after(int(now * 1000))
+    return Record(os.urandom(12).hex(), due, due, timetable, missed, encode_data(data))
+
+
+def encode_data(data: Any) -> msgspec.Raw:
+    """msgspec would accept dates, sets and NaN, which the job then gets as something else."""
+    try:
+        encoded = json_text.encode(data)
+    except InvalidType:
+        raise InvalidType(
+            "data must be JSON: dictionaries, lists, texts, finite numbers, True, False and None; "
+            f"{data!r:.100} is not"
+        ) from None
+    if len(encoded) > DATA_BYTES_MAX:
+        raise InvalidValue(
+            f"data can have at most {DATA_BYTES_MAX >> 10} KiB as JSON, not {len(encoded)} bytes; "
+            "store it elsewhere, and give the timer its ID"
+        )
+    return msgspec.Raw(encoded)

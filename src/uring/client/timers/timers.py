@@ -1,0 +1,187 @@
+"""A set of timers, which any process can change, and any number of processes can run."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from datetime import datetime, timedelta
+from functools import partial
+from typing import TYPE_CHECKING, Any, Literal
+from zoneinfo import ZoneInfo
+
+from uring.client.arguments import check_number, check_text, check_ttl
+from uring.client.errors import InvalidValue
+from uring.client.results import Item
+from uring.client.schedules.job import Job, Options
+from uring.client.schedules.run import Run
+from uring.client.schedules.service import Service, Waiter
+from uring.client.timers.records import Timer, as_timer, check_name, make_record
+from uring.client.timers.worker import Worker, as_operations
+from uring.client.transactions import compare, get_op
+from uring.recipes.timers import NAME_BYTES_MAX, SET_NAME_BYTES_MAX, Keys, Record
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+CONCURRENCY, CONCURRENCY_MAX = 8, 1000
+
+
+class Timers(Service):
+    """The set of timers ``name``, made by :meth:`uring.client.Client.timers`."""
+
+    def __init__(self, context: Context, name: str, ttl: float) -> None:
+        super().__init__(context)
+        if "/" in check_name("the name of a set of timers", name, SET_NAME_BYTES_MAX):
+            raise InvalidValue(f"the name of a set of timers cannot contain a slash: {name!r}")
+        self.name, self._keys, self._ttl = name, Keys(name), check_ttl(ttl)
+        self._worker: Worker | None = None
+
+    # -- from any process ------------------------------------------------------------------------
+
+    async def set(
+        self,
+        name: str,
+        *,
+        after: float | timedelta | None = None,
+        at: datetime | None = None,
+        cron: str | None = None,
+        every: float | timedelta | None = None,
+        zone: str | ZoneInfo = "UTC",
+        missed: Literal["all", "last"] = "last",
+        data: Any = None,
+    ) -> Timer:
+        """Set the timer ``name``, in place of any former one, and return it.
+
+        It is due once, ``after`` some seconds or ``at`` a time, or again and again as a schedule
+        is.  The job gets ``data``, which is JSON of at most 64 KiB.  Raises ValueError or
+        TypeError for an invalid argument.
+        """
+        now = self._runtime.wall_time()
+        record = make_record(now, after, at, cron, every, zone, missed, data)
+        await self._replace(_check_name(name), record)
+        return as_timer(name, record)
+
+    def check(self, name: str, **arguments: Any) -> None:
+        """Raise what :meth:`set` would raise for invalid arguments, without a request."""
+        _check_name(name)
+        defaults = dict(Timers.set.__kwdefaults__ or {})
+        if unknown := arguments.keys() - defaults.keys():
+            raise TypeError(f"set() got an unexpected keyword argument {min(unknown)!r}")
+        make_record(self._runtime.wall_time(), **defaults | arguments)
+
+    async def cancel(self, name: str) -> bool:
+        """Delete the timer ``name``, and return whether there was one.  A running job goes on."""
+        return await self._replace(_check_name(name), None)
+
+    async def get(self, name: str) -> Timer | None:
+        """Return the timer ``name``, or None."""
+        value = await self._context.calls.get(self._keys.timer + _check_name(name))
+        record = None if value is None else Record.decode(value)
+        return None if record is None else as_timer(name, record)
+
+    async def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer]:
+        """Return the timers whose names begin with ``prefix``, by name; at most ``limit``."""
+        most = None if limit is None else check_number("limit", limit, 1)
+        prefix, cursor, found = self._keys.timer + check_text("prefix", prefix), None, []
+        while True:
+            page = await self._context.calls.page(prefix, cursor, min(most or 1000, 1000))
+            for item in page.items:
+                if (record := Record.decode(item.value)) is not None:
+                    found.append(as_timer(item.key.removeprefix(self._keys.timer), record))
+            cursor = page.cursor
+            if cursor is None or (most is not None and len(found) >= most):
+                return found[:most]
+
+    async def _replace(self, name: str, new: Record | None) -> bool:
+        """Return whether there was a timer.  The first try assumes that there is none."""
+        keys = self._keys.timer + name, self._keys.run + name
+        timer: Item | None = None
+        claim: Item | None = None
+        while True:
+            old = None if timer is None else Record.decode(timer.value)
+            is_same = [
+                compare(keys[0], "revision", 0 if timer is None else timer.revision),
+                compare(keys[1], "created", 0 if claim is None else claim.created),
+            ]
+            changes = as_operations(self._keys.changes(name, old, new, claim is not None))
+            done = await self._context.calls.txn(is_same, changes, [get_op(it) for it in keys])
+            if done.succeeded:
+                return timer is not None
+            timer, claim = done.results
+
+    # -- running ---------------------------------------------------------------------------------
+
+    async def run(
+        self,
+        job: Callable[[Run], Awaitable[Any]],
+        *,
+        concurrency: int = CONCURRENCY,
+        retries: int = 0,
+        max_attempts: int | None = None,
+        time_limit: float | None = None,
+        on_stuck: Literal["kill"] | None = None,
+    ) -> None:
+        """Call ``job(run)`` for each timer that this process gets, until SIGTERM or :meth:`stop`.
+
+        Up to ``concurrency`` jobs run at a time.  The other options, and the ways of ending, are
+        those of a schedule.
+        """
+        options = Options.check(retries, max_attempts, time_limit, on_stuck)
+        await self._run(partial(self._begin, job, concurrency, options))
+
+    def start(
+        self,
+        job: Callable[[Run], Awaitable[Any]],
+        *,
+        concurrency: int = CONCURRENCY,
+        retries: int = 0,
+        max_attempts: int | None = None,
+        time_limit: float | None = None,
+        on_stuck: Literal["kill"] | None = None,
+    ) -> None:
+        """Do as :meth:`run` does, in the background, until :meth:`stop` or ``client.close()``."""
+        options = Options.check(retries, max_attempts, time_limit, on_stuck)
+        self._begin(job, concurrency, options, None)
+
+    def local_run(
+        self, name: str, data: Any = None, due: datetime | None = None, token: int = 1
+    ) -> Run:
+        """Return a run with which a test can call the job.  It is always held."""
+        now, after = self._runtime.wall_time(), 0 if due is None else None
+        record = make_record(now, after, due, None, None, "UTC", "last", data)
+        timer, key = as_timer(_check_name(name), record), self._keys.run + name
+        token = check_number("token", token, 1)
+        return Run(
+            self._context,
+            None,
+            key,
+            self.name,
+            record.run_id,
+            timer.due,
+            1,
+            token,
+            name,
+            timer.data,
+        )
+
+    def _begin(
+        self,
+        function: Callable[[Run], Any],
+        concurrency: int,
+        options: Options,
+        waiter: Waiter | None,
+    ) -> None:
+        check_number("concurrency", concurrency, 1, CONCURRENCY_MAX)
+
+        def serve(job: Job) -> Awaitable[None]:
+            self._worker = Worker(self._context, self.name, self._ttl, job, concurrency)
+            return self._worker.serve()
+
+        self._start(function, options, serve, waiter)
+
+    def _wake(self) -> None:
+        if self._worker is not None:
+            self._worker.wake()
+
+
+def _check_name(name: str) -> str:
+    return check_name("the name of a timer", name, NAME_BYTES_MAX)

@@ -1,0 +1,177 @@
+"""The timers that are due next, and the order in which one worker takes them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from heapq import heapify, heappop, heappush
+from typing import TYPE_CHECKING, NamedTuple
+from zlib import crc32
+
+from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
+from uring.client.results import Page
+from uring.client.values import Value, from_json, key_from_json
+from uring.client.watches.watch import Change, watch
+from uring.errors import UringError
+from uring.recipes.timers import Entry, Keys
+from uring.runtime.base import Condition
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+PAGE = 500
+"""The number of keys that are read at once.  A worker keeps from half to twice as many."""
+STAND_IN_MS, STAND_IN_SPREAD_MS = 100, 300
+"""How long a timer is left to the worker whose share it is, before the others try one by one."""
+
+
+class Due(NamedTuple):
+    """A key of the index, which this worker tries to claim from ``turn`` on."""
+
+    turn: int
+    key: str
+    revision: int
+    time: int
+    name: str
+    entry: Entry
+
+
+class Upcoming:
+    """The first keys of the index.  ``on_news`` is called when another one may be the next."""
+
+    def __init__(self, context: Context, keys: Keys, on_news: Callable[[], None]) -> None:
+        self._context, self._runtime = context, context.runtime
+        self._keys, self._on_news = keys, on_news
+        self._known: dict[str, Due] = {}
+        self._queue: list[Due] = []
+        """A heap of those that were not taken.  It can also have some that are no longer known."""
+        self._last: str | None = ""
+        """All keys up to this one are known; None if all keys are."""
+        self._cursor: str | None = None
+        self._during_read: list[Change] | None = None
+        self._rank, self._workers, self._seed = 0, 1, 0
+        self._changed = Condition(self._runtime)
+
+    # -- taking ----------------------------------------------------------------------------------
+
+    def peek(self) -> Due | None:
+        while self._queue and not self._is_known(self._queue[0]):
+            heappop(self._queue)
+        return self._queue[0] if self._queue else None
+
+    def take(self) -> Due:
+        """Return the result of :meth:`peek`, until :meth:`put_back` or :meth:`forget`."""
+        return heappop(self._queue)
+
+    def put_back(self, due: Due) -> None:
+        heappush(self._queue, due)
+
+    def forget(self, due: Due) -> None:
+        if self._is_known(due):
+            self._remove(due.key)
+
+    def share(self, rank: int, workers: int, seed: int) -> None:
+        """Prefer one of ``workers`` shares.  That only saves conflicts: a transaction decides."""
+        self._rank, self._workers, self._seed = rank, workers, seed
+        self._queue = [it._replace(turn=self._turn(it.name, it.time)) for it in self._queue]
+        heapify(self._queue)
+
+    def _turn(self, name: str, time: int) -> int:
+        encoded = name.encode(errors="replace")
+        if crc32(encoded) % self._workers == self._rank:
+            return time
+        return time + STAND_IN_MS + crc32(encoded, self._seed) % STAND_IN_SPREAD_MS
+
+    def _is_known(self, due: Due) -> bool:
+        known = self._known.get(due.key)
+        return known is not None and known.revision == due.revision
+
+    # -- following -------------------------------------------------------------------------------
+
+    async def follow(self) -> None:
+        """Keep the keys up to date, until this is cancelled or refused."""
+        while True:
+            self._known, self._queue, self._last, self._cursor = {}, [], "", None
+            start = await self._read() + 1
+            reading = self._runtime.start(self._read_when_few())
+            try:
+                async with watch(self._context, "kv", self._keys.due, start) as changes:
+                    async for news in changes:
+                        if not isinstance(news, Change):
+                            break  # the history is gone, and a snapshot would have all timers
+                        if self._during_read is not None:
+                            self._during_read.append(news)
+                        self._apply(news)
+                        if changes.next != news.revision:  # the last change of its transaction
+                            self._on_news()
+            finally:
+                reading.cancel()
+
+    async def _read_when_few(self) -> None:
+        while True:
+            await self._changed.until(self._needs_more)
+            try:
+                await self._read()
+            except UringError:  # the watch is refused as well, and reports it
+                await self._runtime.sleep(RETRY_SECONDS)
+
+    def _needs_more(self) -> bool:
+        return self._last is not None and len(self._known) < PAGE // 2
+
+    async def _read(self) -> int:
+        """Add the next page, and return its revision."""
+        while True:
+            changes = self._during_read = []
+            try:
+                page = await self._context.calls.page(self._keys.due, self._cursor, PAGE)
+            except UringError as error:
+                if not is_transient(error):
+                    raise
+            else:
+                self._add_page(page, changes)
+                return page.revision
+            finally:
+                if self._during_read is changes:
+                    self._during_read = None
+            await self._runtime.sleep(RETRY_SECONDS)
+
+    def _add_page(self, page: Page, changes: list[Change]) -> None:
+        self._cursor, self._last = page.cursor, page.items[-1].key if page.cursor else None
+        for item in page.items:
+            self._add(item.key, item.value, item.revision)
+        for each in changes:
+            if each.revision > page.revision:
+                self._apply(each)
+        self._on_news()
+
+    def _apply(self, change: Change) -> None:
+        ((kind, body),) = change.event.items()
+        if kind == "Delete":
+            self._remove(key_from_json(body["key"]))
+        elif kind in ("Put", "Cas"):
+            key = key_from_json(body["key"])
+            if self._last is None or key <= self._last:
+                self._add(key, from_json(body["new"]), change.revision)
+                self._shrink()
+
+    def _add(self, key: str, value: Value, revision: int) -> None:
+        known, entry = self._known.get(key), Entry.decode(value)
+        if entry is not None and (known is None or known.revision < revision):
+            with suppress(InvalidValue):  # somebody has stored something else
+                time, name = self._keys.parse_due(key)
+                due = self._known[key] = Due(
+                    self._turn(name, time), key, revision, time, name, entry
+                )
+                heappush(self._queue, due)
+
+    def _remove(self, key: str) -> None:
+        if self._known.pop(key, None) is not None and self._needs_more():
+            self._changed.notify()
+
+    def _shrink(self) -> None:
+        if len(self._known) > 2 * PAGE and self._during_read is None:
+            first = sorted(self._known)[:PAGE]
+            self._known = {key: self._known[key] for key in first}
+            self._last, self._cursor = first[-1], None  # the next read begins at the first key
+        if len(self._queue) > 3 * PAGE + len(self._known):
+            self._queue = sorted(filter(self._is_known, self._queue))

@@ -1,0 +1,80 @@
+"""Timers, and jobs that end badly, with real threads and event loops."""
+
+import threading
+from datetime import UTC, datetime
+from queue import Queue
+
+from tests.client.all_classes.base import for_all_classes
+from tests.support.patience import WAIT_SECONDS
+from uring.client import LockLost
+from uring.errors import NotFound
+
+
+@for_all_classes()
+class TimerTests:
+    def test_set_run_cancel(self):
+        runs, timers = Queue(), self.client.timers("mail")
+        timers.set("later", at=datetime(2100, 1, 1, tzinfo=UTC), data=[1])
+        running = self.in_thread(timers.run, self.flavour.work(runs.put))
+        due = timers.set("order/17", after=0.05, data={"order": 17}).due
+        run = runs.get(timeout=WAIT_SECONDS)
+        self.assertEqual((run.name, run.timer, run.data), ("mail", "order/17", {"order": 17}))
+        self.assertEqual((run.due, run.attempt), (due, 1))
+        timers.stop()
+        running.result(WAIT_SECONDS)
+        self.assertEqual([(each.name, each.data) for each in timers.list()], [("later", [1])])
+        self.assertEqual([timers.cancel("later"), timers.cancel("later")], [True, False])
+        self.assertEqual(self.keys(), [])
+
+    def test_large_data(self):
+        """Many timers of the greatest size are claimed together."""
+        timers, data, names = self.client.timers("large"), "ü" * (32 * 1024 - 1), set()
+        for number in range(45):
+            timers.set(str(number), after=0, data=data)
+
+        def job(run):
+            names.add(run.data == data and run.timer)
+
+        timers.start(self.flavour.work(job), concurrency=45)
+        self.wait_until(lambda: not self.keys("timers/large/timer/"))
+        self.assertEqual(names, {str(number) for number in range(45)})
+
+    def test_time_limit(self):
+        """A job that ignores the limit is left behind, cannot write, and the worker goes on."""
+        runs, may_end, timers = Queue(), threading.Event(), self.client.timers("slow")
+        self.stack.callback(may_end.set)
+
+        def job(run):
+            runs.put(run)
+            if run.timer == "hangs":
+                may_end.wait(WAIT_SECONDS)
+
+        timers.set("hangs", after=0)
+        timers.start(self.flavour.work(job), concurrency=1, time_limit=0.2)
+        hanging = runs.get(timeout=WAIT_SECONDS)
+        timers.set("next", after=0)
+        self.assertEqual(runs.get(timeout=WAIT_SECONDS).timer, "next")
+        self.assertFalse(hanging.is_held)
+        self.assertRaises(LockLost, hanging.put, "late", "1")
+        self.wait_until(lambda: timers.get("hangs").failed)
+        self.assertIn("time limit of 0.2 s", timers.get("hangs").error)
+
+
+@for_all_classes()
+class SteeringTests:
+    def test_by_name(self):
+        runs = Queue()
+        schedule = self.client.schedule("report", "@yearly")
+        schedule.start(self.flavour.work(runs.put))
+        by_name = self.client.schedule("report")
+        by_name.pause()
+        by_name.trigger()
+        due = runs.get(timeout=WAIT_SECONDS).due
+        by_name.resume()
+        schedule.stop()
+        self.client.run_schedules()
+        self.assertEqual([each.due for each in by_name.history()], [due])
+        by_name.remove()
+        self.assertEqual(self.keys(), [])
+        self.assertRaises(NotFound, by_name.trigger)
+        self.assertRaises(ValueError, by_name.start, self.flavour.work(print))
