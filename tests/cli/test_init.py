@@ -1,20 +1,24 @@
 """The files that ``uring init`` writes, and what it refuses."""
 
 import os
+import re
+import shlex
 import shutil
 import stat
 import subprocess
+import tomllib
 from datetime import timedelta
 from pathlib import Path
 
 from click.testing import CliRunner
 from cryptography import x509
+from cryptography.x509.oid import ExtendedKeyUsageOID
 from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from uring.cli.init.addresses import Address
 from uring.cli.main import main
-from uring.peers.certificate_names import host_names
+from uring.peers.certificate_names import client_name, host_names
 from uring.server.certificate_checks import objections
 from uring.server.options import Options
 from uring.server.security import secure
@@ -27,6 +31,7 @@ class AddressTests(SynchronousTestCase):
             "https://db1:9/": "db1:9",
             "2001:DB8::1": "[2001:db8::1]:8080",
             "[::1]:9": "[::1]:9",
+            "1_Shop_uring-.x": "1_shop_uring-.x:8080",
             "bücher.example": "xn--bcher-kva.example:8080",
         }.items():
             self.assertEqual(str(Address.parse(text)), expected)
@@ -43,9 +48,11 @@ class InitTests(SynchronousTestCase):
         self.folder = self.home / "cluster"
         self.settings = self.home / "settings" / "uring"
 
-    def init(self, *words, code=0):
+    def init(self, *words, code=0, **more):
         variables = {"XDG_CONFIG_HOME": str(self.settings.parent), "URING_SETTINGS": None}
-        result = CliRunner().invoke(main, ["init", f"-d{self.folder}", *words], env=variables)
+        result = CliRunner().invoke(
+            main, ["init", f"-d{self.folder}", *words], env=variables | more
+        )
         self.assertIsInstance(result.exception, SystemExit | None)
         self.assertEqual(result.exit_code, code, result.output)
         return result.output
@@ -56,6 +63,11 @@ class InitTests(SynchronousTestCase):
     def certificate(self, node_id):
         pem = (self.folder / f"node-{node_id}" / "node.pem").read_bytes()
         return x509.load_pem_x509_certificate(pem)
+
+    def options(self, node_id):
+        options = Options()
+        options.parseOptions(["--config", str(self.folder / f"node-{node_id}" / "uring.toml")])
+        return options.settings
 
     def test_git_ignores_the_secrets(self):
         """Also in the settings, and in the folder of an earlier release once it is used again."""
@@ -78,9 +90,7 @@ class InitTests(SynchronousTestCase):
         self.init("db1.example", "10.0.0.2:9000", "2001:db8::3")
         self.init("--add", "db4")
         for node_id in (1, 2, 3, 4):
-            options = Options()
-            options.parseOptions(["--config", str(self.folder / f"node-{node_id}" / "uring.toml")])
-            settings = options.settings
+            settings = self.options(node_id)
             self.assertEqual(objections(settings, secure(settings, MemoryReactorClock())), [])
             self.assertEqual(len(settings.peers), 3 if node_id == 4 else 2)
 
@@ -135,6 +145,87 @@ class InitTests(SynchronousTestCase):
         before = self.contents()
         self.assertIn("node-2/node.pem: it is no certificate of", self.init("--renew", code=6))
         self.assertEqual(self.contents(), before)
+
+    def test_added_nodes_inherit_the_shared_names(self):
+        self.init("db1", "--name=shop_uring", "--name=10.0.0.9")
+        self.init("--add", "10.0.0.2", "--name=only-two")
+        self.init("--add", "db3")
+        shared = ["shop_uring", "10.0.0.9"]
+        self.assertEqual(
+            host_names(self.certificate(2)), ["node-2.uring", "10.0.0.2", *shared, "only-two"]
+        )
+        self.assertEqual(
+            host_names(self.certificate(3)),
+            ["node-3.uring", "db3", "localhost", "127.0.0.1", *shared],
+        )
+
+    def test_single_node_learns_of_added_ones(self):
+        """It would otherwise found a second cluster on an empty disk."""
+        self.init("db1")
+        self.assertIn("node-1/uring.toml", self.init("--add", "db2"))
+        self.init("--add", "db3")
+        self.assertEqual(self.options(1).peers, ("db2:8080", "db3:8080"))
+
+    def test_settings_gain_the_added_node(self):
+        """The rest of the user's file stays, and so do the settings for another cluster."""
+        self.init("a", "b", "c", "--client=app")
+        own = self.settings / "config.toml"
+        text = own.read_text().replace('["https://a:8080", ', '[\n  "https://[::2]:1",  # x]\n')
+        own.write_text(text + "timeout = 3  # mine\n")
+        self.init("--add", "d")
+        for file in (own, *self.folder.glob("*/config.toml")):
+            endpoints = tomllib.loads(file.read_text())["endpoints"]
+            self.assertEqual(endpoints[1:], [f"https://{each}:8080" for each in "bcd"])
+        before = own.read_text()
+        self.assertIn("timeout = 3  # mine\n", before)
+        self.init("--add", "e", "--no-settings")
+        self.folder = self.home / "second"
+        self.init("x")
+        self.init("--add", "y")
+        self.assertEqual(own.read_text(), before)
+
+    def test_client_certificates(self):
+        self.init("a")
+        self.assertIn("--require-certificates", self.init("--client=app", "--valid-for=1h"))
+        self.assertIsNone(self.options(1).client_ca)
+        self.init("--require-certificates", "--valid-for=1h")
+        self.init("--add", "b")
+        for node_id in (1, 2):
+            self.assertTrue(self.options(node_id).client_ca.endswith(f"node-{node_id}/ca.pem"))
+        self.assertIn("cert", tomllib.loads((self.settings / "config.toml").read_text()))
+        self.init("--renew", "--name=lb")
+        for folder, name in {
+            self.folder / "client-app": "app",
+            self.settings: "uring admin",
+        }.items():
+            certificate = x509.load_pem_x509_certificate((folder / "client.pem").read_bytes())
+            self.assertEqual((client_name(certificate), host_names(certificate)), (name, []))
+            usages = certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
+            self.assertEqual(list(usages), [ExtendedKeyUsageOID.CLIENT_AUTH])
+            lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
+            self.assertGreater(lifetime, timedelta(days=364))
+            self.assertEqual(stat.S_IMODE((folder / "client.key").stat().st_mode), 0o600)
+
+    def test_refused_clients(self):
+        self.init("--client=app", code=6)
+        self.init("a", "--client=app")
+        before = self.contents()
+        self.init("--client=other", "--client=app", code=6)
+        for name in ("", "../x", "Node-1.uring", "x" * 65):
+            self.init(f"--client={name}", code=2)
+        self.assertEqual(self.contents(), before)
+
+    def test_copy_with_a_strict_umask(self):
+        words = shlex.split(re.search(r"cp -rT .*", self.init("a"))[0])
+        copy = self.home / "etc"
+        subprocess.run([*words[:-1], copy], check=True, umask=0o077)
+        closed = [each.name for each in (copy, *copy.iterdir()) if not each.stat().st_mode & 0o004]
+        self.assertEqual(closed, ["node.key"])
+
+    def test_twist_is_not_on_the_path(self):
+        """As after ``uv tool install``."""
+        line = re.search(r".* uring --config .*", self.init("a", PATH=str(self.home)))[0]
+        self.assertTrue(os.access(shlex.split(line)[0], os.X_OK), line)
 
     def test_unit(self):
         self.init("a")

@@ -90,6 +90,15 @@ class InitTests(SynchronousTestCase):
         with context.wrap_socket(plain, server_hostname="lb.example") as secure:
             return secure.getpeercert()["serialNumber"]
 
+    def test_client_certificates(self):
+        printed = self.uring("init", self.address(1), "--client=app", "--require-certificates")
+        self.start(1)
+        self.until(lambda: "serves at" in (self.folder / "1.log").read_text())
+        self.uring(*re.search(r"uring (token add .*)", printed)[1].split())
+        self.environment["URING_SETTINGS"] = str(self.cluster / "client-app" / "config.toml")
+        self.uring("put", "greeting", "hello")
+        self.assertIn("hello", self.uring("get", "greeting"))
+
     def test_life_of_a_cluster(self):
         self.uring("init", *map(self.address, (1, 2, 3)), "--name=lb.example", "--valid-for=3d")
         copies = {node_id: self.start(node_id) for node_id in (3, 2)}

@@ -21,8 +21,6 @@ from uring.peers.certificate_names import host_names
 
 AUTHORITY_LIFETIME = timedelta(days=7300)
 NODE_LIFETIME = timedelta(days=365)
-_USAGES = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
-"""A node is also a client of the other nodes."""
 _CLOCK_DIFFERENCE = timedelta(days=1)
 """A new certificate is also valid on a machine whose clock is behind by this much."""
 
@@ -75,7 +73,10 @@ def new_authority(name: str, issuer: KeyPair | None = None) -> KeyPair:
 
 
 def issue(authority: KeyPair, name: str, hosts: Sequence[str], lifetime: timedelta) -> KeyPair:
-    """Return a certificate with the common name ``name``, for these host names and addresses."""
+    """Return a certificate with the common name ``name``, for these host names and addresses.
+
+    Without any, it is the certificate of a client, which no server can use.
+    """
     key = new_key()
     return KeyPair(_sign(authority, _subject(name), key.public_key(), hosts, lifetime), key)
 
@@ -107,10 +108,12 @@ def _sign(
     lifetime: timedelta,
 ) -> x509.Certificate:
     builder = _builder(subject, key, authority, lifetime, is_authority=False)
-    builder = builder.add_extension(x509.ExtendedKeyUsage(_USAGES), critical=False)
+    usages = [ExtendedKeyUsageOID.CLIENT_AUTH]  # a node is also a client of the other nodes
     if hosts:
+        usages.insert(0, ExtendedKeyUsageOID.SERVER_AUTH)
         names = x509.SubjectAlternativeName(map(_general_name, dict.fromkeys(hosts)))
         builder = builder.add_extension(names, critical=False)
+    builder = builder.add_extension(x509.ExtendedKeyUsage(usages), critical=False)
     return builder.sign(authority.key, hashes.SHA256())
 
 

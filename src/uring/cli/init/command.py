@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Sequence
+import os
+from collections.abc import Callable, Sequence
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 
 import click
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
-from uring.cli.init.addresses import Address, host_name
+from uring.cli.init import installed_settings, instructions
+from uring.cli.init.addresses import Address, client_name, host_name
 from uring.cli.init.certificates import NODE_LIFETIME
 from uring.cli.init.folders import ClusterFolder
 from uring.cli.parameters import Duration, Parsed, UserPath
+from uring.cli.progress import warn
 from uring.cli.settings_file import default_path
 
 
@@ -27,7 +30,7 @@ from uring.cli.settings_file import default_path
     show_default=True,
     help="Folder for the files of the cluster.",
 )
-@click.option("--renew", is_flag=True, help="Renew the certificates of all nodes.")
+@click.option("--renew", is_flag=True, help="Renew the certificates of all nodes and clients.")
 @click.option("--add", is_flag=True, help="Prepare one more node, at HOST.")
 @click.option(
     *("node_id", "--id"),
@@ -39,14 +42,26 @@ from uring.cli.settings_file import default_path
     *("names", "--name"),
     type=Parsed("name", host_name),
     multiple=True,
-    help="One more name for the certificates, such as that of a load balancer.  Can be repeated.",
+    help="A name that all nodes share, for programs: one in DNS, or that of a load balancer.  "
+    "Can be repeated.",
+)
+@click.option(
+    *("clients", "--client"),
+    type=Parsed("name", client_name),
+    multiple=True,
+    help="Issue a certificate for the client with this name.  Can be repeated.",
+)
+@click.option(
+    "--require-certificates",
+    is_flag=True,
+    help="Let the nodes refuse clients without a certificate.",
 )
 @click.option(
     "--valid-for",
     type=Duration(60, 3650 * 86400),
     default=f"{NODE_LIFETIME.days}d",
     show_default=True,
-    help="Time until the certificates of the nodes expire.",
+    help="Time until the certificates expire.",
 )
 @click.option(
     "--settings/--no-settings",
@@ -61,6 +76,8 @@ def init(
     add: bool,
     node_id: int | None,
     names: tuple[str, ...],
+    clients: tuple[str, ...],
+    require_certificates: bool,
     valid_for: float,
     installs_settings: bool,
 ) -> None:
@@ -69,98 +86,114 @@ def init(
     The nodes form their cluster when they start.  The default port is 8080.
 
     \b
-    uring init db1 db2 db3    a new cluster
-    uring init --renew        new certificates for its nodes
-    uring init --add db4      one more node
+    uring init db1 db2 db3            a new cluster
+    uring init db1 --name uring.lan   a single node, which can grow later
+    uring init --add db2              one more node
+    uring init --client app           a certificate for a client
+    uring init --renew                new certificates for all of them
     """
-    if renew and (hosts or add):
-        raise click.UsageError("--renew takes no hosts and no --add: it renews all nodes")
-    if add and len(hosts) != 1:
-        raise click.UsageError("--add takes one host: uring init --add HOST")
-    if not (hosts or renew):
-        raise click.UsageError("name the machines of the nodes: uring init HOST1 HOST2 HOST3")
-    if node_id is not None and not add:
-        raise click.UsageError("--id is only for --add")
+    _check_usage(hosts, renew, add, node_id, names, bool(clients) or require_certificates)
     folder, lifetime = ClusterFolder(directory), timedelta(seconds=valid_for)
+    clients, is_new = tuple(dict.fromkeys(clients)), bool(hosts) and not add
     try:
-        if renew:
-            _renew(folder, names, lifetime)
-        elif add:
-            _explain_added(folder, folder.add_node(hosts[0], node_id, names, lifetime), hosts[0])
-        elif folder.exists:
-            raise ValueError(
-                f"{directory} has the files of a cluster, and nothing is overwritten; use --renew, "
-                "--add, or another --dir"
-            )
-        else:
+        _refuse_to_overwrite(folder, is_new, clients)
+        if is_new:
             folder.create(hosts, names, lifetime)
-            _explain_created(folder, hosts, installs_settings and _install_settings(folder))
+        elif add:
+            _add(folder, hosts[0], node_id, names, lifetime, installs_settings)
+        elif renew:
+            instructions.renewed(folder.renew(names, lifetime))
+        if require_certificates:
+            folder.require_certificates(lifetime)
+        if (renew or require_certificates) and (folder.admin / "client.pem").exists():
+            use = partial(installed_settings.use_certificate, admin=folder.admin)
+            _change_settings(folder, installs_settings, use)
+        for name in clients:
+            folder.add_client(name, lifetime)
+        if is_new:
+            instructions.created(folder, names, installs_settings and _install_settings(folder))
+        elif require_certificates:
+            instructions.certificates_required(folder)
+        if clients:
+            instructions.clients_added(folder, clients)
     except ValueError as problem:
         raise Stop(exit_codes.FAILED, str(problem)) from None
     except OSError as error:
         raise Stop(exit_codes.FAILED, f"{error.filename or directory}: {error.strerror}") from None
 
 
+def _check_usage(
+    hosts: Sequence[Address],
+    renew: bool,
+    add: bool,
+    node_id: int | None,
+    names: Sequence[str],
+    concerns_clients: bool,
+) -> None:
+    if renew and (hosts or add):
+        raise click.UsageError("--renew takes no hosts and no --add: it renews all nodes")
+    if add and len(hosts) != 1:
+        raise click.UsageError("--add takes one host: uring init --add HOST")
+    if not (hosts or renew or concerns_clients):
+        raise click.UsageError("name the machines of the nodes: uring init HOST1 HOST2 HOST3")
+    if node_id is not None and not add:
+        raise click.UsageError("--id is only for --add")
+    if names and not (hosts or renew):
+        raise click.UsageError("--name is for nodes; to add a name to them, write --renew --name")
+
+
+def _refuse_to_overwrite(folder: ClusterFolder, is_new: bool, clients: Sequence[str]) -> None:
+    if is_new and folder.exists:
+        raise ValueError(
+            f"{folder.path} has the files of a cluster, and nothing is overwritten; use --renew, "
+            "--add, or another --dir"
+        )
+    if taken := [each for each in map(folder.client, clients) if each.exists()]:
+        raise ValueError(f"{taken[0]} exists, and nothing is overwritten; use --renew")
+
+
+def _add(
+    folder: ClusterFolder,
+    address: Address,
+    node_id: int | None,
+    names: Sequence[str],
+    lifetime: timedelta,
+    changes_settings: bool,
+) -> None:
+    instructions.added(folder, folder.add_node(address, node_id, names, lifetime), address)
+    if founder := folder.introduce_to_founder(address):
+        instructions.founder_changed(founder)
+    add = partial(installed_settings.add_endpoint, endpoint=f"https://{address}")
+    for file in _change_settings(folder, changes_settings, add, "*/config.toml"):
+        click.echo(f"Added the node to the endpoints in {file}.")
+
+
 def _install_settings(folder: ClusterFolder) -> bool:
     try:
-        return folder.install_admin_settings(Path(default_path()))
+        return installed_settings.install(folder.admin, Path(default_path()))
     except OSError:  # such as a home that cannot be written; the output shows the alternative
         return False
 
 
-def _quoted(path: Path) -> str:
-    return shlex.quote(str(path))
+def _change_settings(
+    folder: ClusterFolder,
+    also_installed: bool,
+    change: Callable[[Path], None],
+    pattern: str = "admin/config.toml",
+) -> list[Path]:
+    """Change the settings in the folder, and the user's if they are for its cluster.
 
-
-def _how_to_start(folder: ClusterFolder, node_id: int) -> str:
-    node = folder.node(node_id)
-    return f"""\
-  twist uring --config {_quoted(node / "uring.toml")}
-
-or, as root with systemd, and with uring installed in the virtual environment /opt/uring:
-
-  cp -rT {_quoted(node)} /etc/uring
-  systemctl enable --now /etc/uring/uring.service"""
-
-
-def _explain_created(folder: ClusterFolder, hosts: Sequence[Address], has_settings: bool) -> None:
-    contents = {folder.node(n): f"for {host}" for n, host in enumerate(hosts, 1)}
-    contents[folder.admin] = "the admin token, and the settings of the command uring"
-    contents[folder.path / "authority"] = "signs certificates; copy it to no node"
-    width = max(len(str(path)) for path in contents)
-    table = "\n".join(f"  {path!s:{width}}  {text}" for path, text in contents.items())
-    if has_settings:
-        use = f"The command uring now uses this cluster (see {default_path()}):\n"
-    else:
-        settings = _quoted(folder.admin.absolute() / "config.toml")
-        use = f"To use this cluster:\n\n  export URING_SETTINGS={settings}"
-    click.echo(f"""\
-Wrote these folders:
-
-{table}
-
-Copy the folder of each node to its machine, and start the node there, for example:
-
-{_how_to_start(folder, 1)}
-
-The nodes form their cluster by themselves.  {use}
-  uring put greeting hello""")
-    if len(hosts) < 3:
-        click.echo("\nWith fewer than three nodes, the cluster stops when one fails.", err=True)
-
-
-def _explain_added(folder: ClusterFolder, node_id: int, address: Address) -> None:
-    click.echo(f"""\
-Wrote {folder.node(node_id)}.  Copy it to {address.host}, and start the node there:
-
-{_how_to_start(folder, node_id)}
-
-Then add it to the cluster:
-
-  uring members add {node_id} {shlex.quote(str(address))}""")
-
-
-def _renew(folder: ClusterFolder, names: Sequence[str], lifetime: timedelta) -> None:
-    for file, certificate in folder.renew(names, lifetime).items():
-        click.echo(f"{file} is valid until {certificate.not_valid_after_utc:%F %R} UTC.")
-    click.echo("\nCopy each file to its node, which uses it at once, without a restart.")
+    Return the files that were changed.
+    """
+    files = sorted(folder.path.glob(pattern))
+    if also_installed:
+        own = map(Path, filter(None, (default_path(), os.environ.get("URING_SETTINGS"))))
+        files += [each for each in own if installed_settings.is_for_cluster(each, folder.admin)]
+    changed = []
+    for file in {each.resolve(): each for each in files}.values():
+        try:
+            change(file)
+            changed.append(file)
+        except (OSError, ValueError) as problem:
+            warn(f"{file} was not changed, so compare it with the others: {problem}")
+    return changed

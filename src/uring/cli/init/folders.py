@@ -4,25 +4,22 @@
 
     authority/   ca.pem, ca.key
     node-ID/     uring.toml, uring.service, ca.pem, node.pem, node.key
-    admin/       config.toml, ca.pem, token
+    admin/       config.toml, ca.pem, token; client.pem and client.key if the nodes require them
+    client-NAME/ config.toml, ca.pem, client.pem, client.key
     .gitignore
 
-The folders of the nodes and of the admin are copied to other machines, so they refer to nothing
-outside.  The files themselves are the only record of the cluster.
+The folders of the nodes, the admin and the clients are copied to other machines, so they refer to
+nothing outside.  The files themselves are the only record of the cluster.
 """
 
 from __future__ import annotations
 
-import os
 import re
 import secrets
-import shutil
-import tomllib
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Sequence
 from datetime import timedelta
 from pathlib import Path
-from tempfile import mkdtemp
+from typing import Any
 
 from attrs import frozen
 from cryptography import x509
@@ -32,11 +29,20 @@ from uring.auth.tokens import digest, new_id_and_secret
 from uring.cli.init import templates
 from uring.cli.init.addresses import Address
 from uring.cli.init.certificates import KeyPair, issue, new_authority, renewed
-from uring.inputs.files import InputError, read_pem, read_text
-from uring.peers.certificate_names import node_name
+from uring.cli.init.writing import (
+    keep_out_of_git,
+    new_folder,
+    replace_file,
+    set_options,
+    write_files,
+    write_folder,
+)
+from uring.inputs.files import InputError, read_pem
+from uring.inputs.toml_file import FOLDER, TomlFile
+from uring.peers.certificate_names import host_names, node_name
 
-_SECRET_FILES = frozenset(("ca.key", "node.key", "token"))
 _NODE_FOLDER = re.compile(r"node-([1-9][0-9]*)")
+_CLIENT_CA = {"client-ca": f"{FOLDER}/ca.pem"}
 
 
 @frozen
@@ -60,17 +66,42 @@ class ClusterFolder:
         found = (_NODE_FOLDER.fullmatch(each.name) for each in self.path.iterdir() if each.is_dir())
         return sorted(int(each[1]) for each in found if each)
 
+    def configuration(self, node_id: int) -> Path:
+        return self.node(node_id) / "uring.toml"
+
+    def client(self, name: str) -> Path:
+        return self.path / f"client-{name}"
+
     def addresses(self) -> dict[int, Address]:
         """Return the address of each node, from its configuration."""
         found = {}
         for node_id in self.node_ids():
-            file = self.node(node_id) / "uring.toml"
-            text = read_text(file)
+            address = self._options(node_id).get("advertise")
             try:
-                found[node_id] = Address.parse(tomllib.loads(text)["advertise"])
-            except (KeyError, AttributeError, ValueError):
-                raise InputError(str(file), 'no valid TOML with advertise = "HOST:PORT"') from None
+                found[node_id] = Address.parse(str(address or ""))
+            except ValueError:
+                file = str(self.configuration(node_id))
+                raise InputError(file, 'no valid line advertise = "HOST:PORT"') from None
         return found
+
+    def shared_names(self) -> list[str]:
+        """Return the names of ``--name`` that the certificates of all nodes have."""
+        names, own = [], []
+        for node_id, address in self.addresses().items():
+            file = self.node(node_id) / "node.pem"
+            pem = read_pem(file)
+            try:
+                names.append(host_names(x509.load_pem_x509_certificate(pem)))
+            except ValueError:
+                raise InputError(str(file), "it is no certificate in the format PEM") from None
+            own.append([node_name(node_id), *address.names])
+        common = [name for first in names[:1] for name in first if all(name in x for x in names)]
+        return [name for name in common if not all(name in each for each in own)]
+
+    @property
+    def requires_certificates(self) -> bool:
+        """Whether the nodes ask their clients for certificates."""
+        return any("client-ca" in self._options(each) for each in self.node_ids())
 
     def create(
         self, addresses: Sequence[Address], names: Sequence[str], lifetime: timedelta
@@ -82,19 +113,19 @@ class ClusterFolder:
         authority = new_authority(f"uring authority {secrets.token_hex(4)}")
         token_id, secret = new_id_and_secret()
         forming = templates.forming(members, f"{token_id}:{digest(secret).hex()}")
-        with _new_folder(self.path, 0o700) as new:
+        with new_folder(self.path, 0o700) as new:
             keep_out_of_git(new)
             pair = {"ca.pem": authority.certificate_pem, "ca.key": authority.key_pem}
-            _write_folder(new / "authority", 0o700, pair)
+            write_folder(new / "authority", 0o700, pair)
             admin = {
                 "config.toml": templates.admin_settings(addresses).encode(),
                 "ca.pem": authority.certificate_pem,
                 "token": f"{token_id}.{secret}\n".encode(),
             }
-            _write_folder(new / "admin", 0o700, admin)
+            write_folder(new / "admin", 0o700, admin)
             for node_id, address in members.items():
                 files = _node_files(authority, node_id, address, names, lifetime, forming)
-                _write_folder(ClusterFolder(new).node(node_id), 0o755, files)
+                write_folder(ClusterFolder(new).node(node_id), 0o755, files)
 
     def add_node(
         self, address: Address, node_id: int | None, names: Sequence[str], lifetime: timedelta
@@ -106,45 +137,70 @@ class ClusterFolder:
         _require_distinct([*others.values(), address])
         node_id = node_id or max(others) + 1
         joining = templates.joining(list(others.values()))
+        if self.requires_certificates:
+            joining += f'client-ca = "{_CLIENT_CA["client-ca"]}"\n'
+        names = [*self.shared_names(), *names]
         files = _node_files(authority, node_id, address, names, lifetime, joining)
-        with _new_folder(self.node(node_id), 0o755) as new:
+        with new_folder(self.node(node_id), 0o755) as new:
             keep_out_of_git(self.path)  # earlier releases did not
-            _write_files(new, files)
+            write_files(new, files)
         return node_id
 
+    def introduce_to_founder(self, address: Address) -> Path | None:
+        """Give the founder of a small cluster one more peer; return its configuration if so.
+
+        A node that knows only itself would found a second cluster when it loses its disk.
+        """
+        founder = self.node_ids()[0]
+        options = self._options(founder)
+        if "initial-cluster" not in options or str(options["initial-cluster"]).count(",") > 1:
+            return None
+        peers = [*options.get("peers", ()), str(address)]
+        set_options(self.configuration(founder), {"peers": list(dict.fromkeys(peers))})
+        return self.configuration(founder)
+
+    def add_client(self, name: str, lifetime: timedelta) -> None:
+        """Write the folder of a client, whose certificate has the common name ``name``."""
+        authority = self._authority()
+        settings = templates.client_settings(name, list(self.addresses().values()))
+        files = {"config.toml": settings.encode(), "ca.pem": authority.certificate_pem}
+        with new_folder(self.client(name), 0o755) as new:
+            keep_out_of_git(self.path)
+            write_files(new, files | _client_files(authority, name, lifetime))
+
+    def require_certificates(self, lifetime: timedelta) -> None:
+        """Let the nodes ask each client for a certificate, and issue one for the admin."""
+        authority = self._authority()
+        if not (self.admin / "client.pem").exists():
+            # The name differs from all of --client, so that it gains no role by accident.
+            write_files(self.admin, _client_files(authority, "uring admin", lifetime))
+        for node_id in self.node_ids():
+            if "client-ca" not in self._options(node_id):
+                set_options(self.configuration(node_id), _CLIENT_CA)
+
     def renew(self, names: Sequence[str], lifetime: timedelta) -> dict[Path, x509.Certificate]:
-        """Replace the certificate of each node by a new one with its names, and further ``names``.
+        """Replace each certificate by a new one with its names.  Those of nodes gain ``names``.
 
         The keys stay, so that a renewal is one public file, and cannot be half done.
         """
         authority, certificates = self._authority(), {}
-        for node_id in self.node_ids():
-            file = self.node(node_id) / "node.pem"
+        files = {self.node(each) / "node.pem": names for each in self.node_ids()}
+        if not files:
+            raise ValueError(f"{self.path} has no folder of a node")
+        files |= dict.fromkeys(sorted(self.path.glob("*/client.pem")), ())
+        for file, more_names in files.items():
             pem = read_pem(file)
             try:
-                certificates[file] = renewed(authority, pem, names, lifetime)
+                certificates[file] = renewed(authority, pem, more_names, lifetime)
             except ValueError as problem:
                 raise InputError(str(file), str(problem)) from None
-        if not certificates:
-            raise ValueError(f"{self.path} has no folder of a node")
         keep_out_of_git(self.path)
         for file, certificate in certificates.items():
-            partial = file.with_suffix(".new")
-            partial.unlink(missing_ok=True)
-            _write_files(file.parent, {partial.name: certificate.public_bytes(Encoding.PEM)})
-            partial.replace(file)
+            replace_file(file, certificate.public_bytes(Encoding.PEM))
         return certificates
 
-    def install_admin_settings(self, file: Path) -> bool:
-        """Copy the admin's files to the settings ``file`` and beside it, unless one exists."""
-        files = {file.name: (self.admin / "config.toml").read_bytes()}
-        files = {name: (self.admin / name).read_bytes() for name in ("ca.pem", "token")} | files
-        if any(os.path.lexists(file.parent / name) for name in files):
-            return False
-        file.parent.mkdir(0o700, parents=True, exist_ok=True)
-        keep_out_of_git(file.parent, "/token")  # many people keep their settings in git
-        _write_files(file.parent, files)
-        return True
+    def _options(self, node_id: int) -> dict[str, Any]:
+        return TomlFile(self.configuration(node_id)).content
 
     def _authority(self) -> KeyPair:
         if not self.exists:
@@ -157,13 +213,6 @@ class ClusterFolder:
             return KeyPair.from_pem(*texts)
         except ValueError as problem:
             raise InputError(str(folder), str(problem)) from None
-
-
-def keep_out_of_git(folder: Path, pattern: str = "*") -> None:
-    """Let git ignore the files in ``folder``, unless it has rules already.  Raises OSError."""
-    with suppress(FileExistsError):
-        text = f"# These files contain secrets of a cluster of uring.\n{pattern}\n"
-        _write_files(folder, {".gitignore": text.encode()})
 
 
 def _require_distinct(addresses: Sequence[Address]) -> None:
@@ -196,39 +245,6 @@ def _node_files(
     }
 
 
-@contextmanager
-def _new_folder(path: Path, mode: int) -> Iterator[Path]:
-    """Yield a folder whose content appears at ``path`` only if the block succeeds."""
-    if os.path.lexists(path) and not (path.is_dir() and not any(path.iterdir())):
-        raise ValueError(f"{path} exists, and nothing is overwritten")
-    is_new = not path.exists()
-    path.mkdir(0o700, parents=True, exist_ok=True)
-    # The folder itself is not replaced, because it may be the working directory or a mount point.
-    new = Path(mkdtemp(prefix=".new-", dir=path))
-    try:
-        yield new
-        path.chmod(mode)
-        for each in list(new.iterdir()):
-            each.rename(path / each.name)
-    except BaseException:
-        shutil.rmtree(path if is_new else new, ignore_errors=True)
-        raise
-    new.rmdir()
-
-
-def _write_folder(path: Path, mode: int, files: Mapping[str, bytes]) -> None:
-    path.mkdir()
-    path.chmod(mode)
-    _write_files(path, files)
-
-
-def _write_files(folder: Path, files: Mapping[str, bytes]) -> None:
-    """Create files.  Whatever the umask is, the node's user can read those without secrets."""
-    for name, content in files.items():
-        with open(
-            os.open(folder / name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb"
-        ) as file:
-            os.fchmod(file.fileno(), 0o600 if name in _SECRET_FILES else 0o644)
-            file.write(content)
-            file.flush()
-            os.fsync(file.fileno())
+def _client_files(authority: KeyPair, name: str, lifetime: timedelta) -> dict[str, bytes]:
+    pair = issue(authority, name, (), lifetime)
+    return {"client.pem": pair.certificate_pem, "client.key": pair.key_pem}

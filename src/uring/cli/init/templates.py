@@ -47,13 +47,25 @@ def joining(peers: Sequence[Address]) -> str:
 
 
 def admin_settings(addresses: Sequence[Address]) -> str:
-    endpoints = ", ".join(f'"https://{each}"' for each in addresses)
     return f"""\
 # Settings of the command uring.  The token has the role admin: keep it secret.
-endpoints = [{endpoints}]
-ca = "${{config_dir}}/ca.pem"
+{_cluster(addresses)}
 token-file = "${{config_dir}}/token"
 """
+
+
+def client_settings(name: str, addresses: Sequence[Address]) -> str:
+    return f"""\
+# Settings of the command uring for the client {name}.  Set URING_SETTINGS to the path of this file.
+{_cluster(addresses)}
+cert = "${{config_dir}}/client.pem"
+key = "${{config_dir}}/client.key"
+"""
+
+
+def _cluster(addresses: Sequence[Address]) -> str:
+    endpoints = ", ".join(f'"https://{each}"' for each in addresses)
+    return f'endpoints = [{endpoints}]\nca = "${{config_dir}}/ca.pem"'
 
 
 def systemd_unit() -> str:

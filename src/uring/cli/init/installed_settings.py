@@ -1,0 +1,56 @@
+"""The copy of the admin's files in the settings of the command line.
+
+All functions raise OSError, or ValueError with a message for the user.
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from uring.cli.init.writing import keep_out_of_git, replace_file, set_options, write_files
+from uring.inputs.addresses import split_list
+from uring.inputs.files import read_pem
+from uring.inputs.toml_file import FOLDER, TomlFile
+
+_CERTIFICATE = {"cert": "client.pem", "key": "client.key"}
+
+
+def install(admin: Path, file: Path) -> bool:
+    """Copy the folder ``admin`` to the settings ``file`` and beside it, unless a file exists."""
+    files = {each.name: each.read_bytes() for each in admin.iterdir()}
+    files[file.name] = files.pop("config.toml")  # last, when the files that it names exist
+    if any(os.path.lexists(file.parent / name) for name in files):
+        return False
+    file.parent.mkdir(0o700, parents=True, exist_ok=True)
+    keep_out_of_git(file.parent, "/token\n/client.key")  # many people keep their settings in git
+    write_files(file.parent, files)
+    return True
+
+
+def is_for_cluster(file: Path, admin: Path) -> bool:
+    """Tell whether the settings ``file`` trusts the same authority as the folder ``admin``."""
+    try:
+        ca = TomlFile(file).content.get("ca")
+        return isinstance(ca, str) and read_pem(ca) == read_pem(admin / "ca.pem")
+    except ValueError:
+        return False
+
+
+def add_endpoint(file: Path, endpoint: str) -> None:
+    listed = TomlFile(file).content.get("endpoints", [])
+    endpoints = listed if isinstance(listed, list) else split_list(str(listed))
+    set_options(file, {"endpoints": list(dict.fromkeys([*endpoints, endpoint]))})
+
+
+def use_certificate(file: Path, admin: Path) -> None:
+    """Let the settings ``file`` use the admin's certificate, unless they have another one."""
+    certificate, key = (file.parent / name for name in _CERTIFICATE.values())
+    originals = {name: (admin / name).read_bytes() for name in _CERTIFICATE.values()}
+    if key.exists() and key.read_bytes() == originals[key.name]:
+        replace_file(certificate, originals[certificate.name])
+    if "cert" in TomlFile(file).content:
+        return
+    if not key.exists():
+        write_files(file.parent, originals)
+    set_options(file, {option: f"{FOLDER}/{name}" for option, name in _CERTIFICATE.items()})

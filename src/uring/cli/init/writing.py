@@ -1,0 +1,102 @@
+"""Creates and changes files and folders, so that an error leaves nothing half written.
+
+All functions raise OSError, or ValueError with a message for the user.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import stat
+import tomllib
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from tempfile import mkdtemp
+
+import msgspec
+
+from uring.inputs.files import InputError, read_text
+
+_STRING = r'"[^"\n]*"' r"|'[^'\n]*'"
+_LIST = rf"\[(?:{_STRING}|#.*\n|[\s,])*\]"
+
+
+def keep_out_of_git(folder: Path, pattern: str = "*") -> None:
+    """Let git ignore the files in ``folder``, unless it has rules already."""
+    with suppress(FileExistsError):
+        text = f"# These files contain secrets of a cluster of uring.\n{pattern}\n"
+        write_files(folder, {".gitignore": text.encode()})
+
+
+@contextmanager
+def new_folder(path: Path, mode: int) -> Iterator[Path]:
+    """Yield a folder whose content appears at ``path`` only if the block succeeds."""
+    if os.path.lexists(path) and not (path.is_dir() and not any(path.iterdir())):
+        raise ValueError(f"{path} exists, and nothing is overwritten")
+    is_new = not path.exists()
+    path.mkdir(0o700, parents=True, exist_ok=True)
+    # The folder itself is not replaced, because it may be the working directory or a mount point.
+    new = Path(mkdtemp(prefix=".new-", dir=path))
+    try:
+        yield new
+        path.chmod(mode)
+        for each in list(new.iterdir()):
+            each.rename(path / each.name)
+    except BaseException:
+        shutil.rmtree(path if is_new else new, ignore_errors=True)
+        raise
+    new.rmdir()
+
+
+def write_folder(path: Path, mode: int, files: Mapping[str, bytes]) -> None:
+    path.mkdir()
+    path.chmod(mode)
+    write_files(path, files)
+
+
+def write_files(folder: Path, files: Mapping[str, bytes]) -> None:
+    """Create files.  Whatever the umask is, the node's user can read those without secrets."""
+    for name, content in files.items():
+        is_secret = name == "token" or name.endswith(".key")
+        _create(folder / name, content, 0o600 if is_secret else 0o644)
+
+
+def replace_file(file: Path, content: bytes) -> None:
+    """Replace the content of a file in one step.  Its mode and the links to it stay."""
+    file = file.resolve()
+    partial = file.with_name(f"{file.name}.new")
+    partial.unlink(missing_ok=True)
+    _create(partial, content, stat.S_IMODE(file.stat().st_mode))
+    partial.replace(file)
+
+
+def set_options(file: Path, options: Mapping[str, str | list[str]]) -> None:
+    """Set keys of a TOML file, and keep its other lines and its comments."""
+    text = read_text(file)
+    try:
+        expected = tomllib.loads(text) | dict(options)
+        for key, value in options.items():
+            line = f"{key} = {msgspec.json.format(msgspec.json.encode(value), indent=0).decode()}"
+            old = re.search(rf"(?m)^[ \t]*{re.escape(key)}\s*=\s*({_STRING}|{_LIST})", text)
+            if old:
+                text = text[: old.start()] + line + text[old.end() :]
+            else:  # at the top, because the file may end with a table
+                top = re.match(r"(?:#.*\n)*", text)
+                assert top is not None
+                text = f"{top[0]}{line}\n{text[top.end() :]}"
+        is_right = tomllib.loads(text) == expected
+    except tomllib.TOMLDecodeError:
+        is_right = False
+    if not is_right:
+        raise InputError(str(file), f"cannot set {' and '.join(options)} in this file")
+    replace_file(file, text.encode())
+
+
+def _create(file: Path, content: bytes, mode: int) -> None:
+    with open(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as stream:
+        os.fchmod(stream.fileno(), mode)
+        stream.write(content)
+        stream.flush()
+        os.fsync(stream.fileno())
