@@ -1,6 +1,8 @@
 """The recipes with the data in etcd."""
 
+from tests.client import test_blocks as blocks
 from tests.client.all_classes import test_jobs as jobs
+from tests.client.all_classes import test_partitions as partitions
 from tests.client.all_classes import test_recipes as recipes
 from tests.client.all_classes.base import BlockingTestCase, for_all_classes
 from tests.engine.test_engines import run_etcd
@@ -15,6 +17,14 @@ class OnEtcd(BlockingTestCase):
 
     def prepare(self):
         self.client = self.new_client()
+
+
+@for_all_classes(base=OnEtcd)
+class BlockTests(blocks.Cases):
+    stream, async_stream = blocks.GeneratorTests.stream, blocks.GeneratorTests.async_stream
+    test_closed_generator = blocks.GeneratorTests.test_closed
+    test_nested = blocks.NestingTests.test_within_own_block
+    test_producer = partitions.PartitionTests.test_producer
 
 
 @for_all_classes(base=OnEtcd)
