@@ -34,6 +34,22 @@ class FirstReadTests(ProcessTestCase):
             assert lazy["a"] == "1"
         """)
 
+    async def test_node_of_a_test(self):
+        """Objects from the time of the import read from the node of a test, and then go back."""
+        await self.check("""
+            from uring.client.sync import Client
+            from uring.testbed.node import fresh_node
+            client = Client(address, timeout=60).follow_test_node()
+            client.put("tested/a", "real")
+            started = client.settings("tested/").start()
+            jobs = client.partitions("tested", count=2)
+            assert jobs.count == 2
+            with fresh_node():
+                assert dict(started) == {}
+                assert client.partitions("tested", count=3).count == jobs.count == 3
+            assert (started["a"], jobs.count) == ("real", 2)
+        """)
+
     async def test_lazy_settings_without_a_cluster(self):
         script = """
             from uring.client.sync import Client

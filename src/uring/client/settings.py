@@ -63,6 +63,7 @@ class Settings(Mapping[str, Decoded]):
         self._following: Task[None] | None = None
         self._loop: Hashable = None
         self._begun_at = 0.0
+        self._configuration: object = None
 
     def __getitem__(self, name: str) -> Decoded:
         return self.snapshot()[name]
@@ -92,7 +93,7 @@ class Settings(Mapping[str, Decoded]):
                 "settings are read within `with`, after start(), or with lazy=True in the blocking "
                 "client"
             )
-        self._follow_after_fork()
+        self._follow_again()
         values = self._seen = self._values
         return MappingProxyType(values)
 
@@ -105,7 +106,7 @@ class Settings(Mapping[str, Decoded]):
     @property
     def is_current(self) -> bool:
         """Whether the values have caught up, and a node sends their changes."""
-        self._follow_after_fork()
+        self._follow_again()
         return self._keys is not None and self._keys.is_current
 
     async def changes(self) -> AsyncIterator[set[str]]:
@@ -159,7 +160,7 @@ class Settings(Mapping[str, Decoded]):
 
     def _loading(self) -> Awaitable[object] | None:
         """Return what a read of the blocking client must wait for, if anything."""
-        self._follow_after_fork()
+        self._follow_again()
         following = self._following
         if self._is_lazy:
             has_failed = following is not None and isinstance(following.error, UringError)
@@ -187,14 +188,18 @@ class Settings(Mapping[str, Decoded]):
 
     def _begin(self) -> Task[None]:
         self._loop, self._changed = self._runtime.current_loop(), Condition(self._runtime)
-        self._begun_at = self._runtime.seconds()
+        self._begun_at, self._configuration = self._runtime.seconds(), self._context.configuration
         keys = self._keys = FollowedKeys(self._context, self._prefix)
         self._following = self._runtime.start(self._follow(keys), self._changed.notify)
         return self._following
 
-    def _follow_after_fork(self) -> None:
+    def _follow_again(self) -> None:
+        """Begin another watch in a forked child, and when a test has changed the cluster."""
         runtime = self._runtime
-        if not self._is_over() and runtime.has_ended(self._loop) and runtime.current_loop():
+        if self._following is None or not runtime.current_loop():
+            return
+        is_forked = not self._following.is_done and runtime.has_ended(self._loop)
+        if is_forked or self._configuration is not self._context.configuration:
             self._begin()
 
     async def _follow(self, changes: FollowedKeys) -> None:
