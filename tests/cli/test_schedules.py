@@ -17,8 +17,7 @@ from uring.client.sync import Client
 from uring.testbed.node import fresh_node
 
 
-@slow
-class CronTests(SynchronousTestCase):
+class CommandTestCase(SynchronousTestCase):
     def setUp(self):
         self.node = self.enterContext(fresh_node())
         self.client = self.enterContext(Client(self.node.endpoint))
@@ -36,9 +35,9 @@ class CronTests(SynchronousTestCase):
         self.assertEqual(done.returncode, code, done.stdout + done.stderr)
         return done.stdout + done.stderr
 
-    def cron(self, expression, script):
+    def cron(self, expression, script, *options):
         script = f'echo "$URING_ATTEMPT $URING_DUE" >> {self.log}; {script}'
-        command = [*self.command, "cron", "job", expression, "--", "sh", "-c", script]
+        command = [*self.command, "cron", "job", expression, *options, "--", "sh", "-c", script]
         process = subprocess.Popen(command, stderr=subprocess.DEVNULL)
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
@@ -49,6 +48,31 @@ class CronTests(SynchronousTestCase):
         while not holds():
             self.assertLess(time.monotonic(), deadline, "waited too long")
             time.sleep(0.02)
+
+
+@slow
+class CronTests(CommandTestCase):
+    def test_time_limit(self):
+        """The command is stopped, its run has failed, and the doctor says why."""
+        self.cron("@yearly", f"echo $$ >> {self.log}; exec sleep 600", "--time-limit=300ms")
+        self.wait_until(self.client.all_schedules)
+        self.uring("schedules", "run", "job")
+        self.wait_until(lambda: self.client.all_schedules()[0]["last"])
+        self.assertIn("hanging job", self.uring("--text", "doctor", code=8))
+        self.assertIn("hanging, failed", self.uring("--text", "schedules"))
+        for pid in self.log.read_text().split()[2:]:
+            self.wait_until(lambda pid=pid: not Path("/proc", pid).exists())
+
+    def test_max_attempts(self):
+        """A command that ends its process is not repeated for ever."""
+        first = self.cron("@yearly", "kill -KILL $PPID", "--max-attempts=1", "--ttl=2")
+        self.wait_until(self.client.all_schedules)
+        self.uring("schedules", "run", "job")
+        first.wait(WAIT_SECONDS)
+        self.cron("@yearly", "true", "--max-attempts=1")
+        self.wait_until(lambda: self.client.all_schedules()[0]["last"])
+        self.assertIn("given up", self.uring("--text", "schedules", "show", "job"))
+        self.assertEqual(len(self.log.read_text().splitlines()), 1)
 
     def test_killed_and_stopped(self):
         """SIGKILL repeats the run in another process; SIGTERM waits for the command."""

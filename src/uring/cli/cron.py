@@ -19,6 +19,7 @@ from twisted.logger import (
 from uring.cli.command_under_lock import run_command
 from uring.cli.executable import BY_SIGNAL, reaping_orphans, require_executable
 from uring.cli.lock_and_elect import NAME, TTL
+from uring.cli.parameters import Duration
 from uring.cli.runner import with_twisted_client
 from uring.cli.settings import Settings
 from uring.client import Client, Run
@@ -48,6 +49,15 @@ class CommandFailed(Exception):
 @click.option(
     "--retries", type=click.IntRange(0), default=0, help="How often a failed run is repeated."
 )
+@click.option(
+    "--max-attempts",
+    type=click.IntRange(1),
+    metavar="N",
+    help="Give a run up after N attempts, also if they have ended this process.",
+)
+@click.option(
+    "--time-limit", type=Duration(0.001), help="Stop COMMAND after this time; the run has failed."
+)
 @TTL
 @reaping_orphans
 @with_twisted_client
@@ -67,8 +77,8 @@ async def cron(
     A run has failed if the exit code is not 0.  If this process dies during a run, COMMAND is
     stopped, and another process repeats the run.  SIGTERM waits for COMMAND.
 
-    COMMAND gets the variables URING_DUE (ISO 8601), URING_ATTEMPT, URING_LOCK_TOKEN and
-    URING_LOCK_KEY.
+    COMMAND gets the variables URING_DUE (ISO 8601), URING_ATTEMPT, URING_RUN_ID (the same for all
+    attempts of a run), URING_LOCK_TOKEN and URING_LOCK_KEY.
     """
     try:
         options["every"] = parse_duration(expression)
@@ -80,6 +90,7 @@ async def cron(
 
     async def job(run: Run) -> None:
         variables = {"URING_DUE": run.due.isoformat(), "URING_ATTEMPT": str(run.attempt)}
+        variables["URING_RUN_ID"] = run.id
         code = await run_command(run, options["ttl"], command, variables)
         if code in _STOPPED and schedule.is_stopping:
             raise CancelledError  # another process repeats the run

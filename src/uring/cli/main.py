@@ -40,6 +40,7 @@ COMMANDS: dict[str, dict[str, tuple[str, str]]] = {
         "elect": ("lock_and_elect.elect", "Run a command as the leader of an election."),
         "cron": ("cron.cron", "Run a command at fixed times, on one of several machines."),
         "schedules": ("schedules.schedules", "Show, pause, or start the runs of schedules."),
+        "timers": ("timers.timers", "List, set, or cancel the timers of programs."),
         "run": ("run.run", "Run a worker whose partitions move at once if it is killed."),
         "lease": ("leases.lease", "Delete keys when their owner no longer renews them."),
         "partitions": ("partitions.partitions", "Show the work that programs share."),

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from typing import Any
 
 import click
@@ -11,9 +10,7 @@ from attrs import asdict
 from uring.cli.output import local_time, show, show_json, show_table, timetable_text
 from uring.cli.runner import with_blocking_client
 from uring.cli.settings import Settings
-from uring.client.schedules import control
 from uring.client.sync import Client
-from uring.runtime import threaded
 
 _name = click.argument("name")
 
@@ -53,7 +50,7 @@ def list_(client: Client, settings: Settings) -> None:
 @with_blocking_client
 def show_(client: Client, settings: Settings, name: str) -> None:
     """Show the last runs of the schedule NAME, the newest first."""
-    found = threaded.run(control.history(client._core, name))
+    found = client.schedule(name).history()
     if settings.json:
         show_json([asdict(each) for each in found])
         return
@@ -76,7 +73,7 @@ def show_(client: Client, settings: Settings, name: str) -> None:
 @with_blocking_client
 def pause(client: Client, settings: Settings, name: str) -> None:
     """Let no process start a run of the schedule NAME."""
-    threaded.run(control.pause(client._core, name))
+    client.schedule(name).pause()
     show(settings, {"name": name, "paused": True})
 
 
@@ -85,7 +82,7 @@ def pause(client: Client, settings: Settings, name: str) -> None:
 @with_blocking_client
 def resume(client: Client, settings: Settings, name: str) -> None:
     """End the pause of the schedule NAME.  The due times of the pause are skipped."""
-    threaded.run(control.resume(client._core, name, _now()))
+    client.schedule(name).resume()
     show(settings, {"name": name, "paused": False})
 
 
@@ -94,7 +91,7 @@ def resume(client: Client, settings: Settings, name: str) -> None:
 @with_blocking_client
 def run(client: Client, settings: Settings, name: str) -> None:
     """Let one of its processes run the schedule NAME now, in addition to the due times."""
-    threaded.run(control.trigger(client._core, name, _now()))
+    client.schedule(name).trigger()
     show(settings, {"name": name})
 
 
@@ -103,12 +100,8 @@ def run(client: Client, settings: Settings, name: str) -> None:
 @with_blocking_client
 def remove(client: Client, settings: Settings, name: str) -> None:
     """Delete the schedule NAME and its history.  A process that runs it creates it anew."""
-    threaded.run(control.remove(client._core, name))
+    client.schedule(name).remove()
     show(settings, {"name": name})
-
-
-def _now() -> int:
-    return int(time.time() * 1000)
 
 
 def _condition(found: dict[str, Any]) -> str:

@@ -17,8 +17,8 @@ _OF_NODES = """
     SNAPSHOT_BYTES SNAPSHOT_ENTRIES TRAILING_ENTRIES
 """
 """A copy of the options of a node: the command line would start slowly if it loaded them."""
-_FOR_CHILDREN = "ATTEMPT DUE LOCK_KEY LOCK_TOKEN PARTITIONS WITNESS"
-"""Commands such as ``uring lock`` set these for the programs that they run."""
+_FOR_CHILDREN = "ATTEMPT DUE LOCK_KEY LOCK_TOKEN PARTITIONS RUN_ID TESTING WITNESS"
+"""Commands such as ``uring lock``, and test fixtures, set these for the programs that they run."""
 VARIABLES = frozenset(
     PREFIX + name for name in f"{_OF_CLIENTS} {_OF_NODES} {_FOR_CHILDREN}".split()
 )

@@ -1,0 +1,81 @@
+"""uring timers, and what the doctor and uring copy do with timers."""
+
+import json
+import queue
+import subprocess
+
+from tests.cli.test_schedules import CommandTestCase
+from tests.selection import slow
+from tests.support.patience import WAIT_SECONDS
+from uring.client.sync import Client
+from uring.testbed.node import fresh_node
+
+
+@slow
+class TimerTests(CommandTestCase):
+    def timers(self, *arguments, code=0):
+        return self.uring("--text", "timers", *arguments, code=code)
+
+    def objects(self, *arguments):
+        return list(map(json.loads, self.uring("--json", "timers", *arguments).splitlines()))
+
+    def test_set_show_list_cancel(self):
+        at = ("--at=2200-07-01T08:00", "--zone=Europe/Berlin")
+        (stored,) = self.objects("set", "mail", "order/17", *at, '--data={"order": 17}')
+        self.assertEqual(stored["due"], "2200-07-01T08:00:00+02:00")
+        self.assertEqual(self.client.timers("mail").get("order/17").data, {"order": 17})
+        self.timers("set", "mail", "report", "--every=365d")
+        self.assertEqual(self.objects("list", "mail", "order/"), [stored])
+        self.assertIn('{"order":17}', self.timers("show", "mail", "order/17"))
+        self.assertRegex(self.timers("list", "mail"), r"order/17 +once .*\nreport +every ")
+        self.assertRegex(self.timers(), r"\nmail +0 +2 +0 +0 +0 ")
+        self.timers("cancel", "mail", "order/17")
+        for command in ("cancel", "show"):
+            self.assertIn("has no timer", self.timers(command, "mail", "order/17", code=1))
+
+    def test_refused(self):
+        cases = {
+            "exactly one of": ["--after=1s", "--every=1s"],
+            "needs an offset": ["--at=2200-01-01T00:00"],
+            "is not a time": ["--at=tomorrow"],
+            "not JSON": ["--after=1s", "--data=text"],
+            "bad hour": ["--cron=0 24 * * *"],
+            "time zone": ["--at=2200-01-01T00:00", "--zone=Nowhere"],
+        }
+        for reason, options in cases.items():
+            self.assertIn(reason, self.timers("set", "mail", "a", *options, code=2))
+        self.assertEqual(list(self.client.keys()), [])
+
+    def test_failed(self):
+        def job(run):
+            raise OSError("no route")
+
+        timers = self.client.timers("mail")
+        timers.set("bad", after=0)
+        timers.set("good", after=3600)
+        timers.start(job)
+        self.wait_until(lambda: timers.get("bad").failed)
+        self.assertEqual([it["name"] for it in self.objects("list", "mail", "--failed")], ["bad"])
+        self.assertIn("timer 'bad': OSError: no route", self.uring("--text", "doctor", code=8))
+        self.timers("cancel", "mail", "bad")
+        self.uring("doctor")
+
+    def test_copy_and_import(self):
+        """Timers that wait or are running both run in the other cluster, as the same runs."""
+        runs, timers = queue.Queue(), self.client.timers("mail")
+        timers.set("running", after=0, data=1)
+        timers.start(lambda run: (runs.put(run.id), run.wait_lost()), concurrency=1)
+        first = runs.get(timeout=WAIT_SECONDS)
+        timers.set("waiting", after=0, data=2)
+        exported = self.log
+        exported.write_bytes(subprocess.check_output([*self.command, "export", "timers/"]))
+        for move in ("copy", "import"):
+            with fresh_node() as target, Client(target.endpoint) as client:
+                if move == "copy":
+                    self.uring("copy", self.node.etcd, target.etcd)
+                else:
+                    self.uring("import", "-e", target.endpoint, str(exported))
+                client.timers("mail").start(lambda run: runs.put((run.data, run.id)))
+                found = dict(runs.get(timeout=WAIT_SECONDS) for _ in range(2))
+                self.assertEqual((found[1], sorted(found)), (first, [1, 2]))
+                self.wait_until(lambda client=client: not client.timers("mail").list())
