@@ -72,6 +72,9 @@ FRAMEWORKS = {
 }
 """The parts of ``uring.integrations``, each with the packages that only it may import."""
 
+BRIDGE = "uring.integrations.celery.configuration imports uring.integrations.django"
+"""Beat uses the client of a Django project, which it imports only in such a project."""
+
 FILES = ("uring.service",)
 """Names of files that look like modules."""
 
@@ -310,7 +313,7 @@ class LayeringTests(SynchronousTestCase):
             for name, packages in FRAMEWORKS.items()
             if below(target, packages) and not below(module, (f"uring.integrations.{name}",))
         ]
-        self.assertEqual(wrong, [])
+        self.assertEqual([each for each in wrong if not each.startswith(BRIDGE)], [])
 
     def test_no_random_numbers(self) -> None:
         """Replicated code draws no random numbers: every replica must compute the same."""

@@ -6,6 +6,7 @@ The keys and the state that the cluster stores are in :mod:`uring.recipes.schedu
 - ``scheduler`` has the watch and the offers that the schedules of a client share, and ``turns``
   spreads them over the processes.
 - ``control`` changes a schedule from outside.
+- ``external`` stores the schedules whose due times Celery computes.
 
 :mod:`uring.client.timers` shares the other modules:
 

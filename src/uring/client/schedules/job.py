@@ -193,7 +193,7 @@ class Job:
         elif run._loss is not None:
             runtime.log.warn("{loss}; it will be repeated", loss=run._loss)
         else:
-            text = _describe(error)
+            text = describe_error(error)
             if error is not None and text is not None:
                 runtime.log_error("{run} has failed", error, run=run.title)
             ending = Ending(seconds, text, exits and text is not None)
@@ -223,7 +223,7 @@ def kill_process() -> None:
     os._exit(128 + 9)  # the first process of a container ignores its own signals
 
 
-def _describe(error: BaseException | None) -> str | None:
+def describe_error(error: BaseException | None) -> str | None:
     if error is None or (isinstance(error, SystemExit) and not error.code):
         return None
     try:

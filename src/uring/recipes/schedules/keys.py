@@ -9,6 +9,8 @@ LIVE = "schedules/live/"
 STATE, RUN, WORKER = f"{LIVE}state/", f"{LIVE}run/", f"{LIVE}worker/"
 CRASHES = f"{LIVE}crashes/"
 HISTORY = "schedules/history/"
+REMOVED = "schedules/removed/"
+"""The states of external schedules that no process offers any more; they expire."""
 HISTORY_LENGTH = 20
 
 

@@ -17,6 +17,8 @@ from uring.recipes.schedules.timetable import Timetable, latest_due
 
 FORMER_MAX = 20
 """The number of replaced timetables whose due times can wait to be run."""
+EXTERNAL_RETRY_MS_MAX = 4000
+"""The longest pause after a failed run of an external schedule, which only sends a message."""
 LATE_MS = 60_000
 """With ``missed="none"``, a run does not start later than this."""
 
@@ -77,7 +79,8 @@ class State:
             return self.next if self.requested is None else 0
         if self.current.ended is None:
             return 0
-        return self.current.ended + retry_pause(self.failures)
+        pause = retry_pause(self.failures)
+        return self.current.ended + (min(pause, EXTERNAL_RETRY_MS_MAX) if self.external else pause)
 
     def pause(self) -> Self:
         return evolve(self, paused=True)

@@ -1,0 +1,75 @@
+"""The names, timetables and times of Celery's entries, in the form in which uring stores them."""
+
+from __future__ import annotations
+
+import uuid
+from datetime import UTC, datetime, timedelta
+
+from celery import schedules
+from celery.beat import ScheduleEntry
+from celery.utils.time import maybe_make_aware
+
+from uring.client.schedules.turns import digest
+from uring.recipes.locks import is_valid_name
+from uring.recipes.schedules.state import State
+from uring.recipes.schedules.timetable import Timetable
+
+NAME_MAX = 200
+_EPOCH, _MILLISECOND = datetime.fromtimestamp(0, UTC), timedelta(milliseconds=1)
+_TASK_IDS = uuid.UUID("3f0c5a52-8d0e-4b6f-9a41-6c1e7d2b9e37")
+
+
+def name_of(prefix: str, entry: ScheduleEntry) -> str:
+    """Return the name of the schedule.  That of an unnamed entry contains all its arguments."""
+    name = str(entry.name)
+    if len(name) <= NAME_MAX and is_valid_name(name):
+        return prefix + name
+    escaped = repr(name)[1:-1]
+    return f"{prefix}{escaped[:NAME_MAX]}~{digest(escaped)}"
+
+
+def timetable_of(entry: ScheduleEntry) -> Timetable:
+    """Describe the schedule for people, in the same words in each process that has it."""
+    schedule = entry.schedule
+    zone = getattr(getattr(schedule, "tz", None), "key", None) or "UTC"
+    if type(schedule) is schedules.schedule and not schedule.relative:
+        return Timetable(None, max(1, round(schedule.seconds * 1000)), zone)
+    if type(schedule) is schedules.schedule:
+        text = f"every {schedule.seconds:g} s, relative"
+    elif type(schedule) is schedules.crontab:
+        text = repr(schedule).removeprefix("<crontab: ").rpartition(" (")[0]
+    elif type(schedule).__repr__ is object.__repr__:  # which has the address of the object
+        text = type(schedule).__qualname__
+    else:
+        text = repr(schedule)
+    return Timetable(text, None, zone)
+
+
+def task_id(name: str, state: State) -> str:
+    """Return an ID that all attempts of the current run have, and no other run."""
+    assert state.current is not None
+    earlier_attempts = state.count - state.current.attempt
+    return str(uuid.uuid5(_TASK_IDS, f"{name}/{state.current.due}/{earlier_attempts}"))
+
+
+def last_run_ms(entry: ScheduleEntry) -> int:
+    """Return ``last_run_at``, rounded up: it must not lie before the time that was due."""
+    assert entry.last_run_at is not None
+    return -((_EPOCH - maybe_make_aware(entry.last_run_at)) // _MILLISECOND)
+
+
+def follow_state(entry: ScheduleEntry, state: State) -> None:
+    """Tell the entry of runs of other beats.  After an own run, it keeps the exact time."""
+    entry.total_run_count = state.count
+    if last_run_ms(entry) != state.begun:
+        time, zone = from_ms(state.begun), entry.default_now().tzinfo
+        # Celery takes a time without a zone for UTC.
+        entry.last_run_at = time.replace(tzinfo=None) if zone is None else time.astimezone(zone)
+
+
+def from_ms(time: int) -> datetime:
+    return _EPOCH + time * _MILLISECOND
+
+
+def to_ms(time: datetime) -> int:
+    return (time - _EPOCH) // _MILLISECOND

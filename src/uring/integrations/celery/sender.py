@@ -1,0 +1,175 @@
+"""What a beat does with each of its entries: ask it, claim the run, send the task, record it."""
+
+from __future__ import annotations
+
+import logging
+from datetime import UTC, datetime, timedelta
+from typing import NamedTuple
+
+from attrs import evolve
+from celery.beat import DEFAULT_MAX_INTERVAL, ScheduleEntry, Scheduler  # type: ignore[attr-defined]
+
+from uring.client.context import process_name
+from uring.client.schedules.external import ExternalSchedules, Stored
+from uring.client.schedules.job import describe_error
+from uring.client.schedules.timetable import TIME_MAX
+from uring.integrations.celery import entries
+from uring.integrations.celery.entries import from_ms, last_run_ms, to_ms
+from uring.recipes.schedules.state import Attempt, State
+from uring.recipes.schedules.timetable import Timetable
+from uring.runtime.threaded import run
+
+POLL = timedelta(seconds=0.2)
+"""Beat cannot be woken, so it looks this often at what the watch has brought, without a request."""
+EARLY = timedelta(seconds=0.01)
+"""Celery's own scheduler asks an entry this much before the time that the entry has named."""
+TOLERANCE_MS = 200
+"""A smaller change of the next due time is not stored."""
+HANDICAP = timedelta(seconds=0.5)
+"""The beat whose sending has failed waits this much longer: the others may reach the broker."""
+NEVER = from_ms(TIME_MAX)
+
+log = logging.getLogger("celery.beat")
+
+
+class _Plan(NamedTuple):
+    """The time at which an entry needs attention, as long as its keys stay as they are."""
+
+    stored: Stored
+    at: datetime
+
+
+class Sender:
+    def __init__(
+        self, scheduler: Scheduler, schedules: ExternalSchedules, prefix: str, ttl: float
+    ) -> None:
+        self.is_stopping = False
+        self._scheduler, self._schedules = scheduler, schedules
+        self._prefix, self._ttl = prefix, timedelta(seconds=ttl)
+        self._offered: list[tuple[int, int]] | None = None
+        """The identities of the entries and of their schedules."""
+        self._entries: dict[str, ScheduleEntry] = {}
+        self._timetables: dict[str, Timetable] = {}
+        self._plans: dict[str, _Plan] = {}
+        self._has_failed = False
+        """Whether the last sending of this beat has failed."""
+
+    def tick(self) -> float:
+        """Take one step for each entry that needs it; return the seconds until the next step."""
+        self._scheduler.app.set_current()
+        self._offer()
+        wake_at = self._now() + POLL
+        for name in run(self._schedules.own()):
+            plan = self._plan(name)
+            if plan.at <= self._now() and not self.is_stopping:
+                self._attend(name, plan.stored)
+            wake_at = min(wake_at, self._plan(name).at)
+        return max(0.0, (wake_at - self._now()).total_seconds())
+
+    def _now(self) -> datetime:
+        return self._scheduler.app.now().astimezone(UTC)
+
+    def _offer(self) -> None:
+        """Publish the entries, which the application can change while beat runs."""
+        present = list(self._scheduler.schedule.values())
+        offered = [(id(each), id(each.schedule)) for each in present]
+        if offered != self._offered:
+            self._offered, self._plans = offered, {}
+            self._entries = {entries.name_of(self._prefix, each): each for each in present}
+            self._timetables = {
+                name: entries.timetable_of(it) for name, it in self._entries.items()
+            }
+            run(self._schedules.offer(self._timetables))
+
+    # -- when to act -----------------------------------------------------------------------------
+
+    def _plan(self, name: str) -> _Plan:
+        plan, stored = self._plans.get(name), self._schedules.stored(name)
+        if plan is None or plan.stored != stored:
+            plan = self._plans[name] = _Plan(stored, self._time_to_act(name, stored, plan is None))
+        return plan
+
+    def _time_to_act(self, name: str, stored: Stored, is_first_look: bool) -> datetime:
+        """Waits count from now, because the clocks of the beats may differ."""
+        state, now = stored.state, self._now()
+        if state is None or not self._is_adopted(name, state):
+            return now
+        entries.follow_state(self._entries[name], state)  # also for the case that it is deleted
+        current = state.current
+        if current is None:
+            # The stored time may come from another version of the program.
+            is_urgent = is_first_look or state.requested is not None
+            return now if is_urgent else from_ms(state.next) - EARLY
+        if state.pending is None:
+            return NEVER
+        if current.ended is None:  # a beat is sending, hangs, or has died
+            return now + self._ttl if stored.claim else now
+        pause = timedelta(milliseconds=state.pending - current.ended)
+        return now + pause + self._has_failed * HANDICAP
+
+    def _is_adopted(self, name: str, state: State) -> bool:
+        return state.external and state.timetable == self._timetables[name]
+
+    # -- what to do ------------------------------------------------------------------------------
+
+    def _attend(self, name: str, stored: Stored) -> None:
+        entry, timetable, state = self._entries[name], self._timetables[name], stored.state
+        now = to_ms(self._now())
+        if state is None:
+            new = State(timetable, next=now, begun=last_run_ms(entry), external=True)
+            run(self._schedules.create(name, stored, new))
+        elif not self._is_adopted(name, state):
+            adopted = evolve(state, timetable=timetable, next=now, former=(), external=True)
+            run(self._schedules.change(name, stored, adopted))
+        elif (current := state.current) is not None:
+            if current.ended is not None:  # this task also stands for the times missed meanwhile
+                state = self._ask(name, stored, state)[1]
+            self._send(name, stored, state, current.due, current.attempt + 1)
+        elif state.requested is not None:
+            self._send(name, stored, evolve(state, requested=None), state.requested, 1)
+        else:
+            is_due, asked = self._ask(name, stored, state)
+            if is_due and not state.paused:
+                self._send(name, stored, asked, min(state.next, to_ms(self._now())), 1)
+            elif is_due or abs(asked.next - state.next) > TOLERANCE_MS:
+                run(self._schedules.change(name, stored, asked))
+
+    def _ask(self, name: str, stored: Stored, state: State) -> tuple[bool, State]:
+        """Return whether an entry is due, and its state after that answer.  Plan to ask again."""
+        entry = self._entries[name]
+        default = self._scheduler.max_interval or DEFAULT_MAX_INTERVAL
+        try:
+            entries.follow_state(entry, state)
+            is_due, seconds = self._scheduler.is_due(entry)
+            now = self._now()
+            seconds = default if seconds is None else max(0, seconds)
+            wait = timedelta(seconds=min(seconds, (NEVER - now).total_seconds()))
+        except Exception:
+            log.exception("beat: Cannot tell whether %s is due", entry.name)
+            self._plans[name] = _Plan(stored, self._now() + timedelta(seconds=default))
+            return False, state
+        if is_due:
+            entry.last_run_at = entry.default_now()
+        else:
+            self._plans[name] = _Plan(
+                stored, now + (wait - EARLY if wait > EARLY else wait or EARLY)
+            )
+        return is_due, evolve(state, begun=last_run_ms(entry), next=to_ms(now + wait))
+
+    def _send(self, name: str, stored: Stored, state: State, due: int, number: int) -> None:
+        attempt = Attempt(due, number, process_name(), to_ms(self._now()))
+        claim = run(self._schedules.claim(name, stored, state, attempt))
+        if claim is None:
+            return
+        entry, error = self._entries[name], None
+        options = dict(entry.options or {})
+        options["task_id"] = options.get("task_id") or entries.task_id(name, claim.state)
+        try:
+            self._scheduler.apply_entry(type(entry)(**{**vars(entry), "options": options}))
+        except Exception as failure:
+            error = describe_error(failure)
+            text = "beat: Cannot send %s, and will try again: %s"
+            log.error(text, entry.name, error, exc_info=number == 1)
+        self._has_failed = error is not None
+        ended = evolve(attempt, ended=to_ms(self._now()), error=error)
+        run(self._schedules.record(name, claim, ended))

@@ -1,0 +1,54 @@
+"""The thread in which the scheduler works.
+
+Celery ends beat by raising SystemExit in a signal handler.  Between the sending of a task and its
+record, that would cause a copy of the task.  Only the main thread gets such exceptions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from queue import Empty, SimpleQueue
+from threading import Thread
+
+TICK_SECONDS = 2.0
+"""The longest wait for a tick.  An embedded beat notices only between ticks that it must stop."""
+STOP_SECONDS = 3.0
+"""The time that the last tick has for the cluster and the broker."""
+
+
+class Ticker:
+    """Calls ``tick`` whenever it is asked to, and ``end`` when it is stopped."""
+
+    def __init__(self, tick: Callable[[], float], end: Callable[[], None]) -> None:
+        # A signal handler can use a SimpleQueue, even if it has interrupted a call of it.
+        self._requests = SimpleQueue[bool]()
+        self._results = SimpleQueue[float | BaseException]()
+        self._is_busy = False
+        self._thread = Thread(target=self._work, args=(tick, end), name="uring-beat", daemon=True)
+        self._thread.start()
+
+    def tick(self) -> float:
+        """Return the result of a tick, or 0 if it takes long: the next call then waits for it."""
+        if not self._is_busy:
+            self._is_busy = True
+            self._requests.put(True)
+        try:
+            result = self._results.get(timeout=TICK_SECONDS)
+        except Empty:
+            return 0
+        self._is_busy = False
+        if isinstance(result, BaseException):
+            raise result
+        return result
+
+    def stop(self) -> None:
+        self._requests.put(False)
+        self._thread.join(STOP_SECONDS)
+
+    def _work(self, tick: Callable[[], float], end: Callable[[], None]) -> None:
+        while self._requests.get():
+            try:
+                self._results.put(tick())
+            except BaseException as error:
+                self._results.put(error)
+        end()
