@@ -59,7 +59,9 @@ class Components:
         self._load_tokens()
         self.cluster_version = ClusterVersion(context)
         self.admission = Admission(context, self.cluster_version)
-        self.serving = ServingStatus(context, self.admission, self.reads, self._end_requests)
+        self.serving = ServingStatus(
+            context, self.admission, self.reads, self.proposals, self._end_requests
+        )
         self.membership = MembershipChanges(
             context, self.admission, self.cluster_version, self.serving
         )

@@ -28,7 +28,7 @@ from msgspec.structs import replace
 from uring.engine.callbacks import Check, Done, call_back, one_by_one, with_refusals
 from uring.engine.metrics import Measures
 from uring.errors import BadRequest, OutcomeUnknown, Overloaded, Unavailable, UringError
-from uring.keyspace.commands import Command, Txn, unwrapped
+from uring.keyspace.commands import Command, GrantUnused, Once, Revoke, Txn, unwrapped
 from uring.keyspace.encoding import ProposalError, decode_commands, encode_commands, join
 from uring.keyspace.limits import COMMAND_BYTES_MAX
 from uring.keyspace.sessions import WINDOW
@@ -67,6 +67,8 @@ class QueuedCommands(Struct, eq=False):
     parts: int
     is_slow: bool = False
     """Whether its client has used up the budget of an entry, and is likely to do so again."""
+    is_repeatable: bool = False
+    """Whether its client can repeat it at another node, and has no answer yet."""
 
 
 class Batch(Struct):
@@ -158,9 +160,9 @@ class Proposals:
         self.waiting, self.waiting_bytes = waiting, size
         deadline = self.seconds() + settings.request_timeout
         self._requests = number = self._requests + 1
-        self._queue.append(
-            QueuedCommands(data, count, done, deadline, check, number, client, parts)
-        )
+        request = QueuedCommands(data, count, done, deadline, check, number, client, parts)
+        request.is_repeatable = _is_repeatable(commands)
+        self._queue.append(request)
         return None
 
     def next_batch(self) -> tuple[int, bytes] | None:
@@ -334,6 +336,18 @@ class Proposals:
             ),
         )
 
+    def answer_repeatable(self, reason: str) -> None:
+        """Let the clients that can repeat their commands do so at another node.
+
+        The commands keep their places, because later ones of their clients may depend on them.
+        """
+        error = OutcomeUnknown(f"{reason}; the command may still take effect")
+        proposed = [each for batch in self._batches.values() for each in batch.requests]
+        for each in [*proposed, *self._queue]:
+            if each.is_repeatable:
+                done, each.done, each.is_repeatable = each.done, lambda results: None, False
+                call_back(done, [error] * each.count)
+
     def fail_all(self, reason: str) -> None:
         unknown = OutcomeUnknown(f"{reason}; the command may still take effect")
         self._give_up(math.inf, Unavailable(reason), unknown)
@@ -370,6 +384,14 @@ class Proposals:
     def _answer(self, requests: Sequence[QueuedCommands], error: UringError) -> None:
         for each in requests:
             call_back(each.done, [error] * each.count)
+
+
+def _is_repeatable(commands: Sequence[Command]) -> bool:
+    """Tell whether the client sends idempotency keys, or the commands of Lock or Unlock."""
+    for each in commands:
+        if isinstance(each, (Once, GrantUnused)):
+            return True
+    return type(commands[0]) is Txn and type(commands[-1]) is Revoke
 
 
 def _count_parts(commands: Sequence[Command]) -> int:

@@ -41,6 +41,8 @@ class LinearizableReads:
     """A time up to which this node has applied all that was committed: when the newest read index
     was requested that it has reached."""
     waiting: int = field(default=0, init=False)
+    confirmations: int = field(default=0, init=False)
+    """How many read indexes a leader has confirmed."""
     _queue: list[WaitingRead] = field(factory=list, init=False)
     _asking: Round | None = field(default=None, init=False)
     _confirmed: list[Round] = field(factory=list, init=False)
@@ -101,6 +103,7 @@ class LinearizableReads:
         asking = self._asking
         if asking is not None and asking.context == context:
             asking.index = index
+            self.confirmations += 1
             self._confirmed.append(asking)
             self._asking = None
 

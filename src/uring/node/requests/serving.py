@@ -4,6 +4,9 @@ A node asks the leader for a read index several times per election time-out.  If
 one for longer than that, its state may be old, such as after its process was suspended.  It then
 answers nothing from its state until it has caught up; a removed token would still be valid there.
 
+If no leader confirms a read index for an election time-out, the other members can have elected one
+without this node.  It then answers the requests that their clients can repeat elsewhere.
+
 A removed node may be disconnected before it can apply its own removal, so the members notify it.
 """
 
@@ -18,6 +21,7 @@ from twisted.internet.defer import Deferred, fail
 from uring.errors import NoLeader, NotMember, Unavailable
 from uring.node.context import Context
 from uring.node.members.admission import Admission
+from uring.node.requests.command_batches import Proposals
 from uring.node.requests.reads import LinearizableReads
 from uring.peers.messages import AdminReply, AdminRequest, Forward, ForwardRefused
 from uring.raft.messages import ReadIndex
@@ -32,10 +36,14 @@ class ServingStatus:
     context: Context
     admission: Admission
     reads: LinearizableReads
+    proposals: Proposals
     end_requests: Callable[[Unavailable], None]
     """Is called when the node is no longer a member, to end the requests of its clients."""
     _started: float = field(init=False)
     _is_asking: bool = field(default=False, init=False)
+    _confirmations: int = field(default=0, init=False)
+    _unconfirmed_ticks: int = field(default=0, init=False)
+    """Ticks in which this node has waited for a leader.  A pause of the process is only one."""
     _was_removed: bool = field(default=False, init=False)
     """Whether a member has said that this node was removed, and no leader has sent to it since."""
     _was_member: bool = field(default=False, init=False)
@@ -128,9 +136,23 @@ class ServingStatus:
             silence = raft.status().election_elapsed * context.settings.tick
             if silence >= election:
                 raft.forget_leader()
+        self._send_clients_on()
         if now - self.reads.caught_up_at >= election / ASKS_PER_ELECTION:
             self._ask()
         self.update()
+
+    def _send_clients_on(self) -> None:
+        """Answer reads and repeatable writes after an election time-out without a confirmation."""
+        context, reads = self.context, self.reads
+        confirmed, self._confirmations = self._confirmations, reads.confirmations
+        is_waiting = reads.is_index_needed or not context.raft.leader_id
+        is_unconfirmed = is_waiting and confirmed == reads.confirmations
+        self._unconfirmed_ticks = self._unconfirmed_ticks + 1 if is_unconfirmed else 0
+        if self._unconfirmed_ticks * context.settings.tick >= context.settings.election:
+            self._unconfirmed_ticks = 0
+            reason = "this node reaches no leader with a majority of the members"
+            reads.fail(NoLeader(f"{reason}; ask another node"))
+            self.proposals.answer_repeatable(reason)
 
     def _ask(self) -> None:
         context = self.context
@@ -154,7 +176,7 @@ class ServingStatus:
 
     def leader_changed(self) -> None:
         if self.context.raft.leader_id:
-            self._was_removed = False
+            self._was_removed, self._unconfirmed_ticks = False, 0
             self._ask()
         self.update()
 

@@ -1,0 +1,57 @@
+"""A node that reaches no leader sends its clients on."""
+
+from tests.node.test_node import NodeTestCase
+from tests.support.commands import get, put
+from tests.support.node import ELECTION, TICK
+from uring.errors import NoLeader, OutcomeUnknown
+from uring.keyspace.commands import Once
+from uring.peers.messages import Forward
+from uring.raft.messages import Heartbeat
+
+
+class CutOffTests(NodeTestCase):
+    """A follower that hears its leader, but gets no answers."""
+
+    def setUp(self):
+        self.follower = self.bench(bootstrap=False)
+        self.follower.directory.set_cluster_id(b"c" * 16)
+        self.wait(TICK)
+
+    def wait(self, seconds):
+        for _ in range(round(seconds / TICK)):
+            self.follower.node.peers.receive(2, [Heartbeat(to=1, from_=2, term=1)])
+            self.follower.settle()
+            self.follower.clock.advance(TICK)
+
+    def test_repeatable_requests(self):
+        """Reads and writes with a key are answered after an election time-out, and only once."""
+        write = self.follower.submit(Once("key", put("a", "b")))
+        read = self.follower.query(get("a"))
+        self.wait(0.8 * ELECTION)
+        self.assertEqual((write, read), ([], []))
+        self.assertIn(Forward, [type(message) for _, message in self.follower.mesh.sent])
+        for seconds in (0.4 * ELECTION, 5.0):
+            self.wait(seconds)
+            self.assertEqual(list(map(type, write + read)), [OutcomeUnknown, NoLeader])
+
+    def test_other_writes(self):
+        """A write that its client cannot repeat waits for the next leader."""
+        write = self.follower.submit(put("a", "b"))
+        self.wait(4.5)
+        self.assertEqual(write, [])
+        self.wait(1.0)
+        self.assertEqual(list(map(type, write)), [OutcomeUnknown])
+
+    def test_own_pause(self):
+        """After a pause of the process, the leader's answer may be waiting in a socket."""
+        read = self.follower.query(get("a"))
+        self.follower.settle()
+        self.follower.clock.advance(3 * ELECTION)
+        self.assertEqual(read, [])
+
+    def test_slow_commit(self):
+        """A write keeps waiting for a slow disk while reads are confirmed."""
+        leader = self.leader()
+        write = leader.submit(Once("key", put("a", "b")))
+        leader.pass_time(3 * ELECTION)
+        self.assertEqual(write, [])
