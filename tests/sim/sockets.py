@@ -182,6 +182,9 @@ class _Network:
         program.sockets.append(socket := Socket(program, life, receiver))
         return socket
 
+    async def routes(self, endpoint: str, timeout: float) -> list[_Network]:
+        return [self]
+
     def rotate(self) -> None:
         """Each name has one address."""
 

@@ -37,11 +37,28 @@ class _Protocol(asyncio.BufferedProtocol):
         self._receiver.data_received(self._buffer[:nbytes].tobytes())
 
 
+class _Stream:
+    """Drops data after the end of the connection, at which uvloop's transport would raise."""
+
+    def __init__(self, transport: asyncio.Transport) -> None:
+        self._transport = transport
+
+    def write(self, data: bytes) -> None:
+        if not self._transport.is_closing():
+            self._transport.write(data)
+
+    def close(self) -> None:
+        self._transport.close()
+
+    def abort(self) -> None:
+        self._transport.abort()
+
+
 class _AsyncioNetwork(SocketNetwork):
     async def _attach(self, sock: socket.socket, receiver: Receiver) -> Stream:
         loop = asyncio.get_running_loop()
         transport, _ = await loop.create_connection(partial(_Protocol, receiver), sock=sock)
-        return transport
+        return _Stream(transport)
 
 
 class AsyncioRuntime(Runtime):

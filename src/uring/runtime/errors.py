@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from uring.errors import Unavailable, UringError
 from uring.runtime.endpoints import SECURE
@@ -60,6 +60,15 @@ def unreachable(endpoint: str, cause: BaseException) -> Unreachable:
     name = type(cause).__name__
     reason = _REASONS.get(name) or getattr(cause, "strerror", None) or str(cause) or name
     return Unreachable(f"{endpoint} ({reason})")
+
+
+def most_informative(errors: Iterable[UringError]) -> UringError:
+    """Return the last answer of a server, or else the last failure of TLS, or the last error."""
+
+    def rank(error: UringError) -> tuple[bool, bool]:
+        return not isinstance(error, Unreachable), isinstance(error, TlsFailed)
+
+    return max(reversed(list(errors)), key=rank)
 
 
 def none_reachable(failures: Sequence[UringError]) -> Unreachable:

@@ -9,7 +9,7 @@ import h11
 from uring.runtime.base import Condition, Runtime
 from uring.runtime.endpoints import SECURE
 from uring.runtime.errors import refused_certificate
-from uring.runtime.network import CONNECT_SECONDS, Network, NoResponse, Response, Stream
+from uring.runtime.network import CONNECT_SECONDS, READ_SECONDS, NoResponse, Response, Route, Stream
 
 IDLE_MAX = 16
 """Connections that are kept for the next request, for each endpoint."""
@@ -40,7 +40,7 @@ class _Connection:
 class HttpClient:
     """See :class:`uring.runtime.network.Http`."""
 
-    def __init__(self, runtime: Runtime, network: Network) -> None:
+    def __init__(self, runtime: Runtime, network: Route) -> None:
         self._runtime, self._network = runtime, network
         self._idle: dict[str, list[_Connection]] = {}
 
@@ -125,6 +125,8 @@ class HttpClient:
                 deadline = self._runtime.seconds() + seconds_left()
                 size = len(connection.http.trailing_data[0])
                 await connection.changed.wait(max(0.0, seconds_left()))
+                if self._runtime.seconds() > deadline + READ_SECONDS:  # this process was paused
+                    await connection.changed.wait(READ_SECONDS)
                 is_silent = connection.is_open and size == len(connection.http.trailing_data[0])
                 if is_silent and self._runtime.seconds() >= deadline:
                     raise _Late

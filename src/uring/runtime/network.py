@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 CONNECT_SECONDS = 3.0
 """Time-out for a connection: a machine that is switched off does not answer at all."""
+READ_SECONDS = 0.1
+"""The time in which a process reads what has arrived while it was paused."""
 
 
 class Stream(Protocol):
@@ -24,11 +26,18 @@ class Receiver(Protocol):
     def connection_lost(self, error: BaseException | None, /) -> None: ...
 
 
-class Network(Protocol):
+class Route(Protocol):
     """Opens connections."""
 
     async def connect(self, endpoint: str, receiver: Receiver, timeout: float) -> Stream:
         """Open a connection, with TLS for https://.  Raises Unreachable."""
+
+
+class Network(Route, Protocol):
+    """Opens each connection at the first address of its endpoint that accepts it."""
+
+    async def routes(self, endpoint: str, timeout: float) -> Sequence[Route]:
+        """Look up the name, and return a route to each of its addresses.  Raises Unreachable."""
 
     def rotate(self) -> None:
         """Let new connections begin with the next address of each host name."""

@@ -4,67 +4,54 @@ from __future__ import annotations
 
 import socket
 from abc import abstractmethod
+from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 from uring.runtime.base import Future
-from uring.runtime.connector import Connector
-from uring.runtime.endpoints import host_and_port
+from uring.runtime.connector import Address, Connector
 from uring.runtime.network import Receiver, Stream
+
+T = TypeVar("T")
 
 
 class SocketNetwork(Connector):
-    """A thread looks up the name and connects, because the lookup can block."""
-
-    _first = 0
-    """The address of each name to begin with."""
+    """Threads look up names and connect.  Nobody waits for one whose caller has given up."""
 
     @abstractmethod
     async def _attach(self, sock: socket.socket, receiver: Receiver) -> Stream:
         """Hand a connected socket over to the loop."""
 
-    def rotate(self) -> None:
-        self._first += 1
+    async def _look_up(self, host: str, port: int) -> list[Address]:
+        look_up = partial(socket.getaddrinfo, host.encode(), port, type=socket.SOCK_STREAM)
+        return [(each[0], each[4]) for each in await self._in_thread(look_up, list.clear)]
 
-    async def _connect_tcp(self, endpoint: str, receiver: Receiver, timeout: float) -> Stream:
-        opened: Future[socket.socket] = self._runtime.future()
-        sockets: list[socket.socket] = []
-
-        def ended(sock: Any, error: BaseException | None) -> None:
-            if opened.done():
-                if error is None:
-                    sock.close()
-            elif error is not None:
-                opened.set_exception(error)
-            else:
-                sockets.append(sock)
-                opened.set_result(sock)
-
-        self._runtime.start_thread(partial(self._open, endpoint, timeout), ended)
-        try:
-            sock = await opened
-        except BaseException:
-            for each in sockets:
-                each.close()
-            raise
+    async def _connect_tcp(self, address: Address, receiver: Receiver, timeout: float) -> Stream:
+        sock = await self._in_thread(partial(_connected, *address, timeout), socket.socket.close)
         return await self._attach(sock, receiver)
 
-    def _open(self, endpoint: str, timeout: float) -> socket.socket:
-        """Return a connected socket.  Raises OSError."""
-        host, port = host_and_port(endpoint)
-        found = socket.getaddrinfo(host.encode(), port, type=socket.SOCK_STREAM)
-        first = self._first % len(found)
-        *others, last = [(each[0], each[4]) for each in found[first:] + found[:first]]
-        for family, address in others:
-            try:
-                sock = _connected(family, address, timeout / len(found))
-                break
-            except OSError:
-                continue
-        else:
-            sock = _connected(*last, timeout)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return sock
+    async def _in_thread(self, function: Callable[[], T], discard: Callable[[T], object]) -> T:
+        """Return the result of ``function``; ``discard`` gets it after a cancellation."""
+        returned: Future[T] = self._runtime.future()
+        results: list[T] = []
+
+        def ended(result: Any, error: BaseException | None) -> None:
+            if returned.done():
+                if error is None:
+                    discard(result)
+            elif error is not None:
+                returned.set_exception(error)
+            else:
+                results.append(result)
+                returned.set_result(result)
+
+        self._runtime.start_thread(function, ended)
+        try:
+            return await returned
+        except BaseException:
+            for each in results:
+                discard(each)
+            raise
 
 
 def _connected(family: int, address: Any, timeout: float) -> socket.socket:
@@ -72,6 +59,7 @@ def _connected(family: int, address: Any, timeout: float) -> socket.socket:
     try:
         sock.settimeout(timeout)
         sock.connect(address)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     except BaseException:
         sock.close()
         raise

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
+import socket
 from types import SimpleNamespace
 from typing import Any, TypeVar
 
-from attrs import define
+from twisted.internet.abstract import isIPAddress, isIPv6Address
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.endpoints import HostnameEndpoint
-from twisted.internet.interfaces import IHostnameResolver, IReactorPluggableNameResolver
+from twisted.internet.endpoints import TCP4ClientEndpoint
+from twisted.internet.error import ConnectError
+from twisted.internet.error import ConnectionRefusedError as RefusedByTwisted
+from twisted.internet.error import TimeoutError as TimeoutByTwisted
 from twisted.internet.protocol import Factory, Protocol, connectionDone
 from twisted.python.failure import Failure
-from zope.interface import implementer
 
-from uring.runtime.base import Runtime
-from uring.runtime.connector import Connector
-from uring.runtime.endpoints import host_and_port
-from uring.runtime.errors import unreachable
+from uring.runtime.base import Future, Runtime, resolve
+from uring.runtime.connector import Address, Connector
 from uring.runtime.network import Receiver, Stream
 
 T = TypeVar("T")
@@ -27,21 +27,42 @@ class TwistedNetwork(Connector):
         self, runtime: Runtime, reactor: Any, ca: str | None, certificate: tuple[str, str] | None
     ) -> None:
         super().__init__(runtime, ca, certificate)
-        self._addresses = _AddressRotation(reactor)
+        self._reactor = reactor
 
-    def rotate(self) -> None:
-        self._addresses.first += 1
+    async def _look_up(self, host: str, port: int) -> list[Address]:
+        """An IP address does not wait for the reactor's threads, which may all hang in lookups."""
+        hosts = [host] if isIPAddress(host) or isIPv6Address(host) else await self._resolve(host)
+        if not hosts:
+            raise socket.gaierror(host)
+        return [
+            (socket.AF_INET6 if ":" in each else socket.AF_INET, (each, port)) for each in hosts
+        ]
 
-    async def _connect_tcp(self, endpoint: str, receiver: Receiver, timeout: float) -> Stream:
+    async def _resolve(self, name: str) -> list[str]:
+        name.encode("idna")  # after this UnicodeError, Twisted's resolver would never answer
+        hosts: list[str] = []
+        complete: Future[list[str]] = self._runtime.future()
+        receiver = SimpleNamespace(
+            resolutionBegan=lambda resolution: None,
+            addressResolved=lambda address: hosts.append(address.host),
+            resolutionComplete=lambda: resolve(complete, hosts),
+        )
+        self._reactor.nameResolver.resolveHostName(receiver, name, 0)
+        return await complete
+
+    async def _connect_tcp(self, address: Address, receiver: Receiver, timeout: float) -> Stream:
         factory = Factory.forProtocol(lambda: _Stream(receiver))
         factory.noisy = False
+        # Despite its name, this class also connects to addresses of IPv6.
+        target = TCP4ClientEndpoint(self._reactor, address[1][0], address[1][1], timeout)
         try:
-            target = HostnameEndpoint(self._addresses, *host_and_port(endpoint), timeout=timeout)
             stream: Any = await cancellable(target.connect(factory))
-        except CancelledError:
-            raise
-        except Exception as error:
-            raise unreachable(endpoint, error) from error
+        except RefusedByTwisted as error:
+            raise ConnectionRefusedError from error
+        except TimeoutByTwisted as error:
+            raise TimeoutError from error
+        except ConnectError as error:
+            raise OSError(error.osError, str(error)) from error
         return stream
 
 
@@ -87,38 +108,3 @@ def cancellable(inner: Deferred[T]) -> Deferred[T]:
     outer: Deferred[T] = Deferred(cancel)
     inner.addBoth(fired)
     return outer
-
-
-@implementer(IReactorPluggableNameResolver, IHostnameResolver)
-@define(slots=False)
-class _AddressRotation:
-    """A reactor whose connections can begin with another address of a name.
-
-    Twisted tries the next address only if it cannot connect to the first one, but a node that
-    accepts connections may still be unable to serve.
-    """
-
-    _reactor: Any
-    first: int = 0
-    """The address of each name to begin with."""
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._reactor, name)
-
-    nameResolver = property(lambda self: self)
-
-    def resolveHostName(self, resolutionReceiver: Any, *args: Any, **options: Any) -> Any:
-        addresses: list[Any] = []
-
-        def complete() -> None:
-            first = self.first % len(addresses) if addresses else 0
-            for address in addresses[first:] + addresses[:first]:
-                resolutionReceiver.addressResolved(address)
-            resolutionReceiver.resolutionComplete()
-
-        receiver = SimpleNamespace(
-            resolutionBegan=resolutionReceiver.resolutionBegan,
-            addressResolved=addresses.append,
-            resolutionComplete=complete,
-        )
-        return self._reactor.nameResolver.resolveHostName(receiver, *args, **options)

@@ -1,0 +1,91 @@
+"""Attempts that begin one after the other, and of which the first success counts (RFC 8305)."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Generic, TypeVar
+
+from uring.errors import Unavailable, UringError
+from uring.runtime.base import Condition, Runtime, Task
+from uring.runtime.errors import most_informative
+
+T = TypeVar("T")
+
+DELAY_SECONDS = 0.25
+"""The time after which the next attempt begins, as RFC 8305 recommends."""
+
+
+async def race(
+    runtime: Runtime,
+    attempts: Sequence[Callable[[], Awaitable[T]]],
+    delay: float = DELAY_SECONDS,
+    *,
+    discard: Callable[[T], object] = lambda result: None,
+    repeat: bool = False,
+) -> T:
+    """Return the first result, and cancel the other attempts; ``discard`` gets further results.
+
+    Each attempt begins when the one before it has raised Unavailable, or has taken ``delay``
+    seconds.  Any other error ends the race, and so does a failure of all attempts.  Until then,
+    ``repeat`` lets a failed attempt begin again after ``delay``.
+    """
+    if len(attempts) == 1:
+        return await attempts[0]()
+    running = _Attempts(runtime, discard)
+    errors: dict[int, UringError] = {}
+    due, newest = {0: runtime.seconds()}, -1
+    try:
+        while True:
+            now = runtime.seconds()
+            if (ended := running.pop_ended()) is not None:
+                index, task = ended
+                if not isinstance(task.error, Unavailable):
+                    return task.result()
+                errors[index] = task.error
+                if repeat:
+                    due[index] = now + delay
+                if index == newest and index + 1 in due:
+                    due[index + 1] = now
+            elif len(errors) == len(attempts):
+                raise most_informative(errors.values())
+            elif (first := min(due, key=due.__getitem__, default=None)) is None:
+                await running.changed.wait()
+            elif due[first] > now:
+                await running.changed.wait(due[first] - now)
+            else:
+                del due[first]
+                if newest < first < len(attempts) - 1:
+                    due[first + 1] = now + delay
+                newest = max(newest, first)
+                running.start(first, attempts[first]())
+    finally:
+        running.cancel()
+
+
+class _Attempts(Generic[T]):
+    """The attempts that have begun, and whose outcome nobody has taken."""
+
+    def __init__(self, runtime: Runtime, discard: Callable[[T], object]) -> None:
+        self.changed = Condition(runtime)
+        self._runtime, self._discard = runtime, discard
+        self._tasks: dict[int, Task[T]] = {}
+        self._is_cancelled = False
+
+    def start(self, index: int, attempt: Awaitable[T]) -> None:
+        self._tasks[index] = self._runtime.start(attempt, self._ended)
+
+    def pop_ended(self) -> tuple[int, Task[T]] | None:
+        index = next((index for index, task in self._tasks.items() if task.is_done), None)
+        return None if index is None else (index, self._tasks.pop(index))
+
+    def cancel(self) -> None:
+        self._is_cancelled = True
+        for task in list(self._tasks.values()):
+            task.cancel()
+        self._ended()
+
+    def _ended(self) -> None:
+        self.changed.notify()
+        while self._is_cancelled and (ended := self.pop_ended()) is not None:
+            if ended[1].error is None:
+                self._discard(ended[1].result())
