@@ -115,6 +115,25 @@ class WatcherTests(TestCase):
         self.channel.close()
         await self.until_requested("DELETE /lease/7")
 
+    async def test_endpoints_that_hang(self) -> None:
+        """A lookup or a node that hangs does not keep the request from the next endpoint."""
+        is_over, look_up = Event(), socket.getaddrinfo
+        self.addCleanup(is_over.set)
+        silent = socket.create_server(("127.0.0.1", 0))
+        self.addCleanup(silent.close)
+
+        def hang(host: str, *args: Any) -> Any:
+            if host == "hung.test":
+                is_over.wait()
+                raise socket.gaierror
+            return look_up(host, *args)
+
+        self.patch(socket, "getaddrinfo", hang)
+        hung = ["hung.test:1", f"127.0.0.1:{silent.getsockname()[1]}"]
+        self.watch(ttl=600, endpoints=[*hung, self.endpoints[1]]).kill()
+        self.channel.close()
+        await self.until_requested("DELETE /lease/7")
+
     async def test_nodes_are_gone(self) -> None:
         """The witness of a dead worker ends soon, also if no node answers, and the TTL is long."""
         self.patch(witness_program, "REVOKE_SECONDS", 0.2)

@@ -21,7 +21,9 @@ import sys
 import time
 from contextlib import suppress
 from functools import cache, partial
-from threading import Thread
+from itertools import cycle
+from queue import Empty, SimpleQueue
+from threading import Event, Thread
 
 TYPE_CHECKING = False  # importing ``typing`` would take longer than all other imports together
 if TYPE_CHECKING:
@@ -45,7 +47,10 @@ REVOKE_SECONDS = 20.0
 """The time in which the witness tries to end the lease of a dead worker.  After that, the lease is
 left to expire: a TTL can have days, and supervisors wait for the end of ``uring run``."""
 _RETRY_SECONDS = 0.05
-_ANSWER_SECONDS_MIN, _ANSWER_SECONDS_MAX = 0.25, 5.0
+_DELAY_SECONDS = 0.25
+"""The time after which the next endpoint or address is asked as well (RFC 8305)."""
+_ANSWER_SECONDS = 5.0
+_FINAL = (200, 204, 404)
 _POLL_SECONDS_MAX = 3600.0
 """poll() refuses time-outs of more than 24 days."""
 _SECURE = "https://"
@@ -104,15 +109,12 @@ class LeaseWatcher(Thread):
         os.close(memory)
         self._process = process
         self._renewal = Thread()
+        self._delay = min(_DELAY_SECONDS, self.ttl / 12)
 
     def run(self) -> None:
         try:
             if self._wait_for_end():
-                # The lookup of a name has no time-out, and a slow answer has one for each piece.
-                limit = min(self.ttl, REVOKE_SECONDS)
-                revoking = Thread(target=self._revoke, args=(seconds() + limit,), daemon=True)
-                revoking.start()
-                revoking.join(limit)
+                self._ask("DELETE", min(self.ttl, REVOKE_SECONDS))
         finally:
             os.close(self._process)
             self._channel.close()
@@ -175,7 +177,7 @@ class LeaseWatcher(Thread):
             and not self._renewal.is_alive()
             and self._is_busy(now)
         ):
-            # The lookup of a node's name may take longer than the time until the worker must end.
+            # A renewal may take longer than the time until the worker must end.
             self._renewal = Thread(target=self._renew, args=(now,), daemon=True)
             self._renewal.start()
 
@@ -206,51 +208,90 @@ class LeaseWatcher(Thread):
         return state not in b"Tt"  # stopped by a signal, or by a debugger
 
     def _renew(self, now: float) -> None:
-        if self._ask("POST") == 200:
+        if self._ask("POST", min(_LATE * self.ttl, _ANSWER_SECONDS)) == 200:
             self._times[BY_WITNESS] = now + self.ttl * (1 - MARGIN)
 
-    def _revoke(self, deadline: float) -> None:
-        """End the lease, if a node can be reached before the deadline."""
-        while seconds() < deadline:
-            for _ in self.endpoints:
-                if self._ask("DELETE") in (200, 204, 404):
-                    return
-            time.sleep(_RETRY_SECONDS)
+    def _ask(self, method: str, limit: float) -> int:
+        """Return the first final status of a request for the lease, or 0 after ``limit`` seconds.
 
-    def _ask(self, method: str) -> int:
-        """Send a request for the lease to one node, and return the status.
-
-        If the node cannot serve, return 0 or its error, and ask the next node from then on.
+        The request may be repeated, so each endpoint gets it when the one before has failed or is
+        late.  Threads send it, because the lookup of a name has no time-out.
         """
-        endpoint = self.endpoints[0]
-        address, connect = endpoint.removeprefix(_SECURE), partial(self._connect, endpoint)
+        answers: SimpleQueue[tuple[str, int]] = SimpleQueue()
+        endpoints, deadline, is_over = self.endpoints, seconds() + limit, Event()
+        threads = dict.fromkeys(endpoints, Thread())
+        try:
+            for endpoint in cycle(endpoints):
+                if not threads[endpoint].is_alive():
+                    threads[endpoint] = _start(self._ask_at, method, endpoint, answers, is_over)
+                with suppress(Empty):
+                    answered, status = answers.get(timeout=self._delay)
+                    if status in _FINAL:
+                        self.endpoints = list(dict.fromkeys([answered, *endpoints]))
+                        return status
+                if seconds() >= deadline:
+                    break
+                if endpoint == endpoints[-1]:
+                    time.sleep(_RETRY_SECONDS)
+            return 0
+        finally:
+            is_over.set()
+
+    def _ask_at(
+        self, method: str, endpoint: str, answers: SimpleQueue[tuple[str, int]], is_over: Event
+    ) -> None:
+        """Ask each address of an endpoint when the one before has failed or is late."""
+
+        def ask(address: Any) -> None:
+            status = self._request(method, endpoint, address)
+            if status in _FINAL:
+                is_over.set()
+                answers.put((endpoint, status))
+
+        host, _, port = endpoint.removeprefix(_SECURE).rpartition(":")
+        threads: list[Thread] = []
+        with suppress(OSError, UnicodeError):
+            for address in socket.getaddrinfo(host.strip("[]"), port, 0, socket.SOCK_STREAM):
+                if not is_over.is_set():
+                    threads.append(_start(ask, address))
+                    threads[-1].join(self._delay)
+        if all(each.is_alive() for each in threads):  # one that has failed is soon asked again
+            for each in threads:
+                each.join()
+        answers.put((endpoint, 0))
+
+    def _request(self, method: str, endpoint: str, address: Any) -> int:
+        """Send the request to one result of ``getaddrinfo``.  Return the status, or 0."""
+        name, connect = endpoint.removeprefix(_SECURE), partial(self._connect, endpoint, address)
         request = (
-            f"{method} /lease/{self.lease} HTTP/1.1\r\nHost: {address}\r\n{self._headers}"
+            f"{method} /lease/{self.lease} HTTP/1.1\r\nHost: {name}\r\n{self._headers}"
             "Content-Length: 0\r\nConnection: close\r\n\r\n"
         )
         try:
             if self._etcd is not None:
-                status: int = self._etcd.ask(method, connect, address)
-            else:
-                with connect() as connection, connection.makefile("rb") as answer:
-                    connection.sendall(request.encode())
-                    status = int(answer.readline(100).split()[1])
+                return int(self._etcd.ask(method, connect, name))
+            with connect() as connection, connection.makefile("rb") as answer:
+                connection.sendall(request.encode())
+                return int(answer.readline(100).split()[1])
         except (OSError, ValueError, IndexError):
-            status = 0
-        if status not in (200, 204, 404):
-            self.endpoints = self.endpoints[1:] + self.endpoints[:1]  # two threads may do this
-        return status
+            return 0
 
-    def _connect(self, endpoint: str) -> socket.socket:
-        host, _, port = endpoint.removeprefix(_SECURE).rpartition(":")
-        host = host.strip("[]")
-        timeout = min(max(self.ttl / 6, _ANSWER_SECONDS_MIN), _ANSWER_SECONDS_MAX)
-        connection = socket.create_connection((host, int(port)), timeout)
-        if not endpoint.startswith(_SECURE):
-            return connection
-        context = _tls_context(*self._tls_files)
-        context.set_alpn_protocols(["http/1.1" if self._etcd is None else "h2"])
-        return context.wrap_socket(connection, server_hostname=host)  # type: ignore[no-any-return]
+    def _connect(self, endpoint: str, address: Any) -> socket.socket:
+        with socket.socket(address[0]) as plain:
+            plain.settimeout(min(max(self.ttl / 6, _DELAY_SECONDS), _ANSWER_SECONDS))
+            plain.connect(address[4])
+            if not endpoint.startswith(_SECURE):
+                return plain.dup()
+            host = endpoint.removeprefix(_SECURE).rpartition(":")[0].strip("[]")
+            context = _tls_context(*self._tls_files)
+            context.set_alpn_protocols(["http/1.1" if self._etcd is None else "h2"])
+            return context.wrap_socket(plain, server_hostname=host)  # type: ignore[no-any-return]
+
+
+def _start(function: Any, *arguments: object) -> Thread:
+    thread = Thread(target=function, args=arguments, daemon=True)
+    thread.start()
+    return thread
 
 
 def _etcd_lease(lease: int, order: dict[str, Any]) -> Any:
