@@ -31,6 +31,9 @@ class FakeSocket:
         if not self.closed.called:
             self.closed.callback(None)
 
+    def _drop_when_dead(self) -> None:
+        """See test_liveness.py."""
+
     def say(self, **message: Any) -> None:
         assert self.observer is not None
         self.observer(message)
@@ -217,16 +220,6 @@ class WatchTests(SynchronousTestCase):
             Ended={"rid": 1, "code": 503, "error": {"code": "overloaded"}, "from": 6}
         )
         self.assertEqual(self.again().wanted["from"], 6)
-
-    def test_silence(self) -> None:
-        """If a node is silent for too long, the watch continues at another node."""
-        self.watch(start=5)
-        for _ in range(10):
-            self.clock.advance(watching.PROGRESS_SECONDS)
-            self.sockets[0].say(Progress={"rid": 1, "revision": 4})
-        self.assertEqual(len(self.sockets), 1)
-        self.clock.pump([watching.PROGRESS_SECONDS] * 5)
-        self.assertEqual(len(self.sockets), 2)
 
     def test_slow_reader(self) -> None:
         """The subscription of a slow reader ends, and resumes when the reader has caught up."""

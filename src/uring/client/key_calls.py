@@ -219,7 +219,7 @@ class KeyCalls:
 
     async def _on_lease(self, name: str, lease: int) -> Any:
         fields = {"lease": check_number("lease", lease)}
-        run = self._run_once if name == "Revoke" else self._run
+        run = {"Revoke": self._run_once, "KeepAlive": self._renew}.get(name, self._run)
         answer = await run(Command(name, fields, self._limits.retry))
         if answer.expect(200, 204, 404).code != 404:
             return answer.data
@@ -231,6 +231,9 @@ class KeyCalls:
         """Return any reply to a command."""
         answer = await self._transport.ask(command, self._limits)
         return command.from_http(answer) if answer.rid is None else answer
+
+    async def _renew(self, command: Command) -> Answer:
+        return await self._transport.renew(command, self._limits)
 
     async def _run_once(self, command: Command) -> Answer:
         """Return any reply to a command whose late copies must have no effect."""

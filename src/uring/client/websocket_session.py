@@ -12,7 +12,8 @@ from attrs import define, field
 from uring.client.errors import TlsFailed, Unreachable
 from uring.client.results import Reply
 from uring.client.transport.json_text import encode, json_or_text
-from uring.client.transport.websocket import NoWebSocket
+from uring.client.transport.liveness import QUIET_SECONDS, Liveness
+from uring.client.transport.websocket import NoWebSocket, WebSocket
 from uring.client.watches.subscription import Subscription
 from uring.errors import OutcomeUnknown, Unavailable, UringError
 from uring.runtime.base import Condition, Future, Runtime, resolve
@@ -55,6 +56,7 @@ class WebSocketSession:
     _waiting: dict[int, Callable[[Reply | UringError], None]] = field(factory=dict, init=False)
     _listeners: dict[str, list[EventListener]] = field(factory=dict, init=False)
     _close_reason: str | None = field(default=None, init=False)
+    _socket: object = field(default=None, init=False)
 
     @property
     def closed(self) -> Future[None]:
@@ -70,6 +72,19 @@ class WebSocketSession:
         """Close the connection at once, without a closing handshake."""
         if self._close_reason is None:
             (self._abort or self._hang_up)()
+
+    def _drop_when_dead(self) -> None:
+        """Ping the node whenever it is quiet, and drop the connection if it does not answer."""
+
+        def changed() -> None:
+            if liveness.is_dead:
+                self.drop()
+
+        if isinstance(self._socket, WebSocket):
+            liveness = Liveness(self._runtime, self._socket.ping, lambda: QUIET_SECONDS, changed)
+            self._socket.on_data = liveness.heard
+            liveness.asked()
+            self.closed.add_done_callback(lambda _: liveness.stop())
 
     def send(self, message: dict[str, Any] | list[dict[str, Any]]) -> None:
         """Send a message; raises Unavailable if the connection is closed."""
@@ -231,4 +246,5 @@ async def connect(runtime: Runtime, transport: Transport, timeout: float) -> Web
         raise none_reachable([error]) from error
     except NoWebSocket as error:
         raise error.refusal() from None
+    session._socket = socket
     return session

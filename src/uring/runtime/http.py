@@ -13,18 +13,31 @@ from uring.runtime.network import CONNECT_SECONDS, READ_SECONDS, NoResponse, Res
 
 IDLE_MAX = 16
 """Connections that are kept for the next request, for each endpoint."""
+STALE_SECONDS = 1.5
+"""A firewall may have forgotten a connection that was kept.  If a GET has no response on it after
+this time, it is sent again on a new one."""
 
 
 class _Connection:
     stream: Stream
 
-    def __init__(self, runtime: Runtime) -> None:
+    def __init__(self, runtime: Runtime, on_data: Callable[[], None]) -> None:
+        self._on_data = on_data
         self.http = h11.Connection(h11.CLIENT)
         self.changed = Condition(runtime)
         self.is_open = True
+        self.was_kept = False
         self.error: BaseException | None = None
 
+    def send(self, head: h11.Request, body: bytes | None) -> None:
+        parts = (head, h11.Data(body or b""), h11.EndOfMessage())
+        self.stream.write(b"".join(self.http.send(part) or b"" for part in parts))
+
+    async def responds_within(self, seconds: float) -> bool:
+        return await self.changed.until(lambda: any(self.http.trailing_data), seconds)
+
     def data_received(self, data: bytes) -> None:
+        self._on_data()
         if self.http.our_state is h11.IDLE:  # such as a proxy's 408 before it closes
             self.is_open = False
             self.stream.abort()
@@ -38,10 +51,12 @@ class _Connection:
 
 
 class HttpClient:
-    """See :class:`uring.runtime.network.Http`."""
+    """See :class:`uring.runtime.network.Http`.  ``on_data`` is called when any bytes arrive."""
 
-    def __init__(self, runtime: Runtime, network: Route) -> None:
-        self._runtime, self._network = runtime, network
+    def __init__(
+        self, runtime: Runtime, network: Route, on_data: Callable[[], None] = lambda: None
+    ) -> None:
+        self._runtime, self._network, self._on_data = runtime, network, on_data
         self._idle: dict[str, list[_Connection]] = {}
 
     async def request(
@@ -65,8 +80,13 @@ class HttpClient:
         connection = await self._connect(endpoint, limit)
         try:
             head = h11.Request(method=method, target=target, headers=[*lines.items()])
-            parts = (head, h11.Data(body or b""), h11.EndOfMessage())
-            connection.stream.write(b"".join(connection.http.send(part) or b"" for part in parts))
+            connection.send(head, body)
+            may_be_stale = connection.was_kept and method == "GET" and limit > 2 * STALE_SECONDS
+            if may_be_stale and not await connection.responds_within(STALE_SECONDS):
+                connection.stream.abort()
+                self.close_idle()
+                connection = await self._connect(endpoint, seconds_left())
+                connection.send(head, body)
             response = await self._read(connection, seconds_left, write)
         except BaseException as error:
             connection.stream.abort()
@@ -97,7 +117,7 @@ class HttpClient:
         while idle:
             if (connection := idle.pop()).is_open:
                 return connection
-        connection = _Connection(self._runtime)
+        connection = _Connection(self._runtime, self._on_data)
         wait = min(CONNECT_SECONDS, limit)
         connection.stream = await self._network.connect(endpoint, connection, wait)
         return connection
@@ -107,6 +127,7 @@ class HttpClient:
         http, idle = connection.http, self._idle.setdefault(endpoint, [])
         if http.our_state is http.their_state is h11.DONE and len(idle) < IDLE_MAX:
             http.start_next_cycle()
+            connection.was_kept = True
             idle.append(connection)
         else:
             connection.stream.abort()

@@ -54,7 +54,7 @@ class NoResponse(Exception):
 
 
 class Http(Protocol):
-    """Sends requests over persistent connections, and never repeats one."""
+    """Sends requests over persistent connections, and never repeats one with an effect."""
 
     async def request(
         self,

@@ -23,9 +23,10 @@ from uring.errors import (
 )
 from uring.runtime import endpoints as addresses
 from uring.runtime.base import Runtime
-from uring.runtime.errors import none_reachable
+from uring.runtime.errors import most_informative, none_reachable
+from uring.runtime.race import DELAY_SECONDS
 
-PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 1.0
+PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 0.5
 """The pause after the first round of all nodes, which doubles with each round."""
 ATTEMPT_SHARE = 2 / 3
 """The share of a call's time-out that one node may use.  Of the usual ten seconds, this is more
@@ -48,6 +49,8 @@ class Limits(NamedTuple):
     wait_for_ready: bool
     patience: float | None = None
     """If given, all nodes are tried again for this time, and ``retry`` only concerns writes."""
+    delay: float = DELAY_SECONDS
+    """The time after which a connection or a renewal is tried at the next node as well."""
 
 
 class Transport(ABC):
@@ -104,6 +107,14 @@ class Transport(ABC):
     async def close(self) -> None:
         """Close all connections when their calls have ended; a later call opens one for itself."""
 
+    def _has_node(self, request: Call) -> bool:
+        """Tell whether the present endpoint can be asked without :meth:`_find_node`."""
+        return True
+
+    async def _find_node(self, request: Call, limits: Limits) -> Mapping[str, UringError]:
+        """Make an endpoint that answers the present one; otherwise return the errors of all."""
+        return {}
+
     @property
     def has_websocket(self) -> bool:
         """False if the present endpoint is known to be behind a proxy without WebSockets."""
@@ -149,7 +160,11 @@ class Transport(ABC):
         own = self.limits
         timeout = max(ttl / 3, own.timeout) if own.retry or own.patience else ttl / 3
         attempt = min(max(ttl / 6, ATTEMPT_SECONDS_MIN), self.attempt_seconds)
-        return Limits(timeout, attempt, True, own.wait_for_ready)
+        return Limits(timeout, attempt, True, own.wait_for_ready, delay=min(own.delay, ttl / 12))
+
+    def renew(self, command: Call, limits: Limits) -> Awaitable[Answer]:
+        """Do what :meth:`ask` does, for the renewal of a lease."""
+        return self.ask(command, limits)
 
     async def ask_once(self, request: Command, limits: Limits, read_stamp: Call) -> Answer:
         """Send a write as :meth:`ask` does; it takes effect once, however late a copy arrives.
@@ -190,6 +205,13 @@ class Transport(ABC):
         failures: dict[str, UringError] = {}
         while True:
             for _ in self.endpoints:
+                if not self._has_node(request):
+                    refusals = await self._find_node(request, limits._replace(timeout=left))
+                    left = began + limits.timeout - self._seconds()
+                    if refusals:
+                        _raise_final(refusals, is_in_doubt)
+                        failures |= refusals
+                        break
                 endpoint, moves = self.endpoint, self.moves
                 limit = max(PAUSE_SECONDS, min(self._attempt_seconds(limits), left))
                 answer, error = await self._attempt(request, endpoint, limit)
@@ -236,6 +258,13 @@ def _spent(limits: Limits, seconds: float) -> Limits:
     return limits._replace(timeout=max(PAUSE_SECONDS, limits.timeout - seconds), patience=patience)
 
 
+def _raise_final(refusals: Mapping[str, UringError], is_in_doubt: bool) -> None:
+    """Raise an error that every node would answer with, such as that of a wrong token."""
+    for error in refusals.values():
+        if not isinstance(error, Unavailable):
+            raise _doubtful(error) if is_in_doubt else error
+
+
 def _is_worth_another_round(
     failures: Mapping[str, UringError], limits: Limits, left: float
 ) -> bool:
@@ -273,15 +302,11 @@ def _decided(answer: Answer | None, error: UringError | None, is_in_doubt: bool)
 
 def _failure(failures: Mapping[str, UringError], is_in_doubt: bool) -> UringError:
     """Return the most informative error of a request that no node has served."""
-
-    def rank(error: UringError) -> tuple[bool, bool]:
-        return not isinstance(error, Unreachable), isinstance(error, TlsFailed)
-
-    errors = list(failures.values())
-    best = max(reversed(errors), key=rank)
+    best = most_informative(failures.values())
     if is_in_doubt:
         return _doubtful(best)
-    return best if any(rank(best)) else none_reachable(errors)
+    is_down = isinstance(best, Unreachable) and not isinstance(best, TlsFailed)
+    return none_reachable(list(failures.values())) if is_down else best
 
 
 def _doubtful(error: UringError) -> OutcomeUnknown:

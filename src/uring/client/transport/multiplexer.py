@@ -11,6 +11,7 @@ from uring.client.transport.commands import Command
 from uring.client.transport.feeds import Feed
 from uring.client.transport.requests import Answer
 from uring.runtime.base import Cancellable, Future, Runtime, resolve
+from uring.runtime.network import READ_SECONDS
 
 
 class Channel(Protocol):
@@ -33,8 +34,8 @@ class Multiplexer(ABC):
         self.closes_when_idle = False
         self._runtime, self._on_close = runtime, on_close
         self._rid = 0
-        self._calls: dict[int, tuple[Future[Any], float]] = {}
-        """For each call, its deadline, and the future of its reply or of the reason for none."""
+        self._calls: dict[int, tuple[Future[Any], float, Command]] = {}
+        """The future of each call's reply or of the reason for none, its deadline and command."""
         self._feeds: dict[int, Feed] = {}
         self._unsent: list[Any] = []
         self._timer: Cancellable | None = None
@@ -58,7 +59,7 @@ class Multiplexer(ABC):
         if command.feed is not None:
             self._attach(rid, command.feed)
         command.was_sent, is_alone = True, not self._calls
-        self._calls[rid] = reply, deadline
+        self._calls[rid] = reply, deadline, command
         code = 0
         try:
             self._send(self._message(command.name, rid, fields), is_alone)
@@ -90,6 +91,17 @@ class Multiplexer(ABC):
             if feed.can_move:
                 feed.end()
         self._close_if_idle()
+
+    def end_feeds(self) -> None:
+        for feed in list(self._feeds.values()):
+            feed.end()
+
+    def give_up(self) -> None:
+        """End the feeds, and the calls that can be repeated.  Other calls keep waiting."""
+        for reply, _, command in list(self._calls.values()):
+            if command.is_read or command.repeatable:
+                resolve(reply, f"{self.endpoint} is silent")
+        self.end_feeds()
 
     def _attach(self, rid: int, feed: Feed) -> None:
         self._feeds[rid] = feed
@@ -128,10 +140,13 @@ class Multiplexer(ABC):
             wait = max(0.0, deadline - self._runtime.seconds())
             self._timer = self._runtime.call_later(wait, self._expire)
 
-    def _expire(self) -> None:
+    def _expire(self, is_repeated: bool = False) -> None:
         now, calls = self._runtime.seconds(), list(self._calls.values())
-        self._set_timer(min((each for _, each in calls if each > now), default=float("inf")))
-        for reply, deadline in calls:
+        if now > self._timer_at + READ_SECONDS and not is_repeated:  # this process was paused
+            self._timer = self._runtime.call_later(READ_SECONDS, partial(self._expire, True))
+            return
+        self._set_timer(min((each for _, each, _ in calls if each > now), default=float("inf")))
+        for reply, deadline, _ in calls:
             if deadline <= now:
                 resolve(reply, "")
 
@@ -154,7 +169,6 @@ class Multiplexer(ABC):
         """Fail the calls, and end the feeds."""
         self._set_timer(float("inf"))
         self._on_close(self)
-        for feed in list(self._feeds.values()):
-            feed.end()
-        for reply, _ in list(self._calls.values()):
+        self.end_feeds()
+        for reply, _, _ in list(self._calls.values()):
             resolve(reply, f"the connection to {self.endpoint} was lost ({reason})")

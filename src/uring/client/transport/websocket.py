@@ -18,7 +18,7 @@ from uring.errors import Unavailable, UringError
 from uring.runtime.base import Cancellable, Condition, Runtime
 from uring.runtime.endpoints import SECURE
 from uring.runtime.errors import standard_tls_failure
-from uring.runtime.network import CONNECT_SECONDS, Network, Stream
+from uring.runtime.network import CONNECT_SECONDS, Route, Stream
 
 try:  # hashlib would load OpenSSL's digests, which adds a tenth to the import of the client
     from _sha1 import sha1  # type: ignore[import-not-found]
@@ -27,6 +27,9 @@ except ImportError:
 
 MESSAGE_BYTES_MAX = 64 * 2**20
 HEAD_BYTES_MAX = 1 << 16
+FRAGMENT_BYTES = 1 << 14
+"""A larger message is sent in fragments with pings between them.  The pongs show that it arrives,
+also when it waits in the buffers of a slow link or of a proxy."""
 CLOSE_SECONDS = 1.0
 """The time after which a connection that does not close is aborted."""
 
@@ -51,18 +54,29 @@ class NoWebSocket(Unavailable):
         return error if error.definite else Unavailable(str(error))
 
 
-def frame(payload: bytes, opcode: int = _TEXT) -> bytes:
+def frame(payload: bytes, opcode: int = _TEXT, final: int = _FINAL) -> bytes:
     """Return one masked frame."""
     size, mask = len(payload), os.urandom(4)
     if size < 126:
-        head = _HEAD8.pack(_FINAL | opcode, _MASKED | size, mask)
+        head = _HEAD8.pack(final | opcode, _MASKED | size, mask)
     elif size < 1 << 16:
-        head = _HEAD16.pack(_FINAL | opcode, _MASKED | 126, size, mask)
+        head = _HEAD16.pack(final | opcode, _MASKED | 126, size, mask)
     else:
-        head = _HEAD64.pack(_FINAL | opcode, _MASKED | 127, size, mask)
+        head = _HEAD64.pack(final | opcode, _MASKED | 127, size, mask)
     masks = (mask * (size // 4 + 1))[:size]
     masked = int.from_bytes(payload, "little") ^ int.from_bytes(masks, "little")
     return head + masked.to_bytes(size, "little")
+
+
+def _frames(text: bytes) -> bytes:
+    """Return the frames of a message."""
+    if len(text) <= FRAGMENT_BYTES:
+        return frame(text)
+    first, *middle, last = (
+        text[start : start + FRAGMENT_BYTES] for start in range(0, len(text), FRAGMENT_BYTES)
+    )
+    fragments = [frame(first, _TEXT, 0), *(frame(each, _CONTINUATION, 0) for each in middle)]
+    return frame(b"", _PING).join([*fragments, frame(last, _CONTINUATION)])
 
 
 class WebSocket:
@@ -77,6 +91,8 @@ class WebSocket:
         on_close: Callable[[str], None],
     ) -> None:
         self.on_text, self.on_close = on_text, on_close
+        self.on_data: Callable[[], None] = lambda: None
+        """Is called when any bytes arrive."""
         self.subprotocol = ""
         """The subprotocol that the server has accepted."""
         self.is_open = False
@@ -95,7 +111,7 @@ class WebSocket:
         self._aborting: Cancellable | None = None
 
     async def open(
-        self, network: Network, endpoint: str, headers: Mapping[str, str], timeout: float
+        self, network: Route, endpoint: str, headers: Mapping[str, str], timeout: float
     ) -> None:
         """Connect.  Raises Unreachable or NoWebSocket."""
         key = b64encode(os.urandom(16))
@@ -125,7 +141,11 @@ class WebSocket:
 
     def send(self, *payloads: bytes) -> None:
         """Send text messages with one write."""
-        self.stream.write(b"".join(map(frame, payloads)))
+        self.stream.write(b"".join(map(_frames, payloads)))
+
+    def ping(self) -> None:
+        if self.is_open:
+            self.stream.write(frame(b"", _PING))
 
     def close(self) -> None:
         """Say goodbye, and close the connection without waiting for the answer."""
@@ -180,6 +200,7 @@ class WebSocket:
     # -- what arrives ----------------------------------------------------------------------------
 
     def data_received(self, data: Any) -> None:
+        self.on_data()
         if self._buffer or self._in_handshake:
             self._buffer += data
             if self._in_handshake:

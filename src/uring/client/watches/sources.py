@@ -13,6 +13,9 @@ from uring.errors import Unavailable, UringError
 if TYPE_CHECKING:
     from uring.client.context import Context
 
+STREAM_PROGRESS_SECONDS, STREAM_SILENCE_SECONDS = 2, 4.5
+"""An event stream cannot be pinged, so its node reports progress more often."""
+
 
 async def open_watch(context: Context, fields: dict[str, Any], feed: Feed) -> None:
     """Let ``feed`` get the messages of a watch at the present endpoint.  Raises UringError."""
@@ -23,7 +26,7 @@ async def open_watch(context: Context, fields: dict[str, Any], feed: Feed) -> No
     elif transport.has_websocket:
         await _open_socket(context, fields, feed)
     else:
-        _open_event_stream(context, fields, feed)
+        _open_event_stream(context, fields | {"progress": STREAM_PROGRESS_SECONDS}, feed)
 
 
 async def _open_socket(context: Context, fields: dict[str, Any], feed: Feed) -> None:
@@ -40,6 +43,7 @@ async def _open_socket(context: Context, fields: dict[str, Any], feed: Feed) -> 
 
     session.observer = feed.on_message
     feed.open(stop)
+    session._drop_when_dead()
     session.closed.add_done_callback(closed)
     session.send({"Subscribe": {"rid": 1, **fields}})
 
@@ -60,7 +64,7 @@ def _open_event_stream(context: Context, fields: dict[str, Any], feed: Feed) -> 
 
     async def read() -> None:
         try:
-            await context.transport.fetch(target, received, 3 * fields["progress"])
+            await context.transport.fetch(target, received, STREAM_SILENCE_SECONDS)
         except UringError as error:
             code = error.status if error.definite else Unavailable.status
             if is_open:

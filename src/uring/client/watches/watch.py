@@ -18,9 +18,9 @@ if TYPE_CHECKING:
 
 PROGRESS_SECONDS = 5
 """The interval in which a node reports its revision if there are no changes."""
-SILENCE_SECONDS = 3 * PROGRESS_SECONDS
-"""After this time without a message, the watch continues at another node."""
-PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 2.0
+ETCD_SILENCE_SECONDS = 3 * PROGRESS_SECONDS
+"""After this time without a message, a watch on etcd counts as disconnected.  Nodes are pinged."""
+PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 1.0
 REJECTED_SECONDS = 5.0
 """Nodes that are behind reject a new token, and another node may be able to send a change at which
 one has failed.  After this time without progress, the error counts."""
@@ -189,7 +189,7 @@ class Watch(Subscription[News]):
             await runtime.sleep(pause)
 
     async def _subscribe(self) -> None:
-        """Subscribe, and return when the subscription has ended, or the node is silent."""
+        """Subscribe, and return when the subscription has ended."""
         fields: dict[str, Any] = {"channel": self.channel, "progress": PROGRESS_SECONDS}
         if self.prefix:
             fields["prefix"] = self.prefix
@@ -202,8 +202,12 @@ class Watch(Subscription[News]):
         self._feed.can_move = self.channel != "uring"
         seconds = self._context.runtime.seconds
         await open_watch(self._context, fields, self._feed)
+        if self._context.etcd is None:
+            await self._state_changed.until(lambda: not self._feed.is_open)
         self._heard_at = seconds()
-        while self._feed.is_open and (left := self._heard_at + SILENCE_SECONDS - seconds()) > 0:
+        while (
+            self._feed.is_open and (left := self._heard_at + ETCD_SILENCE_SECONDS - seconds()) > 0
+        ):
             await self._state_changed.wait(left)
         self._feed.close()
 

@@ -1,0 +1,98 @@
+"""Whether the node at the other end of a connection is alive."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+
+from uring.runtime.base import Cancellable, Runtime
+
+LATE_SECONDS = 0.4
+"""The time without a byte after which a connection that owes an answer is pinged."""
+QUIET_SECONDS = 3.4
+"""The same for one with only watches and waiters.  Renewals of the usual lease come more often."""
+STEP_SECONDS = 0.2
+"""The wait for a pong is counted in steps, so that a pause of this process is only one of them."""
+SILENT_STEPS, DEAD_STEPS = 4, 6
+
+
+class Liveness:
+    """Pings when bytes are overdue.  Every byte that arrives counts as an answer.
+
+    ``patience`` returns LATE_SECONDS or QUIET_SECONDS, or None if nobody waits for the node.
+    ``on_change`` is called when the connection has become silent, or has spoken again, and from
+    time to time while it is dead.  One timer serves all calls.
+    """
+
+    def __init__(
+        self,
+        runtime: Runtime,
+        ping: Callable[[], None],
+        patience: Callable[[], float | None],
+        on_change: Callable[[], None],
+    ) -> None:
+        self.is_silent = False
+        """Whether a pong is late, so that another connection should take over."""
+        self._runtime, self._seconds = runtime, runtime.seconds
+        self._ping, self._patience, self._on_change = ping, patience, on_change
+        self._since = 0.0
+        self._is_asked = False
+        """Whether something was sent after the last byte.  Its caller may have given up."""
+        self._steps: int | None = None
+        """The steps since the ping; None if it was answered."""
+        self._timer: Cancellable | None = None
+        self._timer_at = math.inf
+
+    @property
+    def is_dead(self) -> bool:
+        """Whether it has been silent for so long that nobody should rely on its messages."""
+        return self._steps is not None and self._steps >= DEAD_STEPS
+
+    def asked(self) -> None:
+        """Expect bytes, because something was sent."""
+        if not self._is_asked:
+            self._is_asked, self._since = True, self._seconds()
+            if self._timer_at > self._since + LATE_SECONDS:
+                self._check_after(LATE_SECONDS)
+
+    def heard(self) -> None:
+        self._is_asked, self._since, self._steps = False, self._seconds(), None
+        if self.is_silent:
+            self.is_silent = False
+            self._on_change()
+
+    def stop(self) -> None:
+        """End the checks until something is asked again."""
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer, self._timer_at, self._is_asked = None, math.inf, False
+
+    def _check_after(self, seconds: float) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer_at = self._seconds() + seconds
+        self._timer = self._runtime.call_later(seconds, self._check)
+
+    def _check(self) -> None:
+        self._timer, self._timer_at = None, math.inf
+        if self._steps is None:
+            self._ping_if_due()
+            return
+        self._steps = steps = self._steps + 1
+        if steps < DEAD_STEPS or self._patience() is not None:
+            self._check_after(STEP_SECONDS)
+        if steps == SILENT_STEPS or steps % DEAD_STEPS == 0:
+            self.is_silent = True
+            self._on_change()
+
+    def _ping_if_due(self) -> None:
+        patience = LATE_SECONDS if self._is_asked else self._patience()
+        if patience is None:
+            return
+        left = self._since + patience - self._seconds()
+        if left > STEP_SECONDS / 10:
+            self._check_after(left)
+        else:
+            self._steps = 0
+            self._check_after(STEP_SECONDS)
+            self._ping()

@@ -1,0 +1,133 @@
+"""The requests by HTTP to one node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from uring.client.transport.liveness import LATE_SECONDS, QUIET_SECONDS, Liveness
+from uring.client.transport.requests import Answer, Request
+from uring.errors import Unavailable
+from uring.runtime.base import Cancellable, Runtime, Task
+from uring.runtime.network import CONNECT_SECONDS, Http, NoResponse, Route
+
+if TYPE_CHECKING:
+    from uring.runtime.http import HttpClient
+
+Write = Callable[[bytes], object]
+PING = Request("GET", "/livez")
+"""Any response to it shows that there is a server."""
+
+
+async def send(
+    http: Http,
+    endpoint: str,
+    request: Request,
+    headers: Mapping[str, str],
+    limit: float,
+    write: Write | None = None,
+) -> Answer:
+    """Return the response.  Raises Unavailable, or OutcomeUnknown if a write may have arrived."""
+    headers = {**headers, **request.headers}
+    try:
+        response = await http.request(
+            endpoint, request.method, request.path, headers, request.body, limit, write
+        )
+    except NoResponse as error:
+        raise request.unanswered(str(error)) from error.__cause__
+    return Answer.of(*response)
+
+
+class RestConnections:
+    """HTTP has no pings, so a further request shows whether the node is alive."""
+
+    def __init__(
+        self, runtime: Runtime, endpoint: str, route: Route, on_change: Callable[[], None]
+    ) -> None:
+        self.liveness = Liveness(runtime, self._ping, self._patience, on_change)
+        self.closes_when_idle = False
+        self._runtime, self._endpoint, self._route = runtime, endpoint, route
+        self._http: HttpClient | None = None
+        self._requests: dict[Task[Answer], Request] = {}
+        self._streams = 0
+        """How many of the requests receive a body without an end, or a very large one."""
+        self._pinging: Cancellable | None = None
+
+    @property
+    def is_idle(self) -> bool:
+        return not self._requests
+
+    async def send(
+        self, request: Request, headers: Mapping[str, str], limit: float, write: Write | None = None
+    ) -> Answer:
+        """See :func:`send`."""
+        self.liveness.asked()
+        sending = self._runtime.start(
+            send(self._client(), self._endpoint, request, headers, limit, write)
+        )
+        self._requests[sending] = request
+        self._streams += write is not None
+        try:
+            await sending.wait()
+        finally:
+            sending.cancel()
+            del self._requests[sending]
+            self._streams -= write is not None
+            if self.is_idle:
+                self._rest()
+        if sending.is_cancelled:
+            raise request.unanswered(f"{self._endpoint} is silent")
+        if self.closes_when_idle:
+            await self.close()
+        return sending.result()
+
+    async def probe(self, limit: float) -> None:
+        """Return when the server has answered a ping.  Raises Unavailable."""
+        await send(self._client(), self._endpoint, PING, {}, limit)
+
+    def _ping(self) -> None:
+        async def ping() -> None:
+            with suppress(Unavailable):
+                await self.probe(CONNECT_SECONDS)
+
+        if self._pinging is not None:
+            self._pinging.cancel()
+        self._pinging = self._runtime.spawn(ping())
+
+    def _patience(self) -> float | None:
+        if self.is_idle:
+            return None
+        return LATE_SECONDS if len(self._requests) > self._streams else QUIET_SECONDS
+
+    def retire(self) -> None:
+        """Close the connections as soon as their requests have ended."""
+        self.closes_when_idle = True
+        if self._http is not None:
+            self._http.close_idle()
+
+    def give_up(self) -> None:
+        """End the requests that can be repeated; the others keep waiting."""
+        for sending, request in list(self._requests.items()):
+            if request.is_read or request.repeatable:
+                sending.cancel()
+
+    async def close(self) -> None:
+        """Retire, and wait for the end of the idle connections."""
+        self.closes_when_idle = True
+        if self._http is not None:
+            await self._http.close()
+
+    def _client(self) -> HttpClient:
+        if self._http is None:
+            from uring.runtime.http import HttpClient  # most programs never need it
+
+            self._http = HttpClient(self._runtime, self._route, self.liveness.heard)
+        return self._http
+
+    def _rest(self) -> None:
+        self.liveness.stop()
+        if self._pinging is not None:
+            self._pinging.cancel()
+        if self.closes_when_idle:
+            self.retire()
