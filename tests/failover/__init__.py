@@ -1,0 +1,1 @@
+"""The times of fail-over, measured through the real clients."""

@@ -1,0 +1,87 @@
+"""Slow is not dead: on a slow link and under full load, no client leaves its node."""
+
+import asyncio
+import multiprocessing
+import time
+from concurrent.futures import ProcessPoolExecutor
+from functools import partial
+
+from tests.failover.links import Link
+from tests.failover.stage import KINDS, in_reactor
+from uring.client.asyncio import Client
+
+RATE, ROUND_TRIP = 125_000, 0.08
+LARGE = "x" * 600_000
+"""It takes five seconds on the slow link."""
+TTL = 2.0
+TASKS = 64
+
+
+def slow_link(stage, report, asked):
+    report.section(f"{stage.size} nodes, 1 Mbit/s and a round trip of {ROUND_TRIP * 1000:g} ms")
+    stage.roles()
+    users = {}
+    for kind in KINDS:
+        link = partial(Link, has_websockets=kind != "REST", rate=RATE, delay=ROUND_TRIP / 2)
+        links = [in_reactor(partial(link, server.port)) for server in stage.servers]
+        users[kind] = stage.user(kind, [each.endpoint for each in links])
+    locks = {kind: user.hold(kind, TTL) for kind, user in users.items()}
+    moves = {kind: user.moves for kind, user in users.items()}
+
+    def transfer(user):
+        user.do(lambda: user.client.put(f"large/{user.kind}", LARGE))
+        user.do(lambda: user.client.get(f"large/{user.kind}"))
+
+    began = time.monotonic()
+    transfers = {kind: stage.timed(partial(transfer, user)) for kind, user in users.items()}
+    times = {kind: each.result() - began for kind, each in transfers.items()}
+    report.row("600 kB up and down", times, 2.4 * len(LARGE) / RATE)
+    _report_stability(report, users, locks, moves)
+
+
+def full_load(stage, report, asked):
+    """One process for each node writes, reads and takes locks as fast as it can."""
+    report.section(f"{stage.size} nodes, full load without faults for {asked.minutes:g} minutes")
+    stage.roles()
+    addresses = [server.address for server in stage.servers]
+    users = {kind: stage.user(kind, stage.endpoints([], kind)) for kind in KINDS}
+    locks = {kind: user.hold(kind, 10) for kind, user in users.items()}
+    moves = {kind: user.moves for kind, user in users.items()}
+    for user in users.values():
+        user.watch("quiet/")
+    orders = [addresses[first:] + addresses[:first] for first in range(stage.size)]
+    with ProcessPoolExecutor(stage.size, multiprocessing.get_context("spawn")) as pool:
+        results = list(pool.map(partial(_load, 60 * asked.minutes), orders))
+    print(f"  {sum(calls for calls, _ in results) / (60 * asked.minutes):.0f} calls a second")
+    report.row("moves of the load", {"asyncio": sum(moves for _, moves in results)}, 0)
+    _report_stability(report, users, locks, moves)
+
+
+def _report_stability(report, users, locks, moves):
+    report.row("moves", {kind: user.moves - moves[kind] for kind, user in users.items()}, 0)
+    lost = {kind: users[kind].do(lambda it=it: not it.is_held) for kind, it in locks.items()}
+    report.row("lost leases", lost, 0)
+
+
+def _load(seconds, endpoints):
+    """Return the number of calls, and how often the client has moved."""
+
+    async def work(client, key, deadline):
+        calls = 0
+        while time.monotonic() < deadline:
+            async with client.lock(f"{key}-lock", witness=False):
+                for size in (10, 10, 10, 4096):
+                    await client.put(key, "x" * size)
+                    await client.get(key)
+            calls += 10
+        return calls
+
+    async def run():
+        async with Client(*endpoints) as client:
+            await client.get("a")
+            transport, deadline = client._context.transport, time.monotonic() + seconds
+            before = transport.moves
+            tasks = [work(client, f"{endpoints[0]}-{each}", deadline) for each in range(TASKS)]
+            return sum(await asyncio.gather(*tasks)), transport.moves - before
+
+    return asyncio.run(run())
