@@ -173,6 +173,7 @@ class OptionTests(SynchronousTestCase):
             attempts.append(limit)
             raise Unavailable("no leader")
 
+        self.patch(NodeTransport, "_has_node", lambda transport, request: True)
         self.patch(NodeTransport, "_deliver", send)
         words = ["-e", "a:1,b:1", "--timeout=30", "--patience=0", "get", "k"]
         self.assertEqual(CliRunner().invoke(main, words).exit_code, exit_codes.UNAVAILABLE)

@@ -103,7 +103,7 @@ class Trial:
                 await deferLater(self.reactor, 0.002)
             self.dropped += 1
             transport = watch._context.transport
-            for connection in list(transport._connections):
+            for connection in list(transport._finder.connections):
                 connection.socket.abort()
             for _ in range(self.chance.randrange(3)):
                 transport.move_on()
