@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+from twisted.internet.address import IPv4Address
 from twisted.internet.endpoints import (
-    HostnameEndpoint,
     TCP4ClientEndpoint,
     TCP4ServerEndpoint,
     TCP6ClientEndpoint,
     TCP6ServerEndpoint,
     UNIXClientEndpoint,
 )
+from twisted.internet.error import DNSLookupError
+from twisted.internet.interfaces import IReactorPluggableNameResolver
 from twisted.internet.protocol import Factory
 from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
+from zope.interface import implementer
 
 from uring.peers.address import (
     advertised,
@@ -23,6 +26,7 @@ from uring.peers.address import (
     parse,
 )
 from uring.peers.tls import Files
+from uring.runtime.twisted_hostnames import HostEndpoint
 
 
 class AddressTests(SynchronousTestCase):
@@ -66,7 +70,7 @@ class AddressTests(SynchronousTestCase):
         for text, kind in {
             "127.0.0.1:1": TCP4ClientEndpoint,
             "[::1]:1": TCP6ClientEndpoint,
-            "node.example:1": HostnameEndpoint,
+            "node.example:1": HostEndpoint,
             "unix:/run/uring": UNIXClientEndpoint,
         }.items():
             self.assertIsInstance(client_endpoint(reactor, text), kind)
@@ -148,3 +152,34 @@ class AddressTests(SynchronousTestCase):
         self.assertEqual(client_url(tls, "[::1]:8080", True), "https://[::1]:2379")
         with self.assertRaisesRegex(ValueError, "write HOST:PORT"):
             client_url("unix:/run/uring", "node-1:8080", False)
+
+
+@implementer(IReactorPluggableNameResolver)
+class ResolvingReactor(MemoryReactorClock):
+    """Knows the addresses in ``hosts``.  The lookup of a name without a list never ends."""
+
+    def __init__(self, hosts):
+        super().__init__()
+        self.hosts, self.nameResolver = hosts, self
+
+    def resolveHostName(self, receiver, name, portNumber=0):
+        if name in self.hosts:
+            for host in self.hosts[name]:
+                receiver.addressResolved(IPv4Address("TCP", host, portNumber))
+            receiver.resolutionComplete()
+
+
+class HostNameTests(SynchronousTestCase):
+    def test_names_reach_the_resolver_unchanged(self):
+        for name in ("shop_uring_1", "1db", "DB.example.", "a" * 63, "xn--a", "ab--c", "db-.x"):
+            reactor = ResolvingReactor({name: ["10.0.0.7"]})
+            client_endpoint(reactor, f"{name}:80").connect(Factory())
+            self.assertEqual([each[:2] for each in reactor.tcpClients], [("10.0.0.7", 80)], name)
+
+    def test_every_failed_lookup_ends(self):
+        """Otherwise the node would never dial this address again."""
+        for name in ("unknown", "silent", "a..b", "a" * 64):
+            reactor = ResolvingReactor({"unknown": []})
+            connecting = client_endpoint(reactor, f"{name}:80").connect(Factory())
+            reactor.advance(60)
+            self.assertIn(name, str(self.failureResultOf(connecting, DNSLookupError).value))

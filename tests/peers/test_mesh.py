@@ -105,6 +105,26 @@ class MeshTests(SynchronousTestCase):
         self.bench.clock.advance(RETRY_SECONDS_MIN)
         self.assertEqual(self.addresses()[2:], ["10.0.0.2:1", "node2:1"])
 
+    def test_name_that_leads_to_another_member(self) -> None:
+        """It is dialled until its own node answers, and the other node's connection stays."""
+        self.mesh.set_members({2: "db2:1", 3: "db3:1"})
+        right = self.bench.succeed(1).greet(hello(3))
+        wrong = self.bench.succeed(0).greet(hello(3))
+        self.assertEqual((wrong.closed, len(wrong.frames()), right.closed), (True, 1, False))
+        self.assertIn("leads to node 3", self.mesh.problems()[0]["reason"])
+        self.bench.clock.advance(RETRY_SECONDS_MIN)
+        self.bench.succeed().greet(hello(2))
+        self.assertEqual((self.addresses()[2:], self.mesh.connected()), (["db2:1"], {2, 3}))
+
+    def test_name_of_another_node_that_leads_here(self) -> None:
+        """That says nothing about the other node, whose disk may have a cluster."""
+        answers: list[object] = []
+        self.mesh.on_answer = lambda address, answer: answers.append(answer)
+        self.mesh.add_seed("db2:1", 2)
+        self.bench.succeed().greet(HelloRefused("self", "this is the node itself"))
+        self.bench.clock.advance(RETRY_SECONDS_MIN)
+        self.assertEqual((self.addresses(), answers), (["db2:1"] * 2, []))
+
     def test_two_data_directories_under_one_id(self) -> None:
         """A node with another data directory replaces the previous one."""
         self.mesh.set_members({2: "10.0.0.2:1"})

@@ -29,6 +29,15 @@ class NameTests(SecurityTestCase):
         (found,) = self.objections(["db.example"], "-e", self.ssl("10.0.0.1"))
         self.assertFalse(found.is_certain)
 
+    def test_spellings(self):
+        words = ["-e", self.ssl("0.0.0.0"), "--advertise=Shop_DB_1.:8443", "--allow-host=1LB."]
+        self.assertEqual(self.objections(["shop_db_1", "1lb"], *words), [])
+
+    def test_intermediate_authority_is_trusted_without_its_root(self):
+        self.authority = self.authority.intermediate("team")
+        self.authority.path.write_bytes(self.authority.pair.certificate_pem)
+        self.assertEqual(self.objections([]), [])
+
     def test_all_names(self):
         words = ["-e", self.ssl("0.0.0.0"), "--advertise=db1.a.example:8443", "--allow-host=lb"]
         words += ["--http", self.ssl("127.0.0.1").replace("8443", "9443")]

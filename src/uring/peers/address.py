@@ -35,6 +35,14 @@ def parse(text: str) -> tuple[str, int]:
     return match[1].strip("[]"), int(match[2])
 
 
+def canonical(host: str) -> str:
+    """Return a host as certificates have it, so that two spellings of one name are equal."""
+    try:
+        return str(ip_address(host.strip("[]")))
+    except ValueError:
+        return host.lower().removesuffix(".")
+
+
 def format_address(host: str, port: int) -> str:
     """Return "host:port", with brackets around an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
@@ -47,12 +55,9 @@ def _is_host_port(text: str) -> bool:
 def client_endpoint(reactor: Any, text: str) -> IStreamClientEndpoint:
     """Return the endpoint that connects to ``text``.  Raises ValueError."""
     # Not at the top, because it loads TLS, and the command line imports this module.
-    from twisted.internet.endpoints import (
-        HostnameEndpoint,
-        TCP4ClientEndpoint,
-        TCP6ClientEndpoint,
-        clientFromString,
-    )
+    from twisted.internet.endpoints import TCP4ClientEndpoint, TCP6ClientEndpoint, clientFromString
+
+    from uring.runtime.twisted_hostnames import HostEndpoint
 
     if not _is_host_port(text):
         return clientFromString(reactor, text)
@@ -61,7 +66,7 @@ def client_endpoint(reactor: Any, text: str) -> IStreamClientEndpoint:
         return TCP4ClientEndpoint(reactor, host, port, timeout=5)
     if isIPv6Address(host):
         return TCP6ClientEndpoint(reactor, host, port, timeout=5)
-    return HostnameEndpoint(reactor, host, port, timeout=5)
+    return HostEndpoint(reactor, host, port, timeout=5)
 
 
 @frozen
@@ -138,7 +143,7 @@ def is_local(text: str) -> bool:
     try:
         return ip_address(host).is_loopback
     except ValueError:
-        return host.lower() == "localhost"
+        return canonical(host) == "localhost"
 
 
 def advertised(text: str) -> str:

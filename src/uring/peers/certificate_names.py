@@ -15,7 +15,7 @@ def node_name(node_id: int) -> str:
 
 def host_names(certificate: x509.Certificate) -> list[str]:
     """Return the DNS names, in lower case, and the IP addresses that a certificate is valid for."""
-    return [name.lower() for name in _alternative_names(certificate, x509.DNSName, x509.IPAddress)]
+    return [name.lower() for name in alternative_names(certificate, x509.DNSName, x509.IPAddress)]
 
 
 def client_name(certificate: x509.Certificate) -> str | None:
@@ -30,10 +30,10 @@ def client_name(certificate: x509.Certificate) -> str | None:
     if common:
         return str(common[-1].value)
     kinds = (x509.DNSName, x509.UniformResourceIdentifier, x509.RFC822Name)
-    return next(iter(_alternative_names(certificate, *kinds)), None)
+    return next(iter(alternative_names(certificate, *kinds)), None)
 
 
-def _alternative_names(certificate: x509.Certificate, *kinds: Any) -> list[str]:
+def alternative_names(certificate: x509.Certificate, *kinds: Any) -> list[str]:
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except (

@@ -250,6 +250,10 @@ class PeerConnection(Protocol):
         if refusal is not None:
             self._refuse(refusal)
             return
+        # Before the confirmation, because it would replace the right connection to that node.
+        if self.dialled is not None and self.owner.is_misled(self.dialled, hello):
+            self.close()
+            return
         self.peer = hello
         if self.dialled is not None:
             self._write(encode_frame(encode_messages([]), self.owner.limits.frame_bytes))

@@ -84,7 +84,8 @@ class Mesh:
     _ready: dict[int, list[PeerConnection]] = field(factory=dict, init=False)
     """The accepted connections of each node, dialled ones first."""
     _diallers: dict[str, Dialler] = field(factory=dict, init=False)
-    _seeds: set[str] = field(factory=set, init=False)
+    _seeds: dict[str, int] = field(factory=dict, init=False)
+    """The ID of the node that belongs at each address; 0 if any node will do."""
     _members: dict[int, str] = field(factory=dict, init=False)
     _own_addresses: set[str] = field(factory=set, init=False)
     """Addresses at which this node has connected to itself."""
@@ -147,15 +148,15 @@ class Mesh:
         }
         self._update_diallers()
 
-    def add_seed(self, address: str) -> None:
-        """Dial ``address``, whichever node is there."""
-        self._seeds.add(address)
+    def add_seed(self, address: str, node_id: int = 0) -> None:
+        """Dial the node ``node_id`` at ``address``, or without an ID whichever node is there."""
+        self._seeds[address] = node_id
         self._update_diallers()
 
     def _update_diallers(self) -> None:
         if not self._running:
             return
-        wanted = (set(self._members.values()) | self._seeds) - self._own_addresses
+        wanted = (set(self._members.values()) | self._seeds.keys()) - self._own_addresses
         for address in self._diallers.keys() - wanted:
             self._diallers.pop(address).stop()
         for address in sorted(wanted - self._diallers.keys()):
@@ -206,6 +207,20 @@ class Mesh:
             and len(strangers) < self.limits.strangers
             and (host is None or strangers.count(host) < self.limits.strangers_per_address)
         )
+
+    def is_misled(self, address: str, hello: Hello) -> bool:
+        """Tell whether the address of one node has led to another node, and report it.
+
+        After containers have restarted, a name may still have an IP address that now belongs to
+        another of them.  It must be looked up again until it leads to its own node.
+        """
+        members = (node_id for node_id, each in self._members.items() if each == address)
+        expected = next(members, self._seeds.get(address, 0))
+        if expected in (0, hello.node_id) or hello.address == address:
+            return False
+        reason = f"it leads to node {hello.node_id}, and not to node {expected}"
+        self._problems.report(address, "unreachable", reason)
+        return True
 
     def opened(self, connection: PeerConnection) -> None:
         self._connections.add(connection)
@@ -283,6 +298,8 @@ class Mesh:
             # other side alone could come from any program.
             if not by_peer:
                 self._met_itself = True
+            elif connection.dialled is not None and self.is_misled(connection.dialled, self.me()):
+                connection.refusal, connection.claims = None, self.me()  # this is no answer
             elif connection.dialled is not None and self._met_itself:
                 self._own_addresses.add(connection.dialled)
                 self.on_answer(connection.dialled, refusal)

@@ -78,6 +78,8 @@ class Files:
         _read(self.key, lambda pem: context.use_privatekey(key))
         store = context.get_cert_store()
         assert store is not None
+        # An intermediate authority can be trusted without its root, as in Go and in the clients.
+        store.set_flags(crypto.X509StoreFlags.PARTIAL_CHAIN)
         for authority in self.trusted():
             store.add_cert(crypto.X509.from_cryptography(authority))
         return context

@@ -24,6 +24,8 @@ def authorities(file: str | None, certificate: tuple[str, str] | None = None) ->
     # Set by default since Python 3.13.  It refuses certificates without key identifiers, which
     # many private authorities issue, and which the client for Twisted accepts.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    # Also a default since then: an intermediate authority can be trusted without its root.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if certificate is not None:
         _present(context, *certificate)
     return context
@@ -90,7 +92,7 @@ def names_at(
         context.check_hostname = False
         with (
             socket.create_connection(address, timeout) as plain,
-            context.wrap_socket(plain, server_hostname=address[0]) as secure,
+            context.wrap_socket(plain, server_hostname=address[0].removesuffix(".")) as secure,
         ):
             names = (secure.getpeercert() or {}).get("subjectAltName", ())
     except (OSError, ValueError):

@@ -16,13 +16,27 @@ _ENDPOINT = re.compile(
 
 def endpoint(text: str) -> str:
     """Return "host:port", or "https://host:port" for TLS.  Raises ValueError."""
-    found = _ENDPOINT.fullmatch(text) if isinstance(text, str) else None
+    found = _ENDPOINT.fullmatch(_in_ascii(text)) if isinstance(text, str) else None
     if found is None or int(found[3]) > 65535:
         raise ValueError(
             f"{text!r} is not an endpoint; use host:port or https://host:port, such as "
             "10.0.0.1:8080"
         )
     return f"{found[1] or ''}{found[2]}:{int(found[3])}"
+
+
+def _in_ascii(text: str) -> str:
+    """Return an endpoint whose international name is in Punycode, as DNS knows it."""
+    scheme, slashes, address = text.rpartition("//")
+    host, colon, port = address.rpartition(":")
+    try:
+        return (
+            text
+            if text.isascii()
+            else scheme + slashes + host.encode("idna").decode() + colon + port
+        )
+    except UnicodeError:
+        return text
 
 
 def host_and_port(address: str) -> tuple[str, int]:

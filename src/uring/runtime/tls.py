@@ -29,7 +29,8 @@ class TlsStream:
         on_handshake: Callable[[BaseException | None], None] | None = None,
     ) -> None:
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
-        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
+        name = host.removesuffix(".")  # no certificate has the dot of an absolute name
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=name)
         self._receiver, self._on_handshake = receiver, on_handshake
         self._early: list[bytes] | None = []
         """The data that was written during the handshake; None after it."""

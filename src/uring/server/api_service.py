@@ -19,7 +19,7 @@ from uring.api.site import ProbesFactory, UringSite, make_site
 from uring.engine.interface import Engine
 from uring.errors import UringError
 from uring.net.fair_share import FairShare
-from uring.peers.address import advertised
+from uring.peers.address import advertised, canonical
 from uring.ring.rings import Rings
 from uring.server.certificate_checks import objections
 from uring.server.file_descriptors import fit_limits, present_limit
@@ -128,7 +128,7 @@ class ApiService(MultiService):
     def _create_site(self, engine: Engine) -> UringSite:
         settings, self.engine = self.settings, engine
         engine.measures.certificates = self.security.expiries()
-        own_host = self._address.rpartition(":")[0].strip("[]").lower()
+        own_host = canonical(self._address.rpartition(":")[0])
         self._site = make_site(
             engine=engine,
             limits=self._limits.clients,

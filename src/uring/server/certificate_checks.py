@@ -9,11 +9,9 @@ from ipaddress import ip_address
 from attrs import frozen
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
-from service_identity import CertificateError, VerificationError
-from service_identity.cryptography import verify_certificate_hostname, verify_certificate_ip_address
 
-from uring.peers.address import advertised, parse
-from uring.peers.certificate_names import host_names, node_name
+from uring.peers.address import advertised, canonical, parse
+from uring.peers.certificate_names import alternative_names, host_names, node_name
 from uring.peers.tls import Files
 from uring.server.options import Settings
 from uring.server.security import Security
@@ -46,7 +44,7 @@ def _hosts(settings: Settings, endpoint: str) -> list[str]:
     if endpoint != settings.endpoint:
         with suppress(ValueError):  # it listens at all addresses
             host = parse(advertised(endpoint))[0]
-    return list(dict.fromkeys([host, *settings.allow_hosts]))
+    return list(dict.fromkeys([canonical(host), *settings.allow_hosts]))
 
 
 def _names(files: Files, hosts: list[str], node_id: int) -> Iterator[Objection]:
@@ -72,12 +70,12 @@ def _is_ip(host: str) -> bool:
 
 
 def _is_for(certificate: x509.Certificate, host: str) -> bool:
-    verify = verify_certificate_ip_address if _is_ip(host) else verify_certificate_hostname
-    try:
-        verify(certificate, host)
-    except (CertificateError, VerificationError, ValueError):
-        return False
-    return True
+    """Match as the clients do.  An IP address needs an entry of its own kind."""
+    if _is_ip(host):
+        return host in alternative_names(certificate, x509.IPAddress)
+    label, _, domain = host.partition(".")
+    names = {each.lower() for each in alternative_names(certificate, x509.DNSName)}
+    return host in names or ("." in domain and "_" not in label and f"*.{domain}" in names)
 
 
 def _usages(

@@ -17,6 +17,7 @@ from twisted.python import usage
 from uring.inputs.addresses import split_list
 from uring.inputs.files import InputError
 from uring.inputs.names import quoted, unknown_variables
+from uring.peers.address import canonical
 from uring.ring.model import SIZE_MAX
 from uring.server import option_values as values
 from uring.server.cluster_options import initial_peers, token_digest, with_certificate
@@ -277,7 +278,7 @@ class Options(usage.Options):
             raise usage.UsageError(
                 f"--allow-host={name!r} is no host name: write it without a port"
             )
-        self["allow-hosts"].append(name.lower().strip("[]"))
+        self["allow-hosts"].append(canonical(name))
 
     def opt_peer(self, addresses: str) -> None:
         """Address of another node; may be given more than once, or with commas."""

@@ -138,8 +138,12 @@ class NodeService(ApiService):
             secret=self.security.secret,
             limits=self.settings.limits.peers,
         )
+        initial = self.settings.initial_cluster
+        ids = (
+            {each: node_id for node_id, each in initial_members(initial).items()} if initial else {}
+        )
         for address in self.settings.peers:
-            mesh.add_seed(address)
+            mesh.add_seed(address, ids.get(address, 0))
         return mesh
 
     def _hello(self) -> Hello:

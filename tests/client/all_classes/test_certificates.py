@@ -46,6 +46,11 @@ class CertificateTestCase(BlockingTestCase):
 class ClientCertificateTests:
     @slow
     def test_handshakes_and_roles(self):
+        team = self.directory / "team.pem"
+        team.write_bytes(self.authority.pair.certificate_pem)
+        without_root = self.new_client(**self.files("ops") | {"ca": str(team)})
+        self.assertEqual(without_root.get("k"), "v")
+
         other = Authority.create(self.directory / "other")
         for files in ({"ca": self.ca}, self.files("ops", other), self.files("old", days=-1)):
             refused = self.new_client(**files)

@@ -17,7 +17,6 @@ from typing import Any, Protocol
 
 import msgspec
 from twisted.internet.defer import Deferred, DeferredLock, DeferredQueue
-from twisted.internet.endpoints import HostnameEndpoint
 from twisted.internet.protocol import Factory, connectionDone
 from twisted.logger import Logger
 from twisted.protocols.basic import Int32StringReceiver
@@ -25,6 +24,7 @@ from twisted.python.failure import Failure
 
 from uring.client.transport.json_text import json_or_text
 from uring.errors import Unavailable
+from uring.runtime.twisted_hostnames import HostEndpoint
 
 CHUNK_BYTES_MAX = 1024 * 1024
 FRAME_BYTES_MAX = CHUNK_BYTES_MAX * 4 // 3 + 1024
@@ -139,7 +139,7 @@ async def send_vnode(
     call with the same ``began`` sends only the chunks that are missing.
     """
     host, _, port = address.rpartition(":")
-    endpoint = HostnameEndpoint(reactor, host.strip("[]"), int(port), timeout=timeout)
+    endpoint = HostEndpoint(reactor, host.strip("[]"), int(port), timeout=timeout)
     sender: Any = None
 
     async def send(name: str, **fields: Any) -> dict[str, Any]:
