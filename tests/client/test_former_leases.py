@@ -1,5 +1,7 @@
 """After an outage, a process revokes the leases that it has given up."""
 
+from twisted.internet.defer import Deferred
+
 from tests.client.test_locks import TTL, NearbyTestCase
 from uring.client import former_leases, put_op
 from uring.client.key_calls import KeyCalls
@@ -85,6 +87,29 @@ class FormerLeaseTests(NearbyTestCase):
         self.recover()
         (after,) = self.keys("schedules/live/worker")
         self.assertNotEqual(after, before)
+
+    def test_job_that_is_still_running(self):
+        """Other processes must not get its run earlier than they would by the TTL."""
+        ended = Deferred()
+
+        async def job(run):
+            try:
+                await Deferred()
+            finally:
+                await ended
+
+        schedule = self.client.schedule("yearly", "@yearly", ttl=TTL)
+        schedule.start(job)
+        self.pass_time(1)
+        self.done(schedule.trigger())
+        self.pass_time(1)
+        (before,) = self.keys("schedules/live/worker")
+        self.outage()
+        self.recover()
+        self.assertIn(before, self.keys())
+        ended.callback(None)
+        self.pass_time(1)
+        self.assertNotIn(before, self.keys())
 
     def test_partitions(self):
         jobs = self.client.partitions("jobs", 2, ttl=TTL)
