@@ -130,13 +130,15 @@ class HostTests(ProcessTestCase):
                     time.sleep(0.01)
                 os.kill(os.getpid(), signal.SIGINT)
             signal.signal(signal.SIGINT, signal.default_int_handler)
-            with client.lock("jobs") as lock:
-                threading.Thread(target=interrupt).start()
-                try:
-                    client.lock("jobs").acquire()
-                except KeyboardInterrupt:
-                    pass
-                assert [item.key for item in client.keys("jobs/")] == [lock.key]
+            lock = client.lock("jobs")
+            lock.acquire()
+            threading.Thread(target=interrupt, daemon=True).start()
+            try:
+                client.lock("jobs").acquire()
+            except KeyboardInterrupt:
+                pass
+            assert [item.key for item in client.keys("jobs/")] == [lock.key]
+            lock.release()
         """)
 
     async def test_interrupted_anywhere(self):
