@@ -6,8 +6,9 @@ from typing import Any
 
 from attrs import evolve
 
-from tests.support.http import SiteTestCase, masked
+from tests.support.http import SiteTestCase, WebSocketClient, masked
 from uring.api.client_limits import Limits
+from uring.api.websocket.protocol import PONG_SECONDS
 from uring.errors import OutcomeUnknown, Unavailable
 
 
@@ -253,6 +254,34 @@ class BoundTests(SiteTestCase):
             self.engine.release()
             await other.ask({"Version": {"rid": 1}})
         self.assertEqual([reply["rid"] for reply in socket.texts[1:]], list(range(200)))
+
+    async def multiplexed(self) -> WebSocketClient:
+        client, _ = await self.handshake(Sec_WebSocket_Protocol="uring.3")
+        return WebSocketClient(client, client.received.index(b"\r\n\r\n") + 4)
+
+    async def test_pongs_while_busy(self) -> None:
+        """A client whose pings are not read gets pongs, until the node reads again."""
+        self.engine.holding = True
+        socket = await self.multiplexed()
+        for number in range(8):
+            socket.send({"Put": {"rid": number, "key": "k", "store": "v"}})
+        while len(self.engine.held) < 8:
+            await self.alive()
+        self.clock.pump([PONG_SECONDS] * 3)
+        self.engine.release()
+        await socket.receive(8)
+        self.clock.pump([PONG_SECONDS] * 3)
+        await socket.ask({"Version": {"rid": 9}})
+        self.assertEqual(socket.frames.count((0x8A, b"")), 3)
+
+    async def test_pongs_during_a_frame(self) -> None:
+        """A client on a slow link learns that its large message arrives."""
+        socket, frame = await self.multiplexed(), masked(b" " * 5000)
+        for count in (1, 2):
+            socket.raw.write(frame[1000 * (count - 1) : 1000 * count])
+            await socket.raw.until(lambda _, count=count: len(socket.frames) == count)
+            self.clock.advance(PONG_SECONDS)
+        self.assertEqual(socket.frames, [(0x8A, b"")] * 2)
 
     async def test_slow_subscriber(self) -> None:
         """One that stops reading holds up nobody and is sent nothing; then it misses nothing."""

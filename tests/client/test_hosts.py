@@ -192,6 +192,25 @@ class HostTests(ProcessTestCase):
         """
         await self.check(script, needs="gevent")
 
+    async def test_uvloop_and_closed_connection(self):
+        """A write after the end of a connection is dropped, as in asyncio's own loop."""
+        script = """
+            import asyncio, socket, uvloop
+            from uring.runtime.asyncio import AsyncioRuntime
+            async def main():
+                lost = asyncio.get_running_loop().create_future()
+                class Receiver:
+                    connection_lost = lost.set_result
+                with socket.create_server(("127.0.0.1", 0)) as server:
+                    endpoint = f"127.0.0.1:{server.getsockname()[1]}"
+                    stream = await AsyncioRuntime().network(None).connect(endpoint, Receiver, 60)
+                    server.accept()[0].close()
+                await lost
+                stream.write(b"late")
+            uvloop.run(main())
+        """
+        await self.check(script, needs="uvloop")
+
     async def test_uvloop_and_anyio(self):
         """A cancelled scope waits for the thread of a holder, and then releases the lock."""
         script = """

@@ -12,6 +12,7 @@ from websockets.frames import Frame, Opcode
 from websockets.streams import StreamReader
 
 from uring.client import Client
+from uring.client.transport.connection import UNREAD_FROM
 from uring.errors import OutcomeUnknown
 
 GUID = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
@@ -274,13 +275,15 @@ class SlownessTests(LivenessTestCase):
             self.assert_stayed(client)
 
     def test_upload(self):
-        """The pings within a large message show that it arrives."""
+        """A node of an earlier release answers the pings within a large message."""
+        self.a.subprotocol = "uring.2"
         client = self.connected()
         self.a.bytes_a_tick = 2500
         self.within(5, client.put("k", "v" * 200_000))
         self.assert_stayed(client)
 
     def test_renewal_behind_an_upload(self):
+        self.a.subprotocol = "uring.2"
         client = self.connected("a:1")
         self.a.bytes_a_tick = 2500
         putting = Deferred.fromCoroutine(client.put("k", "v" * 200_000))
@@ -301,6 +304,16 @@ class SlownessTests(LivenessTestCase):
             self.clock.advance(8)
             self.within(0.1, putting)
             self.assert_stayed(client)
+
+    def test_earlier_release_reads_nothing(self):
+        """Such a node does not answer pings while thousands of calls wait for their commit."""
+        self.a.subprotocol = "uring.2"
+        client = self.connected()
+        self.a.is_stopped = True
+        for _ in range(UNREAD_FROM):
+            Deferred.fromCoroutine(client.get("k"))
+        self.wait(4)
+        self.assert_stayed(client, puts=1)
 
     def test_busy_only_node(self):
         """The connection stays if its node answers before a new one is open."""

@@ -27,7 +27,8 @@ _log = Logger(namespace="uring.websocket")
 
 SUBPROTOCOLS = ("uring.3", "uring.2")
 """For clients that send all their calls, watches and renewals over one connection.  They are the
-same, but the newer name tells the client that this node knows stamps."""
+same, but the newer name tells the client that this node knows stamps, and sends pongs
+while pings cannot reach it."""
 FLUSHES_A_TURN = 500
 """The number of clients that are sent to in one reactor turn, which takes about 5 ms."""
 TEXTS = 64
@@ -36,6 +37,8 @@ PIECE_BYTES = 1024
 """The same in bytes for frames that autobahn parses: about 150 pings."""
 LARGE_BACKLOGS = 4
 """Large replies may be this many times the backlog: they pile up even if the client reads fast."""
+PONG_SECONDS = 0.25
+"""The interval of pongs to a client whose pings cannot be read (RFC 6455, section 5.5.3)."""
 GOING_AWAY = 1001
 POLICY = 1008
 """Close codes of RFC 6455, section 7.4.1."""
@@ -60,6 +63,9 @@ class SessionProtocol(ExtensibleProtocol):
     _busy = False
     _allowance = 0
     """Bytes that may still be read although the socket is full, so that renewals are served."""
+    _ponged_at = float("-inf")
+    _ponging: Any = None
+    """The call that sends the next pong while the session is too busy to read."""
 
     def onConnect(self, request: Any) -> str | None:
         return next((each for each in SUBPROTOCOLS if each in request.protocols), None)
@@ -133,6 +139,7 @@ class SessionProtocol(ExtensibleProtocol):
             self.session = None
             self._replies.clear()
             self._large.close()
+            self._stop_ponging()
 
     def onCloseFrame(self, code: Any, reasonRaw: bytes) -> bool | None:
         """Answer a wrong close frame before the connection is dropped."""
@@ -219,6 +226,8 @@ class SessionProtocol(ExtensibleProtocol):
             position = end
             if turns.is_over:
                 break
+        if self._missing() and self.factory.clock.seconds() >= self._ponged_at + PONG_SECONDS:
+            self._pong()  # on a slow link, a ping waits for the rest of this frame
         return data[position:]
 
     def _missing(self) -> int:
@@ -307,6 +316,24 @@ class SessionProtocol(ExtensibleProtocol):
     def _set_busy(self, busy: bool) -> None:
         self._busy = busy
         self._regulate()
+        self._stop_ponging()
+        if busy and self.session is not None and self.session.is_multiplexed:
+            self._ponging = self.factory.clock.callLater(PONG_SECONDS, self._pong_while_busy)
+
+    def _pong_while_busy(self) -> None:
+        self._ponging = self.factory.clock.callLater(PONG_SECONDS, self._pong_while_busy)
+        self._pong()
+
+    def _stop_ponging(self) -> None:
+        ponging, self._ponging = self._ponging, None
+        if ponging is not None:
+            ponging.cancel()
+
+    def _pong(self) -> None:
+        """Show that this node is alive, so that the client does not leave it for being slow."""
+        self._ponged_at = self.factory.clock.seconds()
+        if self.session is not None and self.session.is_multiplexed and not self._full:
+            self.sendPong()
 
     def _regulate(self) -> None:
         if (self._full and self._allowance <= 0) or self._busy or self._is_queued:

@@ -13,6 +13,8 @@ from uring.runtime.base import Runtime
 
 STAMPED, UNSTAMPED = "uring.3", "uring.2"
 """The subprotocols of nodes that can serve all calls on one WebSocket: with stamps, and without."""
+UNREAD_FROM = 2048
+"""With so many unanswered calls, a node may read no pings.  Earlier releases are then silent."""
 
 
 class Connection(Multiplexer):
@@ -32,8 +34,14 @@ class Connection(Multiplexer):
     ) -> None:
         super().__init__(runtime, endpoint, on_close)
         self.socket = WebSocket(runtime, self.received, self.lost)
-        self.liveness = Liveness(runtime, self.socket.ping, self._patience, on_change)
+        self.liveness = Liveness(runtime, self._ping, self._patience, on_change)
         self.socket.on_data = self.liveness.heard
+
+    def _ping(self) -> None:
+        if self.socket.subprotocol == UNSTAMPED and len(self._calls) >= UNREAD_FROM:
+            self.liveness.heard()  # only the time of an attempt can tell
+        else:
+            self.socket.ping()
 
     def _patience(self) -> float | None:
         return LATE_SECONDS if self._calls else QUIET_SECONDS if self._feeds else None

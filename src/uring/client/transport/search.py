@@ -153,6 +153,8 @@ class Finder:
         self.connections.add(connection)
         if connection.socket.subprotocol in (STAMPED, UNSTAMPED):
             self.fallbacks.pop(endpoint, None)
+            # Later releases send pongs by themselves during a large message, which costs less.
+            connection.socket.pings_within_messages = connection.socket.subprotocol == UNSTAMPED
             return connection
         self.fallbacks[endpoint] = Fallback(self._runtime.seconds() + 60, has_websocket=True)
         connection.retire()

@@ -28,8 +28,6 @@ except ImportError:
 MESSAGE_BYTES_MAX = 64 * 2**20
 HEAD_BYTES_MAX = 1 << 16
 FRAGMENT_BYTES = 1 << 14
-"""A larger message is sent in fragments with pings between them.  The pongs show that it arrives,
-also when it waits in the buffers of a slow link or of a proxy."""
 CLOSE_SECONDS = 1.0
 """The time after which a connection that does not close is aborted."""
 
@@ -68,8 +66,8 @@ def frame(payload: bytes, opcode: int = _TEXT, final: int = _FINAL) -> bytes:
     return head + masked.to_bytes(size, "little")
 
 
-def _frames(text: bytes) -> bytes:
-    """Return the frames of a message."""
+def _fragments_with_pings(text: bytes) -> bytes:
+    """Return the frames of a message.  On a slow link, the pongs show that it arrives."""
     if len(text) <= FRAGMENT_BYTES:
         return frame(text)
     first, *middle, last = (
@@ -93,6 +91,7 @@ class WebSocket:
         self.on_text, self.on_close = on_text, on_close
         self.on_data: Callable[[], None] = lambda: None
         """Is called when any bytes arrive."""
+        self.pings_within_messages = False
         self.subprotocol = ""
         """The subprotocol that the server has accepted."""
         self.is_open = False
@@ -141,7 +140,8 @@ class WebSocket:
 
     def send(self, *payloads: bytes) -> None:
         """Send text messages with one write."""
-        self.stream.write(b"".join(map(_frames, payloads)))
+        encode = _fragments_with_pings if self.pings_within_messages else frame
+        self.stream.write(b"".join(map(encode, payloads)))
 
     def ping(self) -> None:
         if self.is_open:
