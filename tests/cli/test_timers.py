@@ -45,6 +45,8 @@ class TimerTests(CommandTestCase):
         for reason, options in cases.items():
             self.assertIn(reason, self.timers("set", "mail", "a", *options, code=2))
         self.assertEqual(list(self.client.keys()), [])
+        said = self.timers("-e", "etcd://app:hunter2@127.0.0.1:1?x=1", code=2)
+        self.assertEqual(("question mark" in said, "hunter2" in said), (True, False))
 
     def test_failed(self):
         def job(run):

@@ -97,6 +97,15 @@ class EtcdEngineTests(WorkerTestCase):
         self.assertNotIn("no leader", said)
         await self.uring("-e", self.etcd, "partitions", code=2, warns="--engine")
 
+    async def test_timers_without_a_process(self) -> None:
+        self.endpoints = self.etcd
+        await self.uring("timers", "set", "mail", "a", "--after=1h", "--data=17")
+        async with Client(self.etcd, reactor=self.reactor) as direct:
+            self.assertEqual((await direct.timers("mail").get("a")).data, 17)
+        self.assertRegex(await self.uring("--text", "timers"), r"mail +0 +1 ")
+        await self.uring("timers", "cancel", "mail", "a")
+        await self.uring("schedules", "pause", "a", code=1, warns="no schedule")
+
     async def test_copy(self) -> None:
         """Keys and rings are copied from a node to etcd while they change, and back."""
         self.endpoints = ""

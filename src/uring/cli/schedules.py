@@ -19,6 +19,7 @@ _name = click.argument("name")
 @click.pass_context
 def schedules(context: click.Context) -> None:
     """Show and control the schedules of client.schedule() and "uring cron"."""
+    context.obj.accepts_etcd = True
     if context.invoked_subcommand is None:
         context.invoke(list_)
 

@@ -24,7 +24,7 @@ from uring.cli.token_scope import TokenScope
 from uring.inputs.addresses import split_list
 from uring.inputs.escaping import printable
 from uring.inputs.files import InputError, read_secret
-from uring.runtime.endpoints import endpoint
+from uring.runtime.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
 
 if TYPE_CHECKING:
     from uring.client import Client, sync
@@ -69,6 +69,8 @@ class Settings:
     """The content of the settings file."""
     sources: dict[str, Source] = field(default_factory=dict, compare=False)
     """The source of each field that has been set."""
+    accepts_etcd: bool = False
+    """Whether the command can do its work with an etcd:// address, and so without a node."""
 
     @property
     def nodes(self) -> tuple[str, ...]:
@@ -80,6 +82,13 @@ class Settings:
 
         if self._local is not None:
             return self._local.endpoints
+        if _is_etcd(self.endpoints) and not self.accepts_etcd:  # the address may have a password
+            raise Stop(
+                exit_codes.BAD_USE,
+                "only uring timers and uring schedules can use etcd directly; start a process with"
+                " `twistd -n --pidfile= uring --engine etcd://... -e 127.0.0.1:8080`, and name that"
+                " endpoint",
+            )
         found = self.endpoints or discovery.default_node()
         if not found:
             raise Stop(exit_codes.UNAVAILABLE, NO_CLUSTER)
@@ -200,15 +209,20 @@ class Settings:
         if self.patience is not None and retry and at_most == inf:
             limits = patient_limits(timeout, self.patience, True, len(nodes))
         token = self.token_for(nodes)
-        return Configuration(nodes, None, timeout, limits, self.authority, token, self.certificate)
+        nodes, etcd = ((DEFAULT_ENDPOINT,), nodes[0]) if _is_etcd(nodes) else (nodes, None)
+        return Configuration(nodes, etcd, timeout, limits, self.authority, token, self.certificate)
+
+
+def _is_etcd(endpoints: Sequence[str]) -> bool:
+    return any(each.startswith(ETCD) for each in endpoints)
 
 
 def _endpoints(given: str) -> tuple[str, ...]:
-    if given.startswith(("etcd://", "etcds://")):  # it may contain a password
-        raise ValueError(
-            "the commands cannot use etcd directly; start a process with `twistd -n --pidfile="
-            " uring --engine etcd://... -e 127.0.0.1:8080`, and name that endpoint"
-        )
+    if _is_etcd([given]):
+        from uring.etcd_engine.address import parse
+
+        parse(given)
+        return (given,)
     found = tuple(map(endpoint, split_list(given)))
     if not found:
         raise ValueError("name at least one node, as host:port")

@@ -29,6 +29,7 @@ _name = click.argument("name")
 @click.pass_context
 def timers(context: click.Context) -> None:
     """Show, set and cancel the timers of client.timers(SET)."""
+    context.obj.accepts_etcd = True
     if context.invoked_subcommand is None:
         context.invoke(list_)
 

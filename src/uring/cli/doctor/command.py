@@ -60,7 +60,7 @@ def doctor(
         node = parse_command(given) if given else None
     except ValueError as problem:
         raise Stop(exit_codes.BAD_USE, str(problem)) from None
-    named = list(settings.endpoints if node is not None else settings.nodes)
+    named = list(settings.nodes if settings.endpoints or node is None else ())
     named += endpoints(node) if node is not None else []
 
     async def work(reactor: Any) -> None:
