@@ -41,7 +41,7 @@ from uring.testing import running_node
 client, in_loop = Client(), uring.client.asyncio.Client()
 configured = Client(os.environ["REAL"]).follow_test_node()
 explicit = Client(os.environ["REAL"])
-workers = client.group("workers")
+workers, live = client.group("workers"), client.settings("", lazy=True)
 loop = asyncio.new_event_loop()
 
 def write(key):
@@ -59,6 +59,7 @@ def read_real():
 
 def test_before():
     read_real()
+    assert dict(live) == {"real": "yes"}
     assert loop.run_until_complete(in_loop.get("real")) == "yes"
     in_child("forkserver", read_real)
 
@@ -74,6 +75,7 @@ def outer():
 @pytest.mark.parametrize("turn", range(2))
 def test_redirected(earlier, outer, uring_node, turn):
     write("own")
+    assert "own" in live and "real" not in live
     loop.run_until_complete(in_loop.put("asyncio", ""))
     workers.join("a").start()
     methods = ["fork", "forkserver", "spawn"]

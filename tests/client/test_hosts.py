@@ -52,8 +52,7 @@ EVERYTHING = """
 """
 
 
-@slow
-class HostTests(ProcessTestCase):
+class HostTestCase(ProcessTestCase):
     async def check(self, script, needs=None, address=None):
         """Run a program, which must end without an error or a warning."""
         if needs and not find_spec(needs):
@@ -64,6 +63,9 @@ class HostTests(ProcessTestCase):
         found = await getProcessOutputAndValue(sys.executable, words, env=os.environ | warnings)
         self.assertEqual((found[1].decode(), found[2]), ("", 0))
 
+
+@slow
+class HostTests(HostTestCase):
     async def test_without_twisted(self):
         await self.check(EVERYTHING)
 
@@ -210,6 +212,79 @@ class HostTests(ProcessTestCase):
             uvloop.run(main())
         """
         await self.check(script, needs="uvloop")
+
+    async def test_gevent_without_threads(self):
+        """Greenlets can wait for each other's locks, and real threads work beside them."""
+        script = """
+            import gevent.monkey
+            gevent.monkey.patch_all(thread=False)
+            import threading
+            from uring.client.sync import Client
+            client = Client(address, timeout=60)
+            client.put("n", "0")
+            def add():
+                with client.lock("jobs", witness=True):
+                    number = int(client.get("n"))
+                    gevent.sleep(0.01)
+                    client.put("n", str(number + 1))
+            thread = threading.Thread(target=add)
+            thread.start()
+            gevent.joinall([gevent.spawn(add) for _ in range(5)], raise_error=True)
+            thread.join()
+            assert client.get("n") == "6"
+            jobs = client.partitions("jobs", 1)
+            jobs.run(lambda part: (part.put("part", "done"), jobs.stop()))
+            client.close()
+        """
+        await self.check(script, needs="gevent")
+
+    async def test_frozen_time(self):
+        """Leases are renewed and time-outs end, also if the client is imported meanwhile."""
+        script = """
+            import asyncio, datetime, threading, freezegun, time_machine
+            def blocking(name):
+                from uring.client.sync import Client, LockTimeout
+                with Client(address, timeout=60) as client, client.lock(name, ttl=3):
+                    try:
+                        Client(address).lock(name, wait=4).acquire()
+                    except LockTimeout:
+                        return
+                    raise AssertionError("two holders")
+            async def in_loop(name):
+                from uring.client.asyncio import Client
+                async with Client(address, timeout=60) as client, client.lock(name, ttl=3):
+                    await asyncio.to_thread(blocking, name + "-blocking")
+            with freezegun.freeze_time("2030-01-01"):
+                asyncio.run(in_loop("freezegun"))
+            with time_machine.travel(datetime.date(2001, 1, 1), tick=False):
+                asyncio.run(in_loop("time-machine"))
+        """
+        await self.check(script, needs="freezegun")
+
+    async def test_witness_of_other_pythons(self):
+        """It works from a zip archive, and without the functions that conda's Python lacks."""
+        await self.check("""
+            import importlib.util, pathlib, subprocess, tempfile, zipfile
+            HOLDER = '''
+            import os, signal, sys
+            vars(os).pop("pidfd_open", None), vars(os).pop("memfd_create", None)
+            import uring.client.sync
+            assert ".pyz" in uring.__file__
+            with uring.client.sync.Client(sys.argv[1]).lock("zipped", ttl=600, witness=True):
+                os.kill(os.getpid(), signal.SIGKILL)
+            '''
+            package = pathlib.Path(importlib.util.find_spec("uring").origin).parent
+            with tempfile.TemporaryDirectory() as folder:
+                with zipfile.ZipFile(f"{folder}/app.pyz", "w") as archive:
+                    archive.writestr("__main__.py", HOLDER)
+                    for path in package.rglob("*.py"):
+                        archive.write(path, path.relative_to(package.parent))
+                holder = subprocess.run([sys.executable, "app.pyz", address], cwd=folder)
+                assert holder.returncode == -signal.SIGKILL
+                from uring.client.sync import Client
+                with Client(address).lock("zipped", wait=30):
+                    pass
+        """)
 
     async def test_uvloop_and_anyio(self):
         """A cancelled scope waits for the thread of a holder, and then releases the lock."""

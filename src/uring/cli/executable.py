@@ -27,7 +27,7 @@ def require_executable(program: str) -> None:
 
 def run_under_witness(command: Sequence[str], variables: Mapping[str, str]) -> NoReturn:
     """Replace this process by a smaller one, which runs ``command`` and passes signals on."""
-    words = [sys.executable, "-I", "-S", witness_program.__file__, *command]
+    words = [sys.executable, *witness_program.interpreter_arguments(), *command]
     os.execve(sys.executable, words, {**os.environ, **variables})
 
 

@@ -16,6 +16,8 @@ from pathlib import Path
 
 from attrs import define, field
 
+from uring.client.witness.program import open_pidfd, signal_pidfd
+
 POLL_SECONDS = 0.01
 
 
@@ -33,10 +35,10 @@ class ProcessTree:
         if self._is_running(pid):
             return
         try:
-            self._pidfds[pid] = os.pidfd_open(pid)
+            self._pidfds[pid] = open_pidfd(pid)
         except ProcessLookupError:
             pass
-        except (OSError, AttributeError):
+        except OSError:
             self._pidfds[pid] = None
 
     def send(self, number: int) -> None:
@@ -83,7 +85,7 @@ class ProcessTree:
             if pidfd is None:
                 os.kill(pid, number)
             else:
-                signal.pidfd_send_signal(pidfd, number)
+                signal_pidfd(pidfd, number)
         except (OSError, KeyError):
             return False
         return True

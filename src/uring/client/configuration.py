@@ -11,7 +11,7 @@ from uring.client.arguments import check_flag, check_seconds
 from uring.client.transport.failover import Limits
 from uring.client.transport.requests import authorization
 from uring.inputs.addresses import split_list
-from uring.inputs.files import BYTE_ORDER_MARK, read_secret
+from uring.inputs.files import BYTE_ORDER_MARK, expand, read_secret
 from uring.inputs.units import parse_duration
 from uring.runtime.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
 
@@ -78,7 +78,7 @@ def configure(
         from uring.runtime.certificates import authorities
 
         authorities(ca)
-        ca = os.path.abspath(ca)  # it is read again for connections, perhaps after a chdir
+        ca = os.path.abspath(expand(ca))  # it is read again later, perhaps after a chdir
     token = _token() if token is None else token
     if token is None and local_token_file is not None:
         token = read_secret(local_token_file, local_token_file)

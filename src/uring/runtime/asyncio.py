@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import sys
+import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
 from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
@@ -13,6 +14,7 @@ from typing import Any
 from uring.runtime import sigterm
 from uring.runtime.base import Cancellable, Ended, Future, Runtime
 from uring.runtime.network import Receiver, Stream
+from uring.runtime.patching import is_time_frozen
 from uring.runtime.socket_network import SocketNetwork
 from uring.runtime.standard_log import StandardLog
 
@@ -61,11 +63,28 @@ class _AsyncioNetwork(SocketNetwork):
         return _Stream(transport)
 
 
+class _RealTimer:
+    """A timer in a thread: leases expire in real time, also while a test has frozen the clock."""
+
+    def __init__(self, seconds: float, function: Callable[[], object]) -> None:
+        self._function = function
+        fire = partial(_call_in, asyncio.get_running_loop(), lambda: self._function())
+        self._thread = threading.Timer(min(seconds, threading.TIMEOUT_MAX), fire)
+        self._thread.daemon = True
+        self._thread.start()
+
+    def cancel(self) -> None:
+        self._function = lambda: None
+        self._thread.cancel()
+
+
 class AsyncioRuntime(Runtime):
     Cancelled = asyncio.CancelledError
     log = StandardLog()
 
     def call_later(self, seconds: float, function: Callable[[], object]) -> Cancellable:
+        if is_time_frozen():
+            return _RealTimer(seconds, function)
         return asyncio.get_running_loop().call_later(seconds, function)
 
     def call_soon(self, function: Callable[[], object]) -> None:

@@ -27,11 +27,14 @@ T = TypeVar("T")
 Ended: TypeAlias = Callable[[Any, BaseException | None], None]
 """Gets the result of some work, or its error."""
 
-_CLOCK = getattr(time, "CLOCK_BOOTTIME", None)
+_CLOCK = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
 
 
 def monotonic() -> float:
-    """Read a monotonic clock, which on Linux also counts while the machine sleeps."""
+    """Read a monotonic clock, which on Linux also counts while the machine sleeps.
+
+    Unlike ``time.monotonic``, it is not frozen by freezegun.
+    """
     return time.monotonic() if _CLOCK is None else time.clock_gettime(_CLOCK)
 
 
@@ -330,6 +333,9 @@ class Runtime(ABC):
             except BaseException as error:
                 in_loop(partial(ended, None, error))
 
+        self._run_in_thread(run)
+
+    def _run_in_thread(self, run: Callable[[], None]) -> None:
         threading.Thread(target=run, name="uring-work", daemon=True).start()
 
     async def to_thread(self, function: Callable[[], T]) -> T:

@@ -7,29 +7,37 @@ between threads for each call.  Calls that must survive a signal are the excepti
 asyncio's loop cannot be used for this, nor under gevent, where all greenlets would see it as their
 running loop.  Locks, threads and selectors are looked up when they are used, because gevent may
 replace them after this module was imported.
+
+When the interpreter shuts down, there may be no background thread.  Callers then run the loop
+themselves while they wait.
 """
 
 from __future__ import annotations
 
 import heapq
 import itertools
+import math
 import os
 import selectors
 import socket
+import sys
 import threading
-import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from typing import Any, TypeVar
 
-from uring.runtime.base import Log
+from uring.runtime.base import Log, monotonic
+from uring.runtime.patching import has_gevent_without_threads, new_selector
 
 T = TypeVar("T")
 
 IDLE_SECONDS = 1.0
 """The thread ends after this time without sockets and timers."""
+EXIT_SECONDS = 3.0
+"""The time that all finalizers together may wait for the client at the end of the interpreter."""
+_POLL_SECONDS = 0.002
 _CANCELLED_MAX = 1000
 
 
@@ -59,13 +67,21 @@ class SelectorLoop:
         self._timers: list[tuple[float, int, Timer]] = []
         self._numbers = itertools.count()
         self._cancelled = 0
-        self._selector = selectors.DefaultSelector()
+        self._selector = new_selector()
         self._sockets: set[socket.socket] = set()
         self._alarm, self._bell = socket.socketpair()
         self._alarm.setblocking(False)
         self._bell.setblocking(False)
         self._selector.register(self._alarm, selectors.EVENT_READ, self._woken)
+        self._blocks_greenlets = has_gevent_without_threads()
+        """Whether waiting for a lock would stop the other greenlets of the thread."""
+        self._own_threads: set[int] = set()
+        """The background thread; there can be two for a moment."""
+        self._starting: set[threading.Thread] = set()
+        """The threads that have not begun their work.  Their starter may have the mutex."""
         self._is_running = False
+        self._lacks_thread = False
+        self._gives_up_at = math.inf
         self._wakes_at = 0.0
         """The end of the thread's present wait; 0 if it does not wait."""
         self.is_abandoned = False
@@ -76,6 +92,9 @@ class SelectorLoop:
         As a context manager, this would keep the mutex if a signal handler raised an exception at
         the beginning of ``__exit__``.
         """
+        if self._is_starting():
+            return function()  # a finalizer; the thread that has the mutex waits for this one
+        self._take_over_at_exit()
         with self._mutex:
             if self._is_busy:
                 return function()
@@ -98,9 +117,76 @@ class SelectorLoop:
                 self._log.failure("a callback of the client has failed")
 
     def is_caller(self) -> bool:
-        """Tell whether the present thread is within :meth:`call`, and so must not wait."""
+        """Tell whether the present thread must not wait, because the loop needs it.
+
+        This concerns callbacks, and the finalizers and signal handlers that interrupt the loop.
+        """
+        self._take_over_at_exit()
+        if threading.get_ident() in self._own_threads or self._is_starting():
+            return True
         with self._mutex:
             return self._is_busy
+
+    def _is_starting(self) -> bool:
+        return bool(self._starting) and any(
+            each.ident == threading.get_ident() for each in self._starting.copy()
+        )
+
+    def _take_over_at_exit(self) -> None:
+        """Continue without the other threads, which the interpreter stops wherever they are.
+
+        If one of them was within :meth:`call`, the loop stays busy, and nobody waits for it.
+        """
+        if sys.is_finalizing() and self._gives_up_at == math.inf:
+            self._gives_up_at = monotonic() + EXIT_SECONDS
+            self._mutex, self._own_threads = threading.RLock(), set()
+            self._is_running, self._lacks_thread = False, True
+
+    def wait(self, ended: threading.Lock, timeout: float = math.inf) -> None:
+        """Wait until a callback releases ``ended``, or for ``timeout`` seconds.
+
+        Raises RuntimeError when the time for finalizers at the interpreter's end is over.
+        """
+        if not (self._lacks_thread or self._blocks_greenlets):
+            ended.acquire(timeout=-1 if timeout == math.inf else timeout)
+            return
+        deadline = monotonic() + timeout
+        while not ended.acquire(blocking=False) and monotonic() < deadline:
+            if monotonic() > self._gives_up_at:
+                raise RuntimeError("the program is ending, and cannot wait for the client any more")
+            if self._lacks_thread:
+                self.call(partial(self._dispatch, self._select(_POLL_SECONDS)))
+            else:
+                sys.modules["gevent"].sleep(_POLL_SECONDS)
+
+    def start_thread(self, run: Callable[[], None], is_own: bool = False) -> bool:
+        """Call ``run`` in a new thread; return False if the interpreter does not allow it any more.
+
+        Raises RuntimeError if there are too many threads.
+        """
+
+        def begin() -> None:
+            if is_own:
+                self._own_threads.add(threading.get_ident())
+            self._starting.discard(thread)
+            try:
+                run()
+            finally:
+                self._own_threads.discard(threading.get_ident())
+
+        if sys.is_finalizing():  # Python 3.11 would wait for the thread for ever
+            return False
+        name = "uring-client" if is_own else "uring-work"
+        thread = threading.Thread(target=begin, name=name, daemon=True)
+        try:
+            self._starting.add(thread)
+            thread.start()
+        except RuntimeError:
+            self._starting.discard(thread)
+            if threading.main_thread().is_alive():
+                raise
+            return False  # Python 3.12 refuses threads in atexit handlers
+        return True
 
     def call_soon(self, function: Callable[[], object]) -> None:
         self._ready.append(function)
@@ -109,6 +195,7 @@ class SelectorLoop:
         """Let the loop call ``function``.  Signal handlers and finalizers can use this as well."""
         if self.pid != os.getpid():
             return
+        self._take_over_at_exit()
         self._ready.append(function)
         if self._is_running:
             self._ring()
@@ -116,7 +203,7 @@ class SelectorLoop:
             self.call(lambda: None)
 
     def call_later(self, seconds: float, function: Callable[[], object]) -> Timer:
-        timer, due = Timer(self, function), time.monotonic() + seconds
+        timer, due = Timer(self, function), monotonic() + seconds
         heapq.heappush(self._timers, (due, next(self._numbers), timer))
         if due < self._wakes_at or not self._is_running:
             self._wake()
@@ -155,8 +242,8 @@ class SelectorLoop:
     def _wake(self) -> None:
         """Let the thread look at the sockets and timers again."""
         if not self._is_running:
-            threading.Thread(target=self._run, name="uring-client", daemon=True).start()
-            self._is_running = True
+            self._is_running = self.start_thread(self._run, is_own=True)
+            self._lacks_thread = not self._is_running
         elif self._wakes_at:
             self._wakes_at = 0.0
             self._ring()
@@ -176,19 +263,24 @@ class SelectorLoop:
             with self._mutex:
                 self._wakes_at = 0.0
                 self.call(partial(self._dispatch, events))
-                now, due = time.monotonic(), self._next_timer()
+                now, due = monotonic(), self._next_timer()
                 is_idle = due is None and len(self._selector.get_map()) == 1
                 if is_idle and was_idle and not events:
                     self._is_running = False
                     self.call(lambda: None)  # another thread may have relied on this one just now
-                    return
+                    if not self._lacks_thread:
+                        return
+                    self._is_running, self._lacks_thread = True, False
                 was_idle = is_idle
                 self._wakes_at = min(due or now + (IDLE_SECONDS if is_idle else 60), now + 60)
                 wait = max(0.0, self._wakes_at - now)
-            try:
-                events = self._selector.select(wait)
-            except (OSError, ValueError):  # a socket was closed meanwhile
-                events = []
+            events = self._select(wait)
+
+    def _select(self, seconds: float) -> list[tuple[selectors.SelectorKey, int]]:
+        try:
+            return self._selector.select(seconds)
+        except (OSError, ValueError):  # a socket was closed meanwhile
+            return []
 
     def _dispatch(self, events: list[tuple[selectors.SelectorKey, int]]) -> None:
         for key, mask in events:
@@ -196,7 +288,7 @@ class SelectorLoop:
                 key.data(mask)
             except Exception:
                 self._log.failure("a connection of the client has failed")
-        now = time.monotonic()
+        now = monotonic()
         while (due := self._next_timer()) is not None and due <= now:
             self._ready.append(_Firing(heapq.heappop(self._timers)[2]))
 

@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 from uring.runtime.base import Future
 from uring.runtime.connector import Address, Connector
 from uring.runtime.network import Receiver, Stream
+from uring.runtime.patching import for_threads
 
 T = TypeVar("T")
 
@@ -23,11 +24,12 @@ class SocketNetwork(Connector):
         """Hand a connected socket over to the loop."""
 
     async def _look_up(self, host: str, port: int) -> list[Address]:
-        look_up = partial(socket.getaddrinfo, host.encode(), port, type=socket.SOCK_STREAM)
+        getaddrinfo = for_threads(socket, "getaddrinfo")
+        look_up = partial(getaddrinfo, host.encode(), port, type=socket.SOCK_STREAM)
         return [(each[0], each[4]) for each in await self._in_thread(look_up, list.clear)]
 
     async def _connect_tcp(self, address: Address, receiver: Receiver, timeout: float) -> Stream:
-        sock = await self._in_thread(partial(_connected, *address, timeout), socket.socket.close)
+        sock = await self._in_thread(partial(_connected, *address, timeout), lambda each: each.close())
         return await self._attach(sock, receiver)
 
     async def _in_thread(self, function: Callable[[], T], discard: Callable[[T], object]) -> T:
@@ -55,7 +57,7 @@ class SocketNetwork(Connector):
 
 
 def _connected(family: int, address: Any, timeout: float) -> socket.socket:
-    sock = socket.socket(family)
+    sock: socket.socket = for_threads(socket, "socket")(family)
     try:
         sock.settimeout(timeout)
         sock.connect(address)

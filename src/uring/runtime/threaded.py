@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import math
 import os
 import socket
 import threading
@@ -168,7 +169,7 @@ class ThreadedRuntime(Runtime):
         return partial(loop.unwatch, descriptor)
 
     def network(self, ca: str | None, certificate: tuple[str, str] | None = None) -> SocketNetwork:
-        return _ThreadedNetwork(self, ca, certificate)
+        return _ThreadedNetwork(_ConnectingRuntime(), ca, certificate)
 
     def stopped_by_sigterm(self, stop: Callable[[], None]) -> AbstractContextManager[None]:
         return sigterm.handled(partial(self.threadsafe(), stop))
@@ -191,6 +192,10 @@ class ThreadedRuntime(Runtime):
     def check_work(self, work: object) -> None:
         self.check_blocking(work)
 
+    def _run_in_thread(self, run: Callable[[], None]) -> None:
+        """At the end of the interpreter, the work is left to another process, as after a crash."""
+        process_loop().start_thread(run)
+
     def call_work(self, work: Callable[..., Any], holder: Holder) -> Awaitable[Any]:
         presented = self._present(holder)
 
@@ -202,6 +207,14 @@ class ThreadedRuntime(Runtime):
             return result
 
         return holder._in_thread(call)
+
+
+class _ConnectingRuntime(ThreadedRuntime):
+    """The runtime of the network, which can also connect when there are no threads any more."""
+
+    def _run_in_thread(self, run: Callable[[], None]) -> None:
+        if not process_loop().start_thread(run):
+            run()
 
 
 def start(work: Awaitable[object]) -> None:
@@ -238,18 +251,21 @@ def run(
 
     if loop.is_caller():
         getattr(work, "close", lambda: None)()
-        raise RuntimeError("a callback of the client cannot wait for the client")
+        raise RuntimeError(
+            "a callback of the client cannot wait for the client, nor can a finalizer or a signal "
+            "handler that has interrupted it"
+        )
     ended.acquire()
     is_intact = protected and threading.current_thread() is threading.main_thread()
     try:
         (loop.call_from_thread if is_intact else loop.call)(begin)
         is_intact = True
-        ended.acquire()
+        loop.wait(ended)
     except BaseException:
         if (is_intact or tasks) and loop is process_loop():
             loop.call_from_thread(cancel)
             if not outcome:  # work that was broken off may never end
-                ended.acquire(timeout=-1 if is_intact else _BROKEN_SECONDS)
+                loop.wait(ended, math.inf if is_intact else _BROKEN_SECONDS)
             if undo is not None and outcome and outcome[1] is None:
                 run(undo(), protected=True)
         raise

@@ -15,6 +15,7 @@ JobResult: TypeAlias = float | Sized | None
 """What a blocking job may return.  The result is ignored, but a coroutine must not match."""
 _ACQUIRING = frozenset({"acquire", "__aenter__"})
 _RELEASING = frozenset({"release", "resign", "__aexit__"})
+_ENDING = _RELEASING | {"close"}
 _BINDING = _ACQUIRING | {"run", "start", "read", "__aiter__", "__anext__"}
 """After one of these calls, an object belongs to its process."""
 _INHERITED: dict[str, Any] = {
@@ -101,8 +102,9 @@ class Facade:
                 self._core._check_caller(is_block=name == "__aenter__", is_blocking=True)
             if name == "__aexit__" and args[:1] == (GeneratorExit,):
                 args = (BaseException, *args[1:])  # unlike a coroutine, a generator can still wait
-                if process_loop().is_caller():  # the garbage collector has interrupted the client
-                    return process_loop().call_from_thread(lambda: start(method(*args)))
+            if name in _ENDING and process_loop().is_caller():
+                # A finalizer has interrupted the client, so it cannot wait for the result.
+                return process_loop().call_from_thread(lambda: start(method(*args, **options)))
             work = method(*args, **options)
             result = run(work, undo, protected=name in _ACQUIRING or name in _RELEASING)
             has_succeeded = True

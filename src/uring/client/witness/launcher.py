@@ -10,7 +10,7 @@ import sys
 from array import array
 from collections.abc import Callable, Iterable, MutableSequence
 from contextlib import ExitStack, suppress
-from typing import Any
+from typing import IO, Any
 
 import msgspec
 from attrs import define, field
@@ -19,6 +19,7 @@ from uring.client.transport.requests import authorization
 from uring.client.witness import program as witness_program
 from uring.client.witness.program import MEMORY_BYTES, RELEASED, VARIABLE, WAKE, receive
 from uring.runtime.base import Runtime
+from uring.runtime.patching import module_for_threads
 
 
 @define(eq=False)
@@ -110,7 +111,7 @@ class Witness:
         }
         try:
             channel, memory = self._send(msgspec.json.encode(order), times)
-        except (OSError, AttributeError) as error:  # AttributeError: this is not Linux
+        except OSError as error:
             self._disconnect()
             os.environ.pop(VARIABLE, None)  # the next renewal starts another witness
             self._warn(f"there is no witness for the leases: {error}")
@@ -124,10 +125,9 @@ class Witness:
 
     def _send(self, order: bytes, times: Iterable[float]) -> tuple[socket.socket, Any]:
         with ExitStack() as stack:
-            memory = os.memfd_create("uring-lease")
-            stack.callback(os.close, memory)
-            process = os.pidfd_open(os.getpid())
+            process = witness_program.open_pidfd(os.getpid())
             stack.callback(os.close, process)
+            memory = stack.enter_context(_memory_file()).fileno()
             own, other = socket.socketpair()
             stack.enter_context(other)
             os.write(memory, array("d", times))
@@ -148,8 +148,8 @@ class Witness:
     def _start(self) -> socket.socket:
         own, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with other:
-            self._process = subprocess.Popen(
-                [interpreter(), "-I", "-S", witness_program.__file__],
+            self._process = module_for_threads(subprocess).Popen(
+                [interpreter(), *witness_program.interpreter_arguments()],
                 cwd="/",
                 stdin=other.fileno(),
                 stdout=subprocess.DEVNULL,
@@ -171,6 +171,15 @@ class Witness:
             process.kill()
             while process.poll() is None:
                 await self._runtime.sleep(0.002)
+
+
+def _memory_file() -> IO[bytes]:
+    """Return an empty file without a name, if possible in memory."""
+    if hasattr(os, "memfd_create"):
+        return open(os.memfd_create("uring-lease"), "r+b")
+    import tempfile
+
+    return tempfile.TemporaryFile(dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None)
 
 
 def _inherited(runtime: Runtime) -> socket.socket | None:

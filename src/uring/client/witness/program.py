@@ -54,6 +54,10 @@ _FINAL = (200, 204, 404)
 _POLL_SECONDS_MAX = 3600.0
 """poll() refuses time-outs of more than 24 days."""
 _SECURE = "https://"
+_PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
+"""The numbers of these system calls, which the architectures of Linux share."""
+_FILE = os.path.abspath(__file__)
+_PACKAGES = os.path.normpath(os.path.join(_FILE, "../../../.."))
 _PASSED_ON = {
     getattr(signal, name)
     for name in ("SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGUSR1", "SIGUSR2", "SIGWINCH")
@@ -64,6 +68,41 @@ _PASSED_ON = {
 def seconds() -> float:
     """Read the clock that :func:`uring.runtime.base.monotonic` reads."""
     return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
+
+
+def interpreter_arguments() -> list[str]:
+    """Return the arguments with which Python runs this program, also from a zip archive."""
+    if os.path.isfile(_FILE):
+        return ["-I", "-S", _FILE]
+    start = "runpy.run_module('uring.client.witness.program', run_name='__main__')"
+    return ["-I", "-S", "-c", f"import runpy, sys; sys.path.append({_PACKAGES!a}); {start}"]
+
+
+def open_pidfd(pid: int) -> int:
+    """Return a descriptor that is readable when the process has ended.  Raises OSError."""
+    return os.pidfd_open(pid) if hasattr(os, "pidfd_open") else _system_call(_PIDFD_OPEN, pid, 0)
+
+
+def signal_pidfd(pidfd: int, number: int) -> None:
+    """Send a signal to the process of a pidfd.  Raises OSError."""
+    if hasattr(signal, "pidfd_send_signal"):
+        signal.pidfd_send_signal(pidfd, number)
+    else:
+        _system_call(_PIDFD_SEND_SIGNAL, pidfd, number, 0, 0)
+
+
+def _system_call(*arguments: int) -> int:
+    """Call Linux directly: builds of Python for old systems, as by conda and uv, lack functions."""
+    if sys.platform != "linux":
+        raise OSError("this is not Linux")
+    try:
+        import ctypes
+    except ImportError as error:
+        raise OSError(f"this Python has neither os.pidfd_open nor ctypes: {error}") from None
+    result: int = ctypes.CDLL(None, use_errno=True).syscall(*map(ctypes.c_long, arguments))
+    if result < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return result
 
 
 def is_from_terminal(number: int, child: int) -> bool:
@@ -166,7 +205,7 @@ class LeaseWatcher(Thread):
         now, valid_until, kill_at = seconds(), self._valid_until(), self._kill_at()
         if kill_at and now >= kill_at:
             with suppress(ProcessLookupError):
-                signal.pidfd_send_signal(self._process, signal.SIGKILL)
+                signal_pidfd(self._process, signal.SIGKILL)
         elif valid_until and now >= valid_until:
             # The timers of the worker may be late, because its wall clock was set back.
             with suppress(OSError):
@@ -316,9 +355,8 @@ def _tls_contexts(ca: str | None, certificate: Any) -> Any:
 
 def _find_package() -> None:
     """This program runs without the directories of installed packages."""
-    packages = os.path.abspath(os.path.join(__file__, "../../../.."))
-    if packages not in sys.path:
-        sys.path.append(packages)
+    if _PACKAGES not in sys.path:
+        sys.path.append(_PACKAGES)
 
 
 def serve(control: socket.socket) -> None:
