@@ -218,12 +218,13 @@ class HostTests(HostTestCase):
         script = """
             import gevent.monkey
             gevent.monkey.patch_all(thread=False)
-            import threading
+            import logging.handlers, threading
             from uring.client.sync import Client
+            logging.getLogger().addHandler(log := logging.handlers.BufferingHandler(10))
             client = Client(address, timeout=60)
             client.put("n", "0")
             def add():
-                with client.lock("jobs", witness=True):
+                with client.lock("jobs"):
                     number = int(client.get("n"))
                     gevent.sleep(0.01)
                     client.put("n", str(number + 1))
@@ -234,6 +235,7 @@ class HostTests(HostTestCase):
             assert client.get("n") == "6"
             jobs = client.partitions("jobs", 1)
             jobs.run(lambda part: (part.put("part", "done"), jobs.stop()))
+            assert ["no witness" in each.getMessage() for each in log.buffer] == [True]
             client.close()
         """
         await self.check(script, needs="gevent")

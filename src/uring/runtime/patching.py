@@ -34,18 +34,6 @@ def for_threads(module: ModuleType, name: str) -> Any:
     return getattr(module, name)
 
 
-def module_for_threads(module: ModuleType) -> Any:
-    """Return a module that works in all threads, if necessary a copy that is not patched."""
-    if not has_gevent_without_threads():
-        return module
-    from importlib.util import module_from_spec
-
-    spec: Any = module.__spec__
-    copy = module_from_spec(spec)
-    spec.loader.exec_module(copy)
-    return copy
-
-
 def new_selector() -> selectors.BaseSelector:
     """Return a selector in which one thread can wait, while others register sockets."""
     if not has_gevent_without_threads():

@@ -29,7 +29,9 @@ class SocketNetwork(Connector):
         return [(each[0], each[4]) for each in await self._in_thread(look_up, list.clear)]
 
     async def _connect_tcp(self, address: Address, receiver: Receiver, timeout: float) -> Stream:
-        sock = await self._in_thread(partial(_connected, *address, timeout), lambda each: each.close())
+        sock = await self._in_thread(
+            partial(_connected, *address, timeout), lambda each: each.close()
+        )
         return await self._attach(sock, receiver)
 
     async def _in_thread(self, function: Callable[[], T], discard: Callable[[T], object]) -> T:

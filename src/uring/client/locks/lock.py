@@ -150,6 +150,11 @@ class Lock(FencedKey):
         if is_block and self._block is None:
             self._block = begin_block(self, is_blocking)
 
+    def _end_block(self) -> None:
+        block, self._block = self._block, None
+        if block is not None:
+            block.end()
+
     async def _acquire(self) -> int:
         self._releasing, self._in_loop = None, self._runtime.threadsafe()
         self._context.state.resources[self] = None
@@ -201,9 +206,7 @@ class Lock(FencedKey):
 
     async def _release(self, seconds: float) -> None:
         self._check()
-        block, self._block = self._block, None
-        if block is not None:
-            block.end()
+        self._end_block()
         was_held, valid_for = bool(self.token), self._lease.seconds_left if self._lease else 0.0
         self._acquired, self.token, self._loss_waiters = False, 0, {}
         if self._place is not None and self._releasing is None:

@@ -116,6 +116,8 @@ class Facade:
                 run(undo(), protected=True)
             elif name in _RELEASING and not _has_begun(work) and not self._is_inherited(name):
                 run(work or method(*args, **options), protected=True)
+            elif name in _ACQUIRING and hasattr(self._core, "_end_block") and not self._core.token:
+                self._core._end_block()  # a signal may have come before the work began
             raise
         finally:
             if name[:3] == "run":

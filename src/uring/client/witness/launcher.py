@@ -19,7 +19,7 @@ from uring.client.transport.requests import authorization
 from uring.client.witness import program as witness_program
 from uring.client.witness.program import MEMORY_BYTES, RELEASED, VARIABLE, WAKE, receive
 from uring.runtime.base import Runtime
-from uring.runtime.patching import module_for_threads
+from uring.runtime.patching import has_gevent_without_threads
 
 
 @define(eq=False)
@@ -124,6 +124,8 @@ class Witness:
         self._has_failed = True
 
     def _send(self, order: bytes, times: Iterable[float]) -> tuple[socket.socket, Any]:
+        if has_gevent_without_threads():
+            raise OSError("gevent cannot start it from a real thread; let gevent patch threads")
         with ExitStack() as stack:
             process = witness_program.open_pidfd(os.getpid())
             stack.callback(os.close, process)
@@ -148,7 +150,7 @@ class Witness:
     def _start(self) -> socket.socket:
         own, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with other:
-            self._process = module_for_threads(subprocess).Popen(
+            self._process = subprocess.Popen(
                 [interpreter(), *witness_program.interpreter_arguments()],
                 cwd="/",
                 stdin=other.fileno(),
