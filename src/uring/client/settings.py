@@ -199,7 +199,10 @@ class Settings(Mapping[str, Decoded]):
         if self._following is None or not runtime.current_loop():
             return
         is_forked = not self._following.is_done and runtime.has_ended(self._loop)
-        if is_forked or self._configuration is not self._context.configuration:
+        has_moved = self._configuration is not self._context.configuration
+        if has_moved and self._is_lazy:  # no read may get the values of the other cluster
+            self._values, self._stored, self._is_filled = {}, {}, False
+        if is_forked or has_moved:
             self._begin()
 
     async def _follow(self, changes: FollowedKeys) -> None:
