@@ -55,6 +55,6 @@ def _django_client() -> Client | None:
     settings = getattr(sys.modules.get("django.conf"), "settings", None)
     if settings is None or not settings.configured or not hasattr(settings, "URING"):
         return None
-    from uring.integrations.django import client  # type: ignore[attr-defined]
+    from uring.integrations.django import client
 
-    return client  # type: ignore[no-any-return]
+    return client

@@ -1,0 +1,22 @@
+"""The configuration of the application, which finds the module ``jobs`` of all others."""
+
+from __future__ import annotations
+
+from django.apps import AppConfig
+from django.core import checks
+from django.utils.module_loading import autodiscover_modules
+
+from uring.integrations.django.checks import check_jobs, check_settings
+from uring.integrations.django.lazy_client import prepare_client
+
+
+class UringConfig(AppConfig):
+    name = "uring.integrations.django"
+    label = verbose_name = "uring"
+    default_auto_field = "django.db.models.BigAutoField"
+
+    def ready(self) -> None:
+        prepare_client()
+        checks.register(check_settings, "uring")
+        checks.register(check_jobs, "uring")
+        autodiscover_modules("jobs")

@@ -1,0 +1,42 @@
+"""The system checks, none of which needs a cluster or a database."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from django.apps import apps
+from django.core.checks import CheckMessage, Error
+from django.core.exceptions import ImproperlyConfigured
+from django.db import router
+
+from uring.integrations.django.configuration import client_configuration, keep_days
+from uring.integrations.django.registry import jobs
+
+
+def check_settings(**arguments: Any) -> list[CheckMessage]:
+    try:
+        client_configuration()
+        keep_days()
+    except ImproperlyConfigured as error:
+        return [Error(str(error), id="uring.E001")]
+    return []
+
+
+def check_jobs(**arguments: Any) -> list[CheckMessage]:
+    errors: list[CheckMessage] = []
+    titles = set()
+    for job in jobs:
+        try:
+            job.check()
+        except (ValueError, TypeError, ImproperlyConfigured) as error:
+            errors.append(Error(str(error), obj=job.title, id="uring.E002"))
+            continue
+        if job.title in titles:
+            hint = "Each schedule needs a name of its own, and a set of timers has one handler."
+            errors.append(Error("it is declared twice", hint, job.title, "uring.E003"))
+        titles.add(job.title)
+        if job.atomic and not router.allow_migrate_model(job.using, apps.get_model("uring.Fence")):
+            text = f"a router keeps the table of the application uring out of {job.using!r}"
+            hint = "atomic=True needs the table in the database of its transaction."
+            errors.append(Error(text, hint, job.title, "uring.E004"))
+    return errors

@@ -1,0 +1,68 @@
+"""The setting ``URING``."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from typing import Any
+
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
+
+from uring.client.arguments import check_number
+from uring.client.configuration import Configuration, configure
+
+KEEP_DAYS = 7
+_TYPES: dict[str, tuple[tuple[type, ...], str]] = {
+    "ENDPOINTS": ((str, list, tuple), 'a list such as ["10.0.0.1:8080"]'),
+    "TOKEN": ((str,), "a string"),
+    **dict.fromkeys(("CA", "CERT", "KEY"), ((str, os.PathLike), "the path of a file")),
+    "TIMEOUT": ((int, float), "a number of seconds"),
+    "KEEP_DAYS": ((int,), "a whole number"),
+}
+
+
+def read_setting() -> dict[str, Any]:
+    """Return the items of the setting that are not None.  Raises ImproperlyConfigured."""
+    given = getattr(settings, "URING", {})
+    if not isinstance(given, Mapping):
+        raise ImproperlyConfigured('URING must be a dict such as {"ENDPOINTS": ["10.0.0.1:8080"]}')
+    for name, value in given.items():
+        if name not in _TYPES:
+            raise ImproperlyConfigured(
+                f"URING has the unknown key {name!r}; use {', '.join(_TYPES)}"
+            )
+        types, expected = _TYPES[name]
+        if value is not None and not isinstance(value, types):
+            raise ImproperlyConfigured(f"URING[{name!r}] must be {expected}")
+    if given.get("ENDPOINTS") in ("", [], ()):
+        raise ImproperlyConfigured("URING['ENDPOINTS'] is empty; name a node, or remove the key")
+    return {name: value for name, value in given.items() if value is not None}
+
+
+def client_configuration() -> Configuration:
+    """Complete the setting from the variables ``URING_*``.  Raises ImproperlyConfigured."""
+    given = read_setting()
+    endpoints = given.get("ENDPOINTS", ())
+    try:
+        return configure(
+            [endpoints] if isinstance(endpoints, str) else endpoints,
+            timeout=given.get("TIMEOUT"),
+            attempt_timeout=None,
+            retry=True,
+            wait_for_ready=True,
+            ca=given.get("CA"),
+            token=given.get("TOKEN"),
+            cert=given.get("CERT"),
+            key=given.get("KEY"),
+        )
+    except (ValueError, TypeError, OSError) as error:
+        raise ImproperlyConfigured(f"URING, or a variable URING_*: {error}") from None
+
+
+def keep_days() -> int:
+    """Return the age at which rows of the table are deleted.  Raises ImproperlyConfigured."""
+    try:
+        return check_number("KEEP_DAYS", read_setting().get("KEEP_DAYS", KEEP_DAYS), 1, 36_500)
+    except (ValueError, TypeError) as error:
+        raise ImproperlyConfigured(f"URING: {error}") from None

@@ -1,0 +1,41 @@
+"""The care for Django's connections in the threads of jobs, partitions and leaders."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any
+
+from django.core.cache import caches
+from django.db import close_old_connections, connections, reset_queries
+
+from uring.runtime.base import Holder
+from uring.runtime.threaded import ThreadedRuntime
+
+
+class DjangoRuntime(ThreadedRuntime):
+    """Lets each call of the user's work begin and end as a request does."""
+
+    def call_work(self, work: Callable[..., Any], holder: Holder) -> Awaitable[Any]:
+        return super().call_work(partial(_call, work), holder)
+
+
+def _call(work: Callable[[Any], object], holder: Any) -> object:
+    holder.wait_lost = partial(_wait_lost, holder)
+    close_old_connections()
+    try:
+        return work(holder)
+    finally:
+        # The thread may end now, and would take a persistent connection with it.
+        connections.close_all()
+        caches.close_all()
+
+
+def _wait_lost(holder: Any, timeout: float | None = None) -> Any:
+    """Wait without connections: a process can have more idle partitions than the database has."""
+    if timeout != 0:
+        reset_queries()
+        for each in connections.all(initialized_only=True):
+            if each.autocommit and not each.in_atomic_block:
+                each.close()
+    return type(holder).wait_lost(holder, timeout)

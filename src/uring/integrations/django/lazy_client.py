@@ -1,0 +1,100 @@
+"""The client of the project, which reads the settings only when they are needed."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Hashable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+from django.core.exceptions import ImproperlyConfigured
+from django.core.signals import setting_changed
+from django.dispatch import receiver
+
+from uring.client.base import BaseClient
+from uring.client.configuration import TESTING_VARIABLE, TIMEOUT_SECONDS, Configuration
+from uring.client.context import Context, LoopState
+from uring.client.sync import Client
+from uring.client.sync.facade import Facade, present
+from uring.client.transport.failover import Limits
+from uring.integrations.django.configuration import client_configuration
+from uring.integrations.django.job_threads import DjangoRuntime
+
+if TYPE_CHECKING:
+    from uring.client.sync import Settings
+
+_UNREAD = Configuration((), None, TIMEOUT_SECONDS, Limits(0, None, True, True), None, None)
+
+
+class _Context(Context):
+    """Modules use the client when they are imported, so wrong settings must be reported later."""
+
+    overrides = 0
+    """The number of active ``override_settings(URING=...)``."""
+
+    def read_settings(self) -> None:
+        """Raises ImproperlyConfigured."""
+        if self._own is _UNREAD:
+            given = client_configuration()
+            self._configure(given._replace(follows_tests=True))
+            self.timeout, client._core._limits = given.timeout, given.limits
+
+    def _new_state(self, loop: Hashable) -> LoopState:
+        self.read_settings()
+        if _runs_tests() and not (os.environ.get(TESTING_VARIABLE) or self.overrides):
+            raise ImproperlyConfigured(
+                "a test must not use the real cluster; give it a node with the fixture uring_node "
+                "or with uring.integrations.django.testing.UringMixin, or name a cluster with "
+                "override_settings(URING=...)"
+            )
+        return super()._new_state(loop)
+
+    async def close(self, state: LoopState | None = None) -> None:
+        if state is not None or self.runtime.current_loop() in self._states:
+            await super().close(state)
+
+
+class _Client(Client):
+    def __init__(self, context: Context) -> None:
+        self._core = BaseClient(context)
+        Facade._instances[id(self._core)] = self
+
+    def __reduce__(self) -> str:
+        return "client"
+
+
+context = _Context(DjangoRuntime(present), _UNREAD)
+client: Client = _Client(context)
+"""The client for ``settings.URING``.  Threads share it, and it can be used after a fork."""
+
+
+def live_settings(prefix: str) -> Settings[Any]:
+    """Return the keys with ``prefix`` as a mapping that follows their changes; values are JSON.
+
+    The first read connects.  See :meth:`uring.client.sync.Client.settings`.
+    """
+    return client.settings(prefix, decode=msgspec.json.decode, lazy=True)
+
+
+def prepare_client() -> None:
+    """Read the settings.  An error is left to the system checks, and to the first call."""
+    with suppress(ImproperlyConfigured):
+        context.read_settings()
+
+
+@receiver(setting_changed)
+def _follow_override(setting: str, enter: bool, **arguments: Any) -> None:
+    if setting == "URING":
+        context.overrides += 1 if enter else -1
+        context._own = _UNREAD
+        context.reconfigure()
+        prepare_client()
+
+
+def _runs_tests() -> bool:
+    """Tell whether ``manage.py test`` or pytest-django has set up the environment for tests."""
+    state = getattr(sys.modules.get("django.test.utils"), "_TestState", None)
+    has_runner = "django.test.runner" in sys.modules or "pytest" in sys.modules
+    return has_runner and hasattr(state, "saved_data")

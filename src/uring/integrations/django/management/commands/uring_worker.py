@@ -1,0 +1,83 @@
+"""``manage.py uring_worker``."""
+
+from __future__ import annotations
+
+from threading import Event, Thread
+from typing import Any
+
+from django.core.management.base import BaseCommand, CommandError
+from django.db import OperationalError, connections
+
+from uring.client.sync import Schedule, Timers
+from uring.errors import UringError
+from uring.integrations.django.lazy_client import client, context
+from uring.integrations.django.models import Fence
+from uring.integrations.django.registry import jobs
+
+INTERRUPTED = 130
+"""The exit code that shells have for Ctrl-C."""
+_LOOK_SECONDS = 1.0
+
+
+class Command(BaseCommand):
+    help = (
+        "Runs the schedules and the handlers of timers that the modules jobs.py declare. "
+        "SIGTERM ends it after the jobs that are running."
+    )
+
+    def handle(self, *arguments: Any, **options: Any) -> None:
+        if not jobs:
+            raise CommandError(
+                "there are no jobs; declare them with @schedule or @timers(...).handler in the "
+                "module jobs.py of an application in INSTALLED_APPS"
+            )
+        try:
+            self._check_tables()
+            with client:
+                self._run(options["verbosity"])
+        except UringError as error:
+            raise CommandError(f"cannot use the cluster: {error}") from None
+        except KeyboardInterrupt:
+            raise SystemExit(INTERRUPTED) from None
+
+    def _check_tables(self) -> None:
+        """Each run would fail without the table, and this worker would take them from others."""
+        for using in sorted({job.using for job in jobs if job.atomic}):
+            try:
+                tables = connections[using].introspection.table_names()
+            except OperationalError as error:
+                raise CommandError(f"cannot use the database {using!r}: {error}") from None
+            finally:
+                connections[using].close()
+            if Fence._meta.db_table not in tables:
+                raise CommandError(
+                    f"the database {using!r} has no table {Fence._meta.db_table}; "
+                    f"run manage.py migrate --database {using}"
+                )
+
+    def _run(self, verbosity: int) -> None:
+        started: list[Schedule | Timers] = []
+        is_stopping = Event()
+
+        def stop() -> None:
+            is_stopping.set()
+            for each in started:
+                each.stop()
+
+        def stop_after_error() -> None:
+            """The other jobs would go on, and a supervisor would see a healthy process."""
+            while not is_stopping.wait(_LOOK_SECONDS):
+                if any(each._core._serving.is_done for each in started if each._core._serving):
+                    stop()
+
+        # The first job may be running before run_schedules() handles the signal.
+        with context.runtime.stopped_by_sigterm(stop):
+            for job in jobs:
+                started.append(job.start())
+                if verbosity:
+                    self.stdout.write(f"Running {job.title}")
+            self.stdout.flush()
+            if is_stopping.is_set():
+                stop()
+            Thread(target=stop_after_error, daemon=True).start()
+            client.run_schedules()

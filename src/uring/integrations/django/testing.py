@@ -1,0 +1,108 @@
+"""Support for the tests of a Django project."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from datetime import datetime
+from typing import TYPE_CHECKING, Any
+from unittest import TestCase, TestResult
+
+from uring.errors import NotFound
+from uring.integrations.django.commits import Change, waiting_changes
+from uring.integrations.django.registry import jobs
+from uring.integrations.django.schedules import ScheduledJob
+from uring.integrations.django.timer_sets import Handler
+
+if TYPE_CHECKING:
+    from uring.client.sync import Run
+    from uring.testbed.node import UringNode
+
+    _Base = TestCase
+else:
+    _Base = object
+
+__all__ = ["UringMixin", "run_job"]
+
+_STORED: Any = object()
+
+
+class UringMixin(_Base):
+    """Gives each test a node without keys, as ``self.uring_node``, in place of the real cluster.
+
+    It must precede ``TestCase`` among the base classes.  ``setUpTestData`` has a node of its own.
+    """
+
+    uring_node: UringNode
+
+    def __init_subclass__(cls, **arguments: Any) -> None:
+        super().__init_subclass__(**arguments)
+        if TestCase in cls.__mro__[: cls.__mro__.index(UringMixin)]:
+            raise TypeError(f"UringMixin must precede TestCase in the bases of {cls.__name__}")
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.uring_node = cls.enterClassContext(_fresh_node())
+        super().setUpClass()
+
+    def run(self, result: TestResult | None = None) -> TestResult | None:
+        self._applied_changes: set[Change] = set()
+        with _fresh_node() as self.uring_node:
+            return super().run(result)
+
+    def apply_timer_changes(self) -> None:
+        """Carry out the calls of ``set`` and ``cancel`` that wait for a commit, in their order."""
+        for change in waiting_changes():
+            if change not in self._applied_changes:
+                self._applied_changes.add(change)
+                change.apply()
+
+
+def run_job(
+    function: Callable[[Run], object],
+    timer: str | None = None,
+    *,
+    data: Any = _STORED,
+    due: datetime | None = None,
+) -> Any:
+    """Call a job as the worker does, but now, in this thread and its transaction.
+
+    A handler needs the name of a ``timer``, which must be set unless ``data`` is given, and is not
+    changed.  Calls of a schedule with the same ``due`` are attempts of one run.  Returns the result
+    of ``function``, and passes its exception on.
+    """
+    kind = ScheduledJob if timer is None else Handler
+    job = next(
+        (each for each in jobs if isinstance(each, kind) and each.function is function), None
+    )
+    if isinstance(job, ScheduledJob):
+        run = job.schedule().local_run(due)
+        if due is None:  # the time may be frozen
+            run._core.id = os.urandom(16).hex()
+    elif isinstance(job, Handler) and timer is not None:
+        if data is _STORED:
+            found = job.timer_set.get(timer)
+            if found is None:
+                raise NotFound(
+                    f"the timer {timer!r} is not set, or still waits for a commit; "
+                    "call apply_timer_changes() first, or pass data="
+                )
+            data, due = found.data, due or found.due
+        run = job.timer_set._timers.local_run(timer, data, due)
+    else:
+        raise ValueError(
+            f"{function!r} is not a job of this kind; call run_job(function) for a schedule, and "
+            "run_job(function, timer) for the handler of timers"
+        )
+    return job.call(run, is_local=True)
+
+
+def _fresh_node() -> AbstractContextManager[UringNode]:
+    try:
+        from uring.testbed.node import fresh_node
+    except ModuleNotFoundError as error:
+        raise ImportError(
+            "a node for tests needs the whole package uring, and only the client is installed"
+        ) from error
+    return fresh_node()

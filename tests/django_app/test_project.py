@@ -1,0 +1,36 @@
+"""The tests in ``project``, on SQLite and on PostgreSQL."""
+
+from pathlib import Path
+
+from tests.django_app.manage import PROJECT, ProjectTestCase
+from tests.selection import slow
+from tests.support.postgres import running_postgres
+from uring.client.sync import Client
+from uring.testbed.node import fresh_node
+
+
+@slow
+class ProjectTests(ProjectTestCase):
+    def run_cases(self, *names):
+        self.manage("test", "--noinput", *(f"{PROJECT}.cases_{name}" for name in names))
+
+    def test_sqlite(self):
+        self.run_cases("locks", "jobs")
+
+    def test_postgres(self):
+        self.environment["POSTGRES_PORT"] = str(self.enterContext(running_postgres()).port)
+        self.run_cases("locks", "jobs")
+
+    def test_real_cluster_is_untouched(self):
+        node = self.enterContext(fresh_node())
+        self.settings["URING"] = {"ENDPOINTS": [node.endpoint]}
+        real = self.enterContext(Client(node.endpoint))
+        revision = real.put("config/delay", "1")
+        self.run_cases("testing")
+        project = Path(__file__).with_name("project")
+        files = project / "with_pytest.py", project / "cases_testing.py"
+        self.manage("-q", "-p", "no:cacheprovider", *files, module="pytest")
+        self.assertEqual(real.put("config/delay", "2"), revision + 1)
+
+    def test_migration_matches_model(self):
+        self.manage("makemigrations", "uring", "--check", "--dry-run")
