@@ -116,8 +116,9 @@ class Nearby:
 
     # -- sockets ---------------------------------------------------------------------------------
 
-    async def connect_websocket(self) -> WebSocketSession:
-        """Return a session with the real other side."""
+    async def connect_websocket(self, reactor: Any = None) -> WebSocketSession:
+        """Return a session with the real other side, for a client with its own ``reactor``."""
+        reactor = reactor or self.clock
         if self.away or self.hangs:
             raise Unavailable("nobody there")
 
@@ -129,13 +130,13 @@ class Nearby:
             self.clock.callLater(0, there.received, text)
 
         def receive(text: bytes) -> None:
-            self.clock.callLater(0, arrive, text)
+            reactor.callLater(0, arrive, text)
 
         def arrive(text: bytes) -> None:
             if here._close_reason is None:
                 here.text_received(text)
 
-        here = WebSocketSession(self.clock, send, hang_up, 5.0)
+        here = WebSocketSession(reactor, send, hang_up, 5.0)
         there = Session(self.engine, Limits(), "0", receive, lambda busy: None)
         self._sockets.append(here)
         return here

@@ -148,10 +148,15 @@ class FencedKey:
     async def _in_thread(self, function: Callable[[], T]) -> T:
         """Call ``function`` in a new thread, unless the key is lost before that thread runs."""
         while True:
-            results = await self._runtime.to_thread(lambda: [function()] if self.is_held else [])
+            results = await self._runtime.to_thread(
+                lambda: [function()] if self.is_held else [], self._start_thread
+            )
             if results:
                 return results[0]
             self._require_held()  # a witness may have renewed the lease at the last moment
+
+    def _start_thread(self, work: Callable[[], None]) -> None:
+        self._runtime._run_in_thread(work)
 
     def _require_held(self) -> None:
         if not self.is_held:

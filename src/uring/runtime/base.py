@@ -20,6 +20,8 @@ from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeAlias, TypeVar
 
+from uring.runtime.threads import InThread
+
 if TYPE_CHECKING:
     from uring.runtime.network import Network
 
@@ -320,10 +322,12 @@ class Runtime(ABC):
             raise TimeoutError(f"no answer in {seconds:.3g} s")
         return task.result()
 
-    def start_thread(self, function: Callable[[], Any], ended: Ended) -> None:
-        """Call ``function`` in a new thread, and then ``ended`` in the loop.
+    def start_thread(
+        self, function: Callable[[], Any], ended: Ended, start: InThread | None = None
+    ) -> None:
+        """Call ``function`` in a thread of its own, and then ``ended`` in the loop.
 
-        There is no pool: work that waits for a free thread would hold a lock, and do nothing.
+        There is no limit: work that waits for a free thread would hold a lock, and do nothing.
         """
         in_loop, context = self.threadsafe(), contextvars.copy_context()
 
@@ -333,13 +337,13 @@ class Runtime(ABC):
             except BaseException as error:
                 in_loop(partial(ended, None, error))
 
-        self._run_in_thread(run)
+        (start or self._run_in_thread)(run)
 
     def _run_in_thread(self, run: Callable[[], None]) -> None:
         threading.Thread(target=run, name="uring-work", daemon=True).start()
 
-    async def to_thread(self, function: Callable[[], T]) -> T:
-        """Call ``function`` in a new thread.  A cancellation is raised only after it has ended."""
+    async def to_thread(self, function: Callable[[], T], start: InThread | None = None) -> T:
+        """Call ``function`` in a thread.  A cancellation is raised only after it has ended."""
         outcome: list[Any] = []
         changed = Condition(self)
 
@@ -347,7 +351,7 @@ class Runtime(ABC):
             outcome.extend((result, error))
             changed.notify()
 
-        self.start_thread(function, ended)
+        self.start_thread(function, ended, start)
         cancelled: BaseException | None = None
         while not outcome:
             try:

@@ -171,6 +171,7 @@ class Presence:
         changes: list[dict[str, Any]],
         is_stopping: Callable[[], bool],
         lease: HeldLease | None = None,
+        once: bool = False,
     ) -> Outcome | None:
         """Repeat a transaction until it has an outcome; return None if that no longer matters.
 
@@ -180,7 +181,7 @@ class Presence:
         give_up_at, first = self._runtime.seconds() + self._ttl, self.lease
         while self.error is None:
             try:
-                return await self.writer.write(name, comparisons, changes)
+                return await self.writer.write(name, comparisons, changes, once)
             except UringError as error:
                 if not is_transient(error):
                     raise

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
@@ -14,6 +14,7 @@ from uring.client.key_calls import KeyCalls
 from uring.client.leases import HeldLease
 from uring.client.results import TxnResult
 from uring.runtime.base import Condition, Runtime
+from uring.runtime.threads import InThread
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -41,6 +42,7 @@ class Run(FencedKey):
     """The name of the timer; None for a schedule."""
     data: Any = None
     """The data of the timer."""
+    _threads: InThread | None = None
     _deadline: float = field(default=math.inf, init=False)
     _is_overdue: bool = field(default=False, init=False)
     """Whether the run was lost by its time limit."""
@@ -87,6 +89,9 @@ class Run(FencedKey):
         if self._runtime.seconds() >= self._deadline:  # its key may still exist for a moment
             self._raise_loss()
         return await super().txn(compare, then)
+
+    def _start_thread(self, work: Callable[[], None]) -> None:
+        (self._threads or super()._start_thread)(work)
 
     def _check(self) -> None:
         if self._loss is None and self._runtime.seconds() >= self._deadline:

@@ -224,7 +224,7 @@ class Runner:
 
     async def _mark(self, run: Run, crashes: Crashes, is_alone: bool) -> None:
         put = put_op(self._crashes_key, encode(replace(crashes, is_alone=is_alone)))
-        await self._insist([run.fence], [put], run._lease)
+        await self._insist([run.fence], [put], run._lease, once=True)
 
     async def _record(
         self, run: Run, state: State, attempt: Attempt, crashes: Crashes, ending: Ending | None
@@ -263,7 +263,8 @@ class Runner:
         comparisons: list[dict[str, Any]],
         changes: list[dict[str, Any]],
         lease: HeldLease | None = None,
+        once: bool = False,
     ) -> Outcome | None:
         return await self._scheduler.insist(
-            self.name, comparisons, changes, lambda: self._job.is_stopping, lease
+            self.name, comparisons, changes, lambda: self._job.is_stopping, lease, once
         )

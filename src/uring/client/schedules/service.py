@@ -62,6 +62,7 @@ class Service:
         if waiter := waiter or state.shared(Waiter).get(None):
             waiter.add(self)
         self._serving = self._runtime.start(serve(job), self._ended)
+        self._ended()  # in Twisted, it may have ended already
 
     async def _run(self, start: Callable[[Waiter], None]) -> None:
         waiter = Waiter(self._context)
@@ -71,9 +72,11 @@ class Service:
 
     def _ended(self) -> None:
         serving = self._serving
-        if serving is None or serving.error is None or serving.is_cancelled:
+        if serving is None or serving.error is None:
             return
-        if self._waiter is None or self._waiter.waits_for_all:
+        if self._waiter is not None:
+            self._waiter.exit(serving.error)
+        elif not serving.is_cancelled:
             self._runtime.log_error("the work for {name} ends", serving.error, name=self.name)
 
     def _exit(self, error: BaseException) -> None:
@@ -95,8 +98,7 @@ class Service:
 class Waiter:
     """A call that waits for the end of services, and stops them together."""
 
-    def __init__(self, context: Context, waits_for_all: bool = False) -> None:
-        self.waits_for_all = waits_for_all
+    def __init__(self, context: Context) -> None:
         self._runtime = context.runtime
         self._services: dict[Service, None] = {}
         self._error: BaseException | None = None
@@ -105,6 +107,8 @@ class Waiter:
     def add(self, service: Service) -> None:
         self._services[service] = None
         service._waiter = service._waiter or self
+        if service._serving is not None:
+            service._ended()
         if self._is_stopping:
             service.stop()
 
@@ -115,11 +119,11 @@ class Waiter:
 
     def exit(self, error: BaseException) -> None:
         """Raise ``error`` when all jobs have ended."""
-        self._error = error
+        self._error = self._error or error
         self.stop()
 
     async def wait(self) -> None:
-        """Wait for the services, also for those that are added meanwhile; raise the first error.
+        """Wait for the services, also for those that are added meanwhile; stop all after an error.
 
         A cancellation interrupts their runs, and is raised when the jobs have ended or are stuck.
         """
@@ -128,8 +132,7 @@ class Waiter:
                 each = next(iter(self._services))
                 await each._until_stopped()
                 del self._services[each]
-                if self._error is None and each._serving is not None:
-                    self._error = each._serving.error
+                each._ended()  # in Twisted, this task is told first
         except self._runtime.Cancelled:
             self.stop()
             await self._runtime.start(self._hurry(list(self._services))).finish()
@@ -153,7 +156,7 @@ class Waiter:
 
 async def run_all(context: Context) -> None:
     """Wait for all schedules and timers of a client, and stop them on SIGTERM."""
-    waiter, waiters = Waiter(context, waits_for_all=True), context.state.shared(Waiter)
+    waiter, waiters = Waiter(context), context.state.shared(Waiter)
     for each in list(context.state.workers):
         if isinstance(each, Service):
             waiter.add(each)

@@ -12,6 +12,8 @@ from uring.client.errors import is_transient
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.transactions import get_op
+from uring.client.transport.commands import Command
+from uring.client.transport.requests import Answer
 from uring.errors import Unavailable, UringError
 from uring.runtime.base import Condition, Runtime, Task
 
@@ -41,8 +43,16 @@ class _Write:
     name: str
     comparisons: list[dict[str, Any]]
     changes: list[dict[str, Any]]
+    once: bool
     ended: Condition
     result: Outcome | BaseException | None = None
+
+
+class _RepeatableCalls(KeyCalls):
+    """Sends no idempotency keys, for each of which the nodes would store all results."""
+
+    async def _write(self, name: str, fields: dict[str, Any], repeatable: bool = False) -> Answer:
+        return await self._run(Command(name, fields, repeatable))
 
 
 class Writer:
@@ -50,21 +60,26 @@ class Writer:
 
     def __init__(self, calls: KeyCalls, runtime: Runtime) -> None:
         self._calls, self._runtime = calls, runtime
+        self._repeatable_calls = _RepeatableCalls(calls._transport, calls._limits)
         self._waiting: dict[_Write, None] = {}
         self._sending: Task[None] | None = None
         self._is_closed = False
 
     async def write(
-        self, name: str, comparisons: list[dict[str, Any]], changes: list[dict[str, Any]]
+        self,
+        name: str,
+        comparisons: list[dict[str, Any]],
+        changes: list[dict[str, Any]],
+        once: bool = False,
     ) -> Outcome:
         """Change keys of one schedule or timer if the comparisons hold.  Raises UringError.
 
-        They must compare revisions for equality, and fail after the changes, so that a request
-        can be repeated.
+        They must compare revisions for equality.  Unless they fail after the changes, so that a
+        request can be repeated, it needs an idempotency key: ``once``.
         """
         if self._is_closed:
             raise Unavailable(_CLOSED)
-        own = _Write(name, comparisons, changes, Condition(self._runtime))
+        own = _Write(name, comparisons, changes, once, Condition(self._runtime))
         self._waiting[own] = None
         if self._sending is None:
             self._sending = self._runtime.start(self._send_all())
@@ -111,8 +126,9 @@ class Writer:
         comparisons = list(distinct.values())
         changes = [each for write in batch for each in write.changes]
         reads = [get_op(each["key"]) for each in comparisons]
+        calls = self._calls if any(each.once for each in batch) else self._repeatable_calls
         try:
-            done = await self._calls.txn(comparisons, changes, reads, repeatable=True)
+            done = await calls.txn(comparisons, changes, reads, repeatable=True)
         except UringError as error:
             if is_transient(error):
                 raise

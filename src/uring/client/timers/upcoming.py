@@ -20,9 +20,10 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 PAGE = 500
-"""The number of keys that are read at once.  A worker keeps from half to twice as many."""
+"""The number of keys that are read at once.  A worker keeps up to twice as many."""
 STAND_IN_MS, STAND_IN_SPREAD_MS = 100, 300
 """How long a timer is left to the worker whose share it is, before the others try one by one."""
+STEP_BACK_MS_MAX = 2000
 
 
 class Due(NamedTuple):
@@ -50,6 +51,7 @@ class Upcoming:
         self._cursor: str | None = None
         self._during_read: list[Change] | None = None
         self._rank, self._workers, self._seed = 0, 1, 0
+        self._stepped_back = 0
         self._changed = Condition(self._runtime)
 
     # -- taking ----------------------------------------------------------------------------------
@@ -73,6 +75,19 @@ class Upcoming:
     def share(self, rank: int, workers: int, seed: int) -> None:
         """Prefer one of ``workers`` shares.  That only saves conflicts: a transaction decides."""
         self._rank, self._workers, self._seed = rank, workers, seed
+        self._reorder()
+
+    def step_back(self, taken: Due, asked: int, now: int) -> None:
+        """Note that another worker was faster than a claim that was sent at ``asked``.
+
+        If the timer is in another share, its worker is probably only behind.  Each conflict makes
+        both repeat a whole transaction, so leave the other shares alone for some round trips.
+        """
+        if taken.turn > taken.time and now > self._stepped_back:
+            self._stepped_back = now + min(4 * (now - asked), STEP_BACK_MS_MAX)
+            self._reorder()
+
+    def _reorder(self) -> None:
         self._queue = [it._replace(turn=self._turn(it.name, it.time)) for it in self._queue]
         heapify(self._queue)
 
@@ -80,7 +95,8 @@ class Upcoming:
         encoded = name.encode(errors="replace")
         if crc32(encoded) % self._workers == self._rank:
             return time
-        return time + STAND_IN_MS + crc32(encoded, self._seed) % STAND_IN_SPREAD_MS
+        wait = STAND_IN_MS + crc32(encoded, self._seed) % STAND_IN_SPREAD_MS
+        return max(time, self._stepped_back) + wait
 
     def _is_known(self, due: Due) -> bool:
         known = self._known.get(due.key)
@@ -116,7 +132,7 @@ class Upcoming:
                 await self._runtime.sleep(RETRY_SECONDS)
 
     def _needs_more(self) -> bool:
-        return self._last is not None and len(self._known) < PAGE // 2
+        return self._last is not None and len(self._known) < PAGE
 
     async def _read(self) -> int:
         """Add the next page, and return its revision."""

@@ -27,6 +27,7 @@ from uring.errors import UringError
 from uring.recipes.schedules.attempts import SUSPECT_CRASHES
 from uring.recipes.timers import Claim, Keys, Record
 from uring.runtime.base import Cancellable, Condition
+from uring.runtime.threads import ReusedThreads
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -46,7 +47,7 @@ class Worker(Presence):
         self._title = f"the timers {name!r}"
         self._name, self._keys, self._job = name, Keys(name), job
         self._process, self._numbers = process_name(), count(1)
-        self._concurrency = concurrency
+        self._concurrency, self._threads = concurrency, ReusedThreads(self._runtime._run_in_thread)
         self._busy: set[int] = set()
         """The numbers of the claims whose job has not ended."""
         self._unfinished = 0
@@ -246,6 +247,7 @@ class Worker(Presence):
         # An earlier request, whose answer was lost, may have created the key.
         found = done.found.get(key)
         if found is None or found.value != value:
+            self._upcoming.step_back(due, claim.started, now_ms(self._runtime))
             return 0, None
         read = await self._insist(due.name, [], [get_op(timer)], lease)
         return found.created, None if read is None else read.found.get(timer)
@@ -271,7 +273,7 @@ class Worker(Presence):
 
         async def mark(is_alone: bool) -> None:
             put = put_op(key, replace(claim, is_alone=is_alone).encode())
-            await self._insist(due.name, [is_own], [put], lease)
+            await self._insist(due.name, [is_own], [put], lease, once=True)
 
         async def end(ending: Ending | None) -> None:
             self._free(claim)  # so that the next claim shares the transaction
@@ -282,7 +284,7 @@ class Worker(Presence):
                 await release(lambda _: begun.end(now, ending.error, rules, ending.ends_process))
 
         run = Run(self._context, lease, key, self._name, begun.run_id, time, begun.attempts, token)
-        run.timer, run.data = due.name, data
+        run.timer, run.data, run._threads = due.name, data, self._threads.run
         if lease is not self.lease:
             run._lose("its lease has ended")
         await self._job.attempt(run, mark, end)
@@ -316,5 +318,8 @@ class Worker(Presence):
         comparisons: list[dict[str, Any]],
         changes: list[dict[str, Any]],
         lease: HeldLease | None = None,
+        once: bool = False,
     ) -> Outcome | None:
-        return await self.insist(name, comparisons, changes, lambda: self._job.is_stopping, lease)
+        return await self.insist(
+            name, comparisons, changes, lambda: self._job.is_stopping, lease, once
+        )

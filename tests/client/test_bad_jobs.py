@@ -1,0 +1,276 @@
+"""Jobs that crash, hang or end in unusual ways, on a simulated clock."""
+
+import contextlib
+from typing import Any, NamedTuple
+
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.support.fleet import ExactClock, Process
+from tests.support.nearby import Nearby
+from uring.client import Run, put_op
+from uring.client.schedules import job as job_module
+from uring.recipes.schedules.attempts import GIVEN_UP, INTERRUPTED, TIMED_OUT
+from uring.recipes.schedules.keys import CRASHES, STATE
+from uring.recipes.schedules.state import Attempt, State, encode
+from uring.recipes.schedules.timetable import Timetable
+
+CRASH, HANG, SLEEP = "crash", "hang", "sleep"
+
+
+class Start(NamedTuple):
+    name: str
+    run: Run
+    process: Process
+    at: float
+
+
+class FleetTestCase(SynchronousTestCase):
+    def setUp(self):
+        self.clock = ExactClock()
+        self.cluster = Nearby(self.clock)
+        self.processes: list[Process] = []
+        self.starts: list[Start] = []
+        self.behaviour: dict[str, Any] = {}
+        """By the name of the schedule or timer: CRASH, HANG, SLEEP, or an exception to raise."""
+        self.admin = Process(self.cluster, "admin", delay=lambda: 0)
+        self.patch(job_module, "kill_process", lambda: self.stuck.kill())
+        self.addCleanup(self.flushLoggedErrors, OSError, Unusual, SystemExit, CancelledError)
+
+    def process(self, **options):
+        self.processes.append(Process(self.cluster, len(self.processes), **options))
+        return self.processes[-1]
+
+    def job(self, process, seconds=0.0):
+        async def job(run):
+            name = run.timer or run.name
+            self.starts.append(Start(name, run, process, self.clock.seconds()))
+            behaviour = self.behaviour.get(name)
+            sleep = process.client._context.runtime.sleep
+            if isinstance(behaviour, BaseException):
+                raise behaviour
+            if behaviour == CRASH:
+                await sleep(0.05)
+                process.kill()
+            while behaviour in (CRASH, HANG) and self.behaviour.get(name) == behaviour:
+                self.stuck = process
+                with contextlib.suppress(CancelledError):
+                    await sleep(0.5)
+            await sleep(1000 if behaviour == SLEEP else seconds)
+
+        return job
+
+    def supervise(self, start, count, seconds):
+        """Keep processes running; return the number of those that have died."""
+        for _ in range(round(seconds * 4)):
+            for _ in range(count - sum(not each.is_dead for each in self.processes)):
+                start(self.process())
+            self.clock.run_for(0.25)
+        return sum(each.is_dead for each in self.processes)
+
+    def done(self, work):
+        outcome = []
+        Deferred.fromCoroutine(work).addBoth(outcome.append)
+        while not outcome:
+            self.clock.run_for(0.0001)
+        if hasattr(outcome[0], "raiseException"):
+            outcome[0].raiseException()
+        return outcome[0]
+
+    def put(self, key, value):
+        return self.done(self.admin.client.txn(then=[put_op(key, value)])).revision
+
+    def keys(self, prefix):
+        return [each.key for each in self.done(self.admin.client.page(prefix, None, 1000)).items]
+
+    def history(self, name):
+        return self.done(self.admin.client.schedule(name).history())[::-1]
+
+    def dues(self, name):
+        return [each.run.due.timestamp() for each in self.starts if each.name == name]
+
+    def attempts(self, name):
+        """Return the number of each attempt, and the second of its start."""
+        return [(each.run.attempt, round(each.at)) for each in self.starts if each.name == name]
+
+
+class Unusual(BaseException):
+    def __str__(self):
+        raise ValueError
+
+
+class CrashTests(FleetTestCase):
+    def setUp(self):
+        super().setUp()
+        self.behaviour["bad"] = CRASH
+
+    def schedules(self, **options):
+        """Return what starts a schedule for each name in a process."""
+
+        def start(process):
+            for name, each in options.items():
+                job = self.job(process, each.get("seconds", 0))
+                given = {key: value for key, value in each.items() if key != "seconds"}
+                process.client.schedule(name, **given).start(job)
+
+        return start
+
+    def test_pauses(self):
+        """The pauses grow, other schedules lose no time, and a success ends the pauses."""
+        start = self.schedules(bad={"every": 1}, good={"every": 1, "missed": "all"})
+        self.assertEqual(self.supervise(start, 3, 60.5), 6)
+        self.assertEqual(self.attempts("bad"), [(1, 1), (2, 1), (3, 4), (4, 10), (5, 22), (6, 46)])
+        self.assertEqual(sorted(set(self.dues("good"))), list(range(1, 61)))
+        self.assertEqual([each.error for each in self.history("bad")], [INTERRUPTED] * 6)
+        self.behaviour.clear()
+        self.clock.run_for(40)
+        self.assertEqual((self.dues("bad")[-2:], self.keys(CRASHES)), ([99, 100], []))
+
+    def test_max_attempts(self):
+        """The pauses continue with the next runs."""
+        self.supervise(self.schedules(bad={"every": 1, "max_attempts": 1}), 2, 15)
+        self.assertEqual(self.attempts("bad"), [(1, 1), (1, 2), (1, 5), (1, 11)])
+        self.assertEqual([each.error for each in self.history("bad")], [GIVEN_UP] * 4)
+
+    def test_crashes_of_another_job(self):
+        """A job that is always in the same process is not given up, and the cause is."""
+        good = {"every": 1, "seconds": 2, "max_attempts": 1, "missed": "all"}
+        self.supervise(self.schedules(bad={"every": 1, "max_attempts": 1}, good=good), 1, 30)
+        errors = {name: {each.error for each in self.history(name)} for name in ("bad", "good")}
+        self.assertEqual(errors, {"bad": {INTERRUPTED, GIVEN_UP}, "good": {INTERRUPTED, None}})
+
+    def test_timer_among_others(self):
+        def start(process):
+            process.client.timers("set").start(self.job(process, 1), max_attempts=2)
+
+        timers = self.admin.client.timers("set")
+        for name in ("bad", *"abcdefghijk"):
+            self.done(timers.set(name, after=1))
+        self.assertLess(self.supervise(start, 1, 40), 5)
+        found = [(each.name, each.failed, each.error) for each in self.done(timers.list())]
+        self.assertEqual(found, [("bad", True, GIVEN_UP)])
+
+    def test_cancellations_are_no_crashes(self):
+        self.behaviour["bad"] = SLEEP
+        for _ in range(5):
+            process = self.process()
+            schedule = process.client.schedule("bad", every=1, max_attempts=1)
+            running = Deferred.fromCoroutine(schedule.run(self.job(process)))
+            self.clock.run_for(1.2)
+            running.cancel()
+            self.clock.run_for(0.3)
+            self.failureResultOf(running, CancelledError)
+        self.assertEqual([each.run.attempt for each in self.starts], [1, 2, 3, 4, 5])
+
+
+class HangingTests(FleetTestCase):
+    def start(self, process, **options):
+        process.client.schedule("job", every=1, time_limit=2, **options).start(self.job(process))
+
+    def test_cancelled(self):
+        self.behaviour["job"] = SLEEP
+        self.start(self.process(), retries=1)
+        self.clock.run_for(3.5)
+        self.assertEqual(self.history("job")[0].error, f"{TIMED_OUT} of 2 s")
+        self.clock.run_for(1)
+        self.assertEqual(self.attempts("job"), [(1, 1), (2, 4)])
+
+    def test_other_process_continues(self):
+        self.behaviour["job"] = HANG
+        self.supervise(self.start, 2, 6)
+        first, second = self.starts
+        self.assertIsNot(first.process, second.process)
+        self.assertEqual([first.run.is_held, second.run.is_held], [False, False])
+
+    def test_only_process_continues(self):
+        """It leaves a limited number of calls behind, and goes on when they end."""
+        self.behaviour["job"] = HANG
+        self.supervise(self.start, 1, 40)
+        self.assertEqual(len(self.starts), job_module.STUCK_MAX)
+        self.behaviour.clear()
+        self.clock.run_for(2.5)
+        self.assertEqual(self.dues("job")[-1], 42)
+
+    def test_stop_does_not_wait_for_it(self):
+        self.behaviour["job"] = HANG
+        self.start(process := self.process())
+        waiting = Deferred.fromCoroutine(process.client.run_schedules())
+        self.clock.run_for(1.5)
+        waiting.cancel()
+        self.clock.run_for(2.5)
+        self.failureResultOf(waiting, CancelledError)
+
+    def test_kill(self):
+        self.behaviour["job"] = HANG
+        self.assertEqual(self.supervise(lambda it: self.start(it, on_stuck="kill"), 3, 15), 3)
+        self.assertEqual({each.error for each in self.history("job")}, {f"{TIMED_OUT} of 2 s"})
+
+
+class EndingTests(FleetTestCase):
+    def test_any_exception(self):
+        """In the background, the schedule also goes on after SystemExit."""
+        errors = {"a": Unusual(), "b": SystemExit(0), "c": CancelledError(), "d": SystemExit(3)}
+        self.behaviour, process = errors, self.process()
+        for name in errors:
+            process.client.schedule(name, every=1).start(self.job(process))
+        self.clock.run_for(2.5)
+        found = [[each.error for each in self.history(name)] for name in errors]
+        expected = ["Unusual", None, "CancelledError", "SystemExit: 3"]
+        self.assertEqual(found, [[each] * 2 for each in expected])
+
+    def test_exit(self):
+        """run_schedules() lets the other jobs end, also those that were started after it."""
+        self.behaviour["exits"], process = SystemExit(3), self.process()
+        process.client.schedule("exits", every=2).start(self.job(process))
+        waiting = Deferred.fromCoroutine(process.client.run_schedules())
+        process.client.schedule("long", every=1).start(self.job(process, 3))
+        self.clock.run_for(3.5)
+        self.assertNoResult(waiting)
+        self.clock.run_for(1)
+        self.assertEqual(self.failureResultOf(waiting, SystemExit).value.code, 3)
+        self.assertEqual([each.error for each in self.history("long")], [None])
+
+    def test_cancelled_during_an_outage(self):
+        """The run does not stay under the lease that another schedule renews."""
+        self.behaviour["job"], process = SLEEP, self.process()
+        process.client.schedule("other", "@yearly").start(self.job(process))
+        running = Deferred.fromCoroutine(
+            process.client.schedule("job", every=1).run(self.job(process))
+        )
+        self.clock.run_for(1.5)
+        process.cut_off(4)
+        running.cancel()
+        other = self.process()
+        other.client.schedule("job", every=1).start(self.job(other))
+        self.clock.run_for(8)
+        self.failureResultOf(running, CancelledError)
+        self.assertEqual([each.process for each in self.starts], [process, other])
+
+    def test_triggered_at_a_due_time(self):
+        process = self.process()
+        process.client.schedule("job", every=1).start(self.job(process))
+        self.clock.run_for(0.5)
+        state = State.decode(self.done(self.admin.client.get(STATE + "job")))
+        self.put(STATE + "job", encode(state.trigger(1000)))
+        self.clock.run_for(1)
+        self.assertEqual(len({each.run.id for each in self.starts}), 2)
+
+
+class EarlyClaimTests(FleetTestCase):
+    """Processes of 0.3 claim runs before their due time."""
+
+    def follow(self, current, **fields):
+        state = State(Timetable(None, 10_000, "UTC"), 20_000, current=current, count=1, **fields)
+        self.put(STATE + "job", encode(state))
+        process = self.process(skew=-0.5)
+        process.client.schedule("job", every=10, retries=1).start(self.job(process))
+        self.clock.run_for(15)
+        return [(each.run.attempt, each.at // 1) for each in self.starts]
+
+    def test_process_has_ended(self):
+        self.assertEqual(self.follow(Attempt(10_000, 1, "old", 10_000), is_early=True), [(1, 10)])
+
+    def test_retry_with_a_clock_behind(self):
+        self.clock.run_for(10.1)
+        failed = Attempt(10_000, 1, "old", 10_000, 10_010, "OSError")
+        self.assertEqual(self.follow(failed, is_early=True, failures=1)[0], (2, 11))
