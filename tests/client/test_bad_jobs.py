@@ -1,6 +1,7 @@
 """Jobs that crash, hang or end in unusual ways, on a simulated clock."""
 
 import contextlib
+import gc
 from typing import Any, NamedTuple
 
 from twisted.internet.defer import CancelledError, Deferred
@@ -27,6 +28,7 @@ class Start(NamedTuple):
 
 class FleetTestCase(SynchronousTestCase):
     def setUp(self):
+        self._attributes = set(vars(self))
         self.clock = ExactClock()
         self.cluster = Nearby(self.clock)
         self.processes: list[Process] = []
@@ -35,7 +37,14 @@ class FleetTestCase(SynchronousTestCase):
         """By the name of the schedule or timer: CRASH, HANG, SLEEP, or an exception to raise."""
         self.admin = Process(self.cluster, "admin", delay=lambda: 0)
         self.patch(job_module, "kill_process", lambda: self.stuck.kill())
-        self.addCleanup(self.flushLoggedErrors, OSError, Unusual, SystemExit, CancelledError)
+
+    def tearDown(self):
+        """Collecting the suspended coroutines of processes makes Twisted resume closed ones."""
+        self.flushLoggedErrors(OSError, Unusual, SystemExit, CancelledError)
+        self.assertEqual(self.flushLoggedErrors(), [])
+        vars(self).update(dict.fromkeys(vars(self).keys() - self._attributes))
+        gc.collect()
+        self.flushLoggedErrors()
 
     def process(self, **options):
         self.processes.append(Process(self.cluster, len(self.processes), **options))

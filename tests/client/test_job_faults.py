@@ -24,6 +24,7 @@ class FaultTests(FleetTestCase):
     """Each job stores its effect, unless that exists, before it ends in any way."""
 
     def check(self, seed):
+        self.clock.run_for(1)  # no clock is before 1970
         self.random, self.is_calm = Random(seed), False
         self.effects, self.faults = defaultdict(int), []
         self.timers = self.admin.client.timers("set")

@@ -115,8 +115,8 @@ class _Call:
 
 class ExactClock(Clock):
     def run_for(self, seconds):
-        """Fire each timer at its own time."""
+        """Fire each timer just after its time: at the exact one, a LoopingCall can fire twice."""
         end = self.seconds() + seconds
         while self.calls and (due := min(each.getTime() for each in self.calls)) <= end:
-            self.advance(max(due - self.seconds(), 1e-6))
+            self.advance(max(due - self.seconds(), 0) + 1e-6)
         self.advance(max(0.0, end - self.seconds()))

@@ -120,20 +120,28 @@ class Job:
                 run._lose("its process is stopping")
             began = self._runtime.seconds()
             run._deadline = began + (self.options.time_limit or math.inf)
-            call = self._runtime.start(self._call(run), run._changed.notify)
+            call = self._runtime.start(self._call(run), run._returned)
             await self._wait(run, call)
             self._end(run)
             await self._conclude(run, call, self._runtime.seconds() - began, record)
-        except self._runtime.Cancelled:
-            if call is not None and not run._has_ended:
-                run._lose("its process is stopping")
-                with self._runtime.shielded():
-                    await self._wait(run, call)
+        except GeneratorExit:  # in a forked child, for example, which must not act for its parent
             raise
-        finally:
-            self._end(run)
-            if call is None or call.is_done:
-                self.company.leave(run)
+        except BaseException:
+            try:
+                if call is not None and not run._has_ended:
+                    run._lose("its process is stopping")
+                    with self._runtime.shielded():
+                        await self._wait(run, call)
+            finally:
+                self._end(run)
+                self._leave(run, call)
+            raise
+        self._leave(run, call)
+
+    def _leave(self, run: Run, call: Task[Any] | None) -> None:
+        """A job that is stuck stays in the company until it has ended."""
+        if call is None or call.is_done:
+            self.company.leave(run)
 
     async def _call(self, run: Run) -> BaseException | None:
         """Return the error of the job, so that asyncio does not end its loop for SystemExit."""
@@ -142,9 +150,6 @@ class Job:
             await self._runtime.call_work(self._function, run)
         except BaseException as error:
             return error
-        finally:
-            run._check()
-            run._deadline = math.inf
         return None
 
     async def _wait(self, run: Run, call: Task[Any]) -> None:

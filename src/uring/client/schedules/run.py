@@ -100,6 +100,12 @@ class Run(FencedKey):
         if self._lease is not None:
             self._lease.check()
 
+    def _returned(self) -> None:
+        """Note that the job has ended: the time limit does not apply to recording that."""
+        self._check()
+        self._deadline = math.inf
+        self._changed.notify()
+
     def _end(self) -> None:
         self._has_ended = True
         self._changed.notify()

@@ -188,6 +188,8 @@ class Runner:
                 partial(self._mark, run, crashes),
                 partial(self._record, run, state, attempt, crashes),
             )
+        except GeneratorExit:  # in a forked child, for example, which must leave the lease alone
+            raise
         except BaseException:
             if lease is self._scheduler.lease:  # other schedules would renew the key of the run
                 self._scheduler.lose_lease(f"{run.title} could not be recorded")

@@ -167,7 +167,7 @@ class Worker(Presence):
                     continue
                 claim = Claim(due.entry.id, lease.id, self._process, now, next(self._numbers))
                 self._busy.add(claim.number)
-                self._spawn(self._handle(due, claim, lease))
+                self._spawn(self._handle(due, claim, lease), partial(self._handled, due, claim))
         finally:
             self._is_dispatching = False
 
@@ -193,13 +193,16 @@ class Worker(Presence):
         self._alarm = None
         self._dispatch()
 
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+    def _spawn(
+        self, work: Coroutine[Any, Any, None], on_end: Callable[[], None] = lambda: None
+    ) -> None:
         """Start a task whose error ends the worker, so that others take over its claims."""
 
         def ended(result: None, error: BaseException | None) -> None:
             self._unfinished -= 1
             if error is not None:
                 self._close(error)
+            on_end()
             if not self._unfinished:
                 self._idle.notify()
 
@@ -209,14 +212,14 @@ class Worker(Presence):
     # -- one attempt -----------------------------------------------------------------------------
 
     async def _handle(self, due: Due, claim: Claim, lease: HeldLease) -> None:
-        try:
-            token, item = await self._claim(due, claim, lease)
-            if token:
-                await self._attempt(due, claim, lease, token, item)
-        finally:
-            self._free(claim)
-            if due.entry.crashes >= SUSPECT_CRASHES:
-                self._job.company.dismiss_suspect()
+        token, item = await self._claim(due, claim, lease)
+        if token:
+            await self._attempt(due, claim, lease, token, item)
+
+    def _handled(self, due: Due, claim: Claim) -> None:
+        self._free(claim)
+        if due.entry.crashes >= SUSPECT_CRASHES:
+            self._job.company.dismiss_suspect()
 
     def _free(self, claim: Claim) -> None:
         if claim.number in self._busy:
