@@ -13,7 +13,7 @@ PROGRAM = """
 from typing import Any, assert_type
 
 import uring.client.asyncio
-from uring.client.sync import Client, Settings
+from uring.client.sync import Client, Run, Settings
 
 client, waiting = Client(), uring.client.asyncio.Client()
 assert_type(client.settings("a/", decode=int)["b"], int)
@@ -31,6 +31,14 @@ class Shop:
     @waiting.locked("customer/{customer}")
     async def refund(self, customer: str) -> int:
         return 1
+
+
+async def job(run: Run) -> None: ...
+
+
+client.schedule("a", every=1).start(lambda run: run.put("a", run.to_thread(str, 1)))
+client.schedule("a", every=1).start(job)  # type: ignore[arg-type]
+client.timers("a").run(job)  # type: ignore[arg-type]
 
 
 async def main() -> None:
