@@ -9,6 +9,7 @@ from pathlib import Path
 import treq
 from twisted.trial.unittest import TestCase
 
+from tests.selection import slow
 from uring.client import Client
 from uring.testing import start_node
 
@@ -39,6 +40,14 @@ class NodeTests(TestCase):
         self.assertEqual((await response.json())["kvs"][0]["value"], "MQ==")
         await node.stop()
         self.assertFalse(Path(node._directory.name).exists())
+
+    @slow
+    def test_frozen_time(self) -> None:
+        frozen = f"import freezegun; freezegun.freeze_time('2030-01-01').start(){BLOCKING}"
+        done = subprocess.run(
+            [sys.executable, "-c", frozen], capture_output=True, text=True, timeout=50
+        )
+        self.assertEqual((done.stdout, done.stderr), ("good\n", ""))
 
     def test_thread(self) -> None:
         """A program without Twisted can start nodes one after the other, and ends by itself."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import Any
 
@@ -63,6 +64,12 @@ class SecureClientTests(SiteTestCase):
         session = await client.connect_websocket()
         self.assertEqual(await session.get("k"), "v")
         await session.close()
+
+    async def test_authority_in_home(self) -> None:
+        self.patch(os, "environ", {"HOME": str(self.authority.path.parent)})
+        client = self.client("https://localhost", Path("~", self.authority.path.name))
+        await client.put("k", "v")
+        self.assertEqual(await client.get("k"), "v")
 
     async def test_unknown_authority(self) -> None:
         """A certificate of another authority is not trusted."""

@@ -88,13 +88,19 @@ class EmbeddedNode(Service):
 
     async def wait_until_ready(self) -> None:
         """Wait until the node serves clients.  Raises ``Unavailable`` if it is not running."""
-        while True:
-            engine = self.engine
-            try:
-                await engine.catch_up()
-                return
-            except Unavailable:  # there is no leader yet
-                await deferLater(self._reactor, _POLL_SECONDS)
+        # A test may have frozen the wall clock, and the node's own timers end with the node.
+        clock: Any = MonotonicReactor(self._reactor)
+        clock.start()
+        try:
+            while True:
+                engine = self.engine
+                try:
+                    await engine.catch_up()
+                    return
+                except Unavailable:  # there is no leader yet
+                    await deferLater(clock, _POLL_SECONDS)
+        finally:
+            clock.stop()
 
     def reload_certificates(self) -> None:
         """Read the certificates again, as a node with its own process does after SIGHUP."""
