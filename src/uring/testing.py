@@ -22,8 +22,10 @@ from __future__ import annotations
 
 import os
 import socket
+import time
 from collections.abc import Coroutine, Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from tempfile import TemporaryDirectory
 from threading import Thread
 from typing import Any, TypeVar
@@ -122,6 +124,8 @@ def running_node(*options: str) -> Iterator[TestingNode]:
 
     reactor: Any = imported
     if not reactor.running:
+        # Under freezegun, time.time() depends on the caller, so that some timers never fire.
+        reactor.seconds = partial(time.clock_gettime, time.CLOCK_REALTIME)
         Thread(target=reactor.run, args=(False,), name="uring-reactor", daemon=True).start()
 
     def wait_for(coroutine: Coroutine[Any, Any, T]) -> T:

@@ -127,9 +127,9 @@ class Witness:
         if has_gevent_without_threads():
             raise OSError("gevent cannot start it from a real thread; let gevent patch threads")
         with ExitStack() as stack:
+            memory = stack.enter_context(_memory_file()).fileno()
             process = witness_program.open_pidfd(os.getpid())
             stack.callback(os.close, process)
-            memory = stack.enter_context(_memory_file()).fileno()
             own, other = socket.socketpair()
             stack.enter_context(other)
             os.write(memory, array("d", times))
