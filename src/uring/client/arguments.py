@@ -9,6 +9,8 @@ from uring.client.errors import InvalidType, InvalidValue
 TTL_SECONDS = 10.0
 """The default time for which a lock outlives its holder."""
 TTL_SECONDS_MIN, TTL_SECONDS_MAX = 1, 30 * 24 * 3600
+CONCURRENCY = 8
+"""The default number of jobs that a worker for timers runs at a time."""
 KEY_BYTES_MAX = 4096
 _NEGATIONS = frozenset({"0", "f", "false", "n", "no", "none", "off"})
 

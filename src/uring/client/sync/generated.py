@@ -6,9 +6,8 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, BinaryIO, Literal, Self, overload
 
-from uring.client.arguments import TTL_SECONDS
+from uring.client.arguments import CONCURRENCY, TTL_SECONDS
 from uring.client.sync.facade import Facade, JobResult
-from uring.client.timers.timers import CONCURRENCY
 from uring.client.values import Decoded
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 from zoneinfo import ZoneInfo
 
-from uring.client.arguments import check_number, check_text, check_ttl
+from uring.client.arguments import CONCURRENCY, check_number, check_text, check_ttl
 from uring.client.errors import InvalidValue
 from uring.client.results import Item
 from uring.client.schedules.job import Job, Options
@@ -22,7 +22,7 @@ from uring.recipes.timers import NAME_BYTES_MAX, SET_NAME_BYTES_MAX, Keys, Recor
 if TYPE_CHECKING:
     from uring.client.context import Context
 
-CONCURRENCY, CONCURRENCY_MAX = 8, 1000
+CONCURRENCY_MAX = 1000
 
 
 class Timers(Service):
