@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import logging
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
@@ -45,7 +46,7 @@ class Scheduler(beat.Scheduler):
             create = partial(ExternalSchedules, client._core._context, prefix, ttl)
             schedules = process_loop().call(create)
             sender = Sender(self, schedules, prefix, ttl)
-            self._running = schedules, sender, Ticker(sender.tick, self._disconnect)
+            self._running = schedules, sender, Ticker(sender.tick, self._connected())
         return self._running[2].tick()
 
     def close(self) -> None:
@@ -67,6 +68,18 @@ class Scheduler(beat.Scheduler):
         except Exception:
             self._disconnect()
             raise
+
+    @contextmanager
+    def _connected(self) -> Iterator[None]:
+        """Connect early, so that a beat can take over at once."""
+        self.app.set_current()  # for this thread
+        try:
+            self._connect()
+        except Exception as error:
+            log.warning("beat: Cannot connect to the broker yet: %s", error)
+            self._disconnect()
+        yield
+        self._disconnect()
 
     def _connect(self) -> Any:
         """Try each broker once.  Celery would keep trying, although another beat may succeed."""

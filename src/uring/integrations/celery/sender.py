@@ -56,7 +56,6 @@ class Sender:
 
     def tick(self) -> float:
         """Take one step for each entry that needs it; return the seconds until the next step."""
-        self._scheduler.app.set_current()
         self._offer()
         wake_at = self._now() + POLL
         for name in run(self._schedules.own()):

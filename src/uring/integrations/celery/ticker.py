@@ -7,6 +7,7 @@ record, that would cause a copy of the task.  Only the main thread gets such exc
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from queue import Empty, SimpleQueue
 from threading import Thread
 
@@ -17,14 +18,16 @@ STOP_SECONDS = 3.0
 
 
 class Ticker:
-    """Calls ``tick`` whenever it is asked to, and ``end`` when it is stopped."""
+    """Calls ``tick`` whenever it is asked to, and stays within ``context`` until it is stopped."""
 
-    def __init__(self, tick: Callable[[], float], end: Callable[[], None]) -> None:
+    def __init__(self, tick: Callable[[], float], context: AbstractContextManager[None]) -> None:
         # A signal handler can use a SimpleQueue, even if it has interrupted a call of it.
         self._requests = SimpleQueue[bool]()
         self._results = SimpleQueue[float | BaseException]()
         self._is_busy = False
-        self._thread = Thread(target=self._work, args=(tick, end), name="uring-beat", daemon=True)
+        self._thread = Thread(
+            target=self._work, args=(tick, context), name="uring-beat", daemon=True
+        )
         self._thread.start()
 
     def tick(self) -> float:
@@ -45,10 +48,10 @@ class Ticker:
         self._requests.put(False)
         self._thread.join(STOP_SECONDS)
 
-    def _work(self, tick: Callable[[], float], end: Callable[[], None]) -> None:
-        while self._requests.get():
-            try:
-                self._results.put(tick())
-            except BaseException as error:
-                self._results.put(error)
-        end()
+    def _work(self, tick: Callable[[], float], context: AbstractContextManager[None]) -> None:
+        with context:
+            while self._requests.get():
+                try:
+                    self._results.put(tick())
+                except BaseException as error:
+                    self._results.put(error)
