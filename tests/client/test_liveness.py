@@ -12,6 +12,7 @@ from websockets.frames import Frame, Opcode
 from websockets.streams import StreamReader
 
 from uring.client import Client
+from uring.client.leases import HeldLease
 from uring.client.transport.connection import UNREAD_FROM
 from uring.errors import OutcomeUnknown
 
@@ -152,6 +153,13 @@ class LivenessTestCase(SynchronousTestCase):
         self.wait(seconds)
         return self.successResultOf(running)
 
+    def lease(self, client, ttl):
+        context = client._context
+        lease = HeldLease(context.lease_calls(ttl), context.runtime, ttl, lambda reason: None)
+        lease.id = 5
+        lease.keep(self.clock.seconds())
+        return lease
+
     def watch(self, client):
         watch = client.watch()
         watch.start()
@@ -243,6 +251,13 @@ class SilenceTests(LivenessTestCase):
         self.a.is_stopped = self.b.is_stopped = True
         self.within(0.3, client._context.lease_calls(1.0).keep_alive(5))
 
+    def test_renewal_that_nodes_keep(self):
+        """Nodes that answer pings, but are cut off from the others, do not cost a short lease."""
+        lease = self.lease(self.connected(), 2.0)
+        self.a.commit_seconds = self.b.commit_seconds = 100
+        self.wait(6)
+        self.assertFalse(lease.is_lost)
+
     def test_rest(self):
         """Behind proxies without WebSockets, a further request takes the place of the ping."""
         for node in self.nodes:
@@ -273,6 +288,15 @@ class SlownessTests(LivenessTestCase):
             self.a.commit_seconds = 4.5
             self.within(5, client.put("k", "v"))
             self.assert_stayed(client)
+
+    def test_slow_renewals(self):
+        """A lease is kept although each renewal takes more than a third of its TTL."""
+        client = self.connected()
+        lease = self.lease(client, 2.0)
+        for node in self.nodes:
+            node.commit_seconds = 0.7
+        self.wait(10)
+        self.assertEqual((lease.is_lost, client._context.transport.moves), (False, 0))
 
     def test_upload(self):
         """A node of an earlier release answers the pings within a large message."""

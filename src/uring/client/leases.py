@@ -181,9 +181,8 @@ class HeldLease:
             if not self.seconds_left:
                 reason = self._not_renewed
             else:
-                # The new TTL counts from ``sent_at``: a slow call would hardly extend the lease.
-                limit = min(interval, self.seconds_left)
-                await self.runtime.timeout(limit, self.calls.keep_alive(self.id))
+                await self.runtime.timeout(self.seconds_left, self.calls.keep_alive(self.id))
+                interval -= self.runtime.seconds() - sent_at  # the new TTL counts from then
                 if self.seconds_left:  # otherwise, ``is_held`` may have been False already
                     self._renewed(sent_at)
         except NotFound:

@@ -49,8 +49,13 @@ class Limits(NamedTuple):
     wait_for_ready: bool
     patience: float | None = None
     """If given, all nodes are tried again for this time, and ``retry`` only concerns writes."""
-    delay: float = DELAY_SECONDS
-    """The time after which a connection or a renewal is tried at the next node as well."""
+    ttl: float = float("inf")
+    """That of the lease which the call concerns."""
+
+    @property
+    def delay(self) -> float:
+        """The time after which a connection or a renewal is tried at the next node as well."""
+        return min(DELAY_SECONDS, self.ttl / 12)
 
 
 class Transport(ABC):
@@ -159,8 +164,10 @@ class Transport(ABC):
         """Return limits with which a call can be repeated before a lease of this TTL ends."""
         own = self.limits
         timeout = max(ttl / 3, own.timeout) if own.retry or own.patience else ttl / 3
-        attempt = min(max(ttl / 6, ATTEMPT_SECONDS_MIN), self.attempt_seconds)
-        return Limits(timeout, attempt, True, own.wait_for_ready, delay=min(own.delay, ttl / 12))
+        return Limits(timeout, self._short_attempt(ttl), True, own.wait_for_ready, ttl=ttl)
+
+    def _short_attempt(self, ttl: float) -> float:
+        return min(max(ttl / 6, ATTEMPT_SECONDS_MIN), self.attempt_seconds)
 
     def renew(self, command: Call, limits: Limits) -> Awaitable[Answer]:
         """Do what :meth:`ask` does, for the renewal of a lease."""
@@ -228,7 +235,7 @@ class Transport(ABC):
                 raise _failure(failures, is_in_doubt)
             await self._pause(min(pause, left / 2))
             left = began + limits.timeout - self._seconds()
-            pause = min(2 * pause, PAUSE_SECONDS_MAX)
+            pause = min(2 * pause, PAUSE_SECONDS_MAX, limits.ttl / 12)
 
     async def _pause(self, seconds: float) -> None:
         on_wait, self.on_wait = self.on_wait, None

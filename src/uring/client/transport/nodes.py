@@ -122,7 +122,7 @@ class NodeTransport(Transport):
         return limits._replace(attempt_timeout=self.attempt_seconds)
 
     def renew(self, command: Call, limits: Limits) -> Awaitable[Answer]:
-        """A late renewal is also sent to the next node: it may be behind a large transfer."""
+        """A late renewal is also sent to the other nodes: it may be behind a large transfer."""
         if self._node is None or not command.repeatable:
             return self.ask(command, limits)
         attempts = [partial(each, command, limits) for each in (self.ask, self._ask_spare)]
@@ -131,10 +131,9 @@ class NodeTransport(Transport):
     def _ask_spare(self, command: Call, limits: Limits) -> Awaitable[Answer]:
         spare = self._spare = self._spare or self._new_spare()
         spare._closes_when_idle = True
-        if not spare._serves(True):
-            spare._replace(None)
-            spare._current = (self._current + 1) % len(self.endpoints)
-        return spare.ask(command, limits)
+        if spare.endpoint == self.endpoint and not spare._serves(True):
+            spare.move_on()
+        return spare.ask(command, limits._replace(attempt_timeout=self._short_attempt(limits.ttl)))
 
     def _deliver(self, request: Call, endpoint: str, limit: float) -> Awaitable[Answer]:
         connection = None if self._node is None else self._node.connection
