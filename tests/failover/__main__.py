@@ -2,11 +2,13 @@
 
 import argparse
 import logging
+import os
 import sys
 import tempfile
 
-from twisted.internet.task import react
+from twisted.internet import reactor
 from twisted.internet.threads import deferToThread
+from twisted.python.failure import Failure
 
 from tests.failover import faults, slow
 from tests.failover.stage import Report, Stage
@@ -35,11 +37,17 @@ def main(arguments):
         print(f"{report.misses} of {report.count} targets are missed")
         return report.misses
 
-    def exit_with(misses):
-        if misses:
-            raise SystemExit(1)
+    def end(outcome):
+        """Threads that wait for the reactor would keep the process alive after a signal."""
+        if isinstance(outcome, Failure):
+            outcome.printTraceback()
+        Stage.kill_all()
+        sys.stdout.flush()
+        os._exit(0 if outcome == 0 else 1)
 
-    react(lambda reactor: deferToThread(run).addCallback(exit_with))
+    reactor.addSystemEventTrigger("before", "shutdown", end, None)
+    reactor.callWhenRunning(lambda: deferToThread(run).addBoth(end))
+    reactor.run()
 
 
 if __name__ == "__main__":

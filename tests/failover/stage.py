@@ -102,6 +102,15 @@ class Report:
 class Stage:
     """Nodes with default options.  They are numbered from 0."""
 
+    _started = []
+
+    @classmethod
+    def kill_all(cls):
+        """Kill the nodes of all stages; this is called in the reactor's thread."""
+        for server in cls._started:
+            if server.running:
+                server.signal("KILL")
+
     def __init__(self, size, directory):
         self.size, self._directory, self._users = size, directory, []
         self.threads = ThreadPoolExecutor(100)
@@ -118,6 +127,7 @@ class Stage:
         self._network = Network(reactor)
         self._cluster = Cluster.on_free_ports(self.size, self._directory, reactor=reactor)
         self.servers = self._cluster.servers
+        self._started.extend(self.servers)
         for server in self.servers:
             server.advertise = self._network.relay(server.node_id, server.port)
         for server in self.servers:
