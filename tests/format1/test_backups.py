@@ -34,6 +34,16 @@ class BackupTests(ConversionTestCase):
         self.restore()
         self.assertEqual(set(self.target.parent.iterdir()), {self.backup, self.target})
 
+    def test_onto_a_volume(self):
+        directory = self.unpack("stopped")
+        convert(directory)
+        (self.target / "lost+found").mkdir(parents=True)
+        self.restore()
+        self.assertEqual(
+            {each.name for each in self.target.iterdir()}, {"db", "journal", "lost+found"}
+        )
+        self.assertEqual(records(self.target, 5), records(directory))
+
     def test_damage(self):
         whole = self.backup.read_bytes()
         for offset in range(300, len(whole), len(whole) // 12):

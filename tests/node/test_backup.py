@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import os
 from pathlib import Path
 from typing import Any
 
@@ -151,6 +152,19 @@ class RestoringTests(BackupTestCase):
         path = self.restored(data)
         with self.assertRaisesRegex(ValueError, "new directory"):
             restore.restore_file(self.file(data), path, 7, "127.0.0.1:9999")
+
+    def test_onto_a_volume(self) -> None:
+        """The directory itself stays, as a mount point must, also if the restore fails."""
+        data, volume = self.whole(self.bench.node.engine.begin_backup()), Path(self.mktemp())
+        (volume / "lost+found").mkdir(parents=True)
+        if os.geteuid() == 0:
+            os.chown(volume, 10001, 10001)
+        before = volume.stat()
+        self.assertRaises(ValueError, restore.restore_file, self.file(data[:-9]), volume, 7, "h:1")
+        self.assertEqual(os.listdir(volume), ["lost+found"])
+        restore.restore_file(self.file(data), volume, 7, "h:1")
+        self.assertEqual(volume.stat().st_ino, before.st_ino)
+        self.assertEqual((volume / "journal").stat().st_uid, before.st_uid)
 
     def test_damaged(self) -> None:
         """A backup that is cut off or altered anywhere is refused, and nothing is left behind."""

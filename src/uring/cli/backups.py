@@ -34,8 +34,8 @@ CLOCK_SECONDS = 5.0
 """The difference between the clocks of two machines that is not worth a warning."""
 WRONG_CLOCK = (
     "By the clock of this machine, the backup is from the future.  Fencing tokens are taken from "
-    "this clock, and may be smaller than those after an earlier restore: correct the clock, remove "
-    "the new directory, and restore again."
+    "this clock, and may be smaller than those after an earlier restore: correct the clock, empty "
+    "the data directory, and restore again."
 )
 
 
@@ -157,7 +157,7 @@ def size_counter(
 @click.option(
     "--data-dir",
     type=UserPath(path_type=Path),
-    help="A new directory.  [default: raft-leveldb-<id>]",
+    help="A new or empty directory.  [default: raft-leveldb-<id>]",
 )
 @click.option("--check", is_flag=True, help="Only check that the backup is complete and undamaged.")
 @click.pass_obj

@@ -11,14 +11,17 @@ from pathlib import Path
 from uring.format1.reader import RECORD
 from uring.format1.state import write_directory
 from uring.node.backup.backup_file import BackupDamaged, BackupReader
-from uring.store.directory import explained
+from uring.store.directory import JOURNAL, explained
 from uring.store.failures import StoreDamaged
 from uring.store.identity import ID_BYTES, Identity
 from uring.store.journal import JOURNAL_BYTES
 from uring.store.leveldb import sync_directory
+from uring.store.permissions import make_private
 from uring.store.records import Covered
+from uring.store.snapshots import DATABASE
 
 _LENGTHS = struct.Struct(">II")
+PARTIAL = ".partial"
 
 
 def unpack(
@@ -28,25 +31,33 @@ def unpack(
     cluster_id: bytes,
     progress: Callable[[int], None],
 ) -> None:
-    """Create ``data_dir`` with the state in ``backup`` and without members, or not at all.
+    """Fill ``data_dir`` with the state in ``backup`` and without members, or not at all.
 
     ``progress`` is called with the size of each chunk.  Raises BackupDamaged, DirectoryError.
     """
     identity = Identity(cluster_id, node_id, os.urandom(ID_BYTES), 0)
     covered = Covered(backup.manifest.index, backup.manifest.term)
-    partial = data_dir.with_name(f".{data_dir.name}.partial")
+    is_new = not data_dir.exists()  # otherwise it may be a mount point, which cannot be replaced
+    partial = data_dir.with_name(f".{data_dir.name}{PARTIAL}") if is_new else data_dir / PARTIAL
     with explained(data_dir):
         data_dir.parent.mkdir(parents=True, exist_ok=True)
         shutil.rmtree(partial, ignore_errors=True)
         try:
             records = _records(backup, progress)
             write_directory(partial, identity, covered, records, (), JOURNAL_BYTES)
-            partial.rename(data_dir)
+            if is_new:
+                partial.rename(data_dir)
+            else:
+                make_private(data_dir, PARTIAL)
+                for name in (DATABASE, JOURNAL):  # no node starts with only the database
+                    (partial / name).rename(data_dir / name)
+                    sync_directory(data_dir)
         except StoreDamaged as error:
             raise BackupDamaged(f"the backup is damaged: {error}") from error
         finally:
             shutil.rmtree(partial, ignore_errors=True)
-        sync_directory(data_dir.parent)
+        if is_new:
+            sync_directory(data_dir.parent)
 
 
 def _records(

@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 from collections.abc import Callable
+from contextlib import closing, nullcontext, suppress
 from pathlib import Path
 
+from uring.format1.backups import PARTIAL, unpack
 from uring.node.backup.backup_file import BackupReader, Manifest
 from uring.node.members.cluster_version import VERSION
 from uring.peers.address import parse
 from uring.raft.types import ConfState, SnapshotMeta
 from uring.server import new_cluster
-from uring.store.directory import DataDirectory, open_directory
-from uring.store.failures import StoreFailed
+from uring.server.run_as_owner import as_owner
+from uring.store.directory import DataDirectory, lock_directory, open_directory
+from uring.store.failures import DirectoryError, StoreFailed
 from uring.store.snapshots import SnapshotRejected, SnapshotSummary
+
+_NO_DATA = frozenset(("lost+found", ".snapshot", ".snapshots", ".zfs", PARTIAL))
+"""What an empty volume may have: folders of its file system, and of an interrupted restore."""
 
 
 def check(path: Path) -> Manifest:
@@ -32,36 +39,62 @@ def restore_file(
     advertise: str,
     progress: Callable[[int], None] = lambda size: None,
 ) -> Manifest:
-    """Create ``data_dir`` from the backup at ``path``.
+    """Fill ``data_dir``, which is new or empty, from the backup at ``path``.
 
     ``progress`` is called with the size of each chunk.  Raises DirectoryError, OSError or
     ValueError, each with a message for the user.
     """
     parse(advertise)
-    if data_dir.exists():
-        raise ValueError(f"{data_dir} exists; a backup is restored into a new directory")
+    is_new = not os.path.lexists(data_dir)
+    if not is_new and (found := _contents(data_dir)):
+        raise ValueError(
+            f"{data_dir} is not empty (it has {found[0].name}); a backup is restored into a new "
+            "directory, or into an empty one such as a new volume"
+        )
     with path.open("rb") as file:
         backup = BackupReader(file)
-        if backup.has_format_1:
-            from uring.format1.backups import unpack
-
-            unpack(backup, data_dir, node_id, new_cluster.UNFINISHED, progress)
-        elif backup.manifest.cluster_version > VERSION:
+        if not backup.has_format_1 and backup.manifest.cluster_version > VERSION:
             raise ValueError(f"restore this backup with uring {backup.manifest.version} or newer")
-        directory = open_directory(data_dir, node_id)
-        try:
-            new_cluster.begin(directory)
-            if not backup.has_format_1:
-                _install(directory, backup, progress)
-            new_cluster.finish(directory, advertise)
-        except BaseException as problem:
-            directory.close()
-            shutil.rmtree(data_dir)  # no node must start with incomplete data
-            if isinstance(problem, SnapshotRejected | StoreFailed):
-                raise ValueError(str(problem)) from problem
-            raise
-        directory.close()
+        # If root restores onto a volume, the node's user must own the new files, too.
+        with nullcontext(data_dir) if is_new else as_owner(data_dir) as place:
+            try:
+                _fill(place, backup, node_id, advertise, progress)
+            except BaseException as problem:
+                _discard(place, is_new)  # no node must start with incomplete data
+                if isinstance(problem, SnapshotRejected | StoreFailed):
+                    raise ValueError(str(problem)) from problem
+                raise
         return backup.manifest
+
+
+def _contents(directory: Path) -> list[Path]:
+    return sorted(each for each in directory.iterdir() if each.name not in _NO_DATA)
+
+
+def _fill(
+    path: Path, backup: BackupReader, node_id: int, advertise: str, progress: Callable[[int], None]
+) -> None:
+    if backup.has_format_1:
+        unpack(backup, path, node_id, new_cluster.UNFINISHED, progress)
+    with closing(open_directory(path, node_id)) as directory:
+        new_cluster.begin(directory)
+        if not backup.has_format_1:
+            _install(directory, backup, progress)
+        new_cluster.finish(directory, advertise)
+
+
+def _discard(path: Path, also_itself: bool) -> None:
+    """Remove what a failed restore has written, unless a node has opened the directory since."""
+    if not path.is_dir():
+        return
+    with suppress(DirectoryError, OSError), lock_directory(path):
+        for each in _contents(path):
+            if each.is_dir():
+                shutil.rmtree(each)
+            else:
+                each.unlink()
+        if also_itself:
+            path.rmdir()
 
 
 def _install(
