@@ -17,6 +17,7 @@ from uring.api.authentication import PROBES, Authenticator, is_about_the_node
 from uring.api.client_certificates import certificate_name
 from uring.api.client_limits import Limits
 from uring.api.http.connection import UringChannel
+from uring.api.http.overflow import OverflowFactory
 from uring.api.http.request import UringRequest
 from uring.api.rest.keys import PREFIXES, Keys
 from uring.api.rest.resource import Rest
@@ -54,8 +55,8 @@ class Root(Resource):
 
     def render(self, request: Any) -> Any:
         engine = self._authenticator.engine
-        if getattr(request.channel, "lacks_certificate", False) and request.path not in PROBES:
-            request.answer(replies.refused(_NO_CERTIFICATE))
+        if request.channel.refusal is not None and request.path not in PROBES:
+            request.answer(replies.refused(request.channel.refusal))
             return NOT_DONE_YET
         if not request.has_waited and (
             self._authenticator.is_unknown(request)
@@ -134,6 +135,7 @@ class UringSite(Site):
         self.allowed_hosts = allowed_hosts
         self.allowed_origins = allowed_origins
         self.channels: set[UringChannel] = set()
+        self.overflow = OverflowFactory(self)
         self.now: float = self.clock.seconds()
         """The time of the last sweep, which is exact enough for long time-outs."""
         self._heads: dict[int, bytes] = {}
@@ -147,7 +149,8 @@ class UringSite(Site):
     @property
     def is_full(self) -> bool:
         """Whether there are as many connections as the limit allows."""
-        return len(self.channels) + len(self.websockets.open) >= self.limits.connections
+        served = len(self.channels) - len(self.overflow.channels) + len(self.websockets.open)
+        return served >= self.limits.connections
 
     def encode(self, response: Response) -> bytes:
         """Return the bytes of a response that leaves the connection open."""
@@ -198,12 +201,12 @@ class _ProbesChannel(UringChannel):
     """A connection that may only ask for health, unless the client has shown a certificate."""
 
     @property
-    def lacks_certificate(self) -> bool:
-        return certificate_name(self.transport) is None
+    def refusal(self) -> UringError | None:  # type: ignore[override]
+        return _NO_CERTIFICATE if certificate_name(self.transport) is None else None
 
     def _serve_plain(self, data: bytes) -> bytes:
         # The fast parser would pass by Root, which refuses the request.
-        return data if self.lacks_certificate else super()._serve_plain(data)
+        return data if self.refusal else super()._serve_plain(data)
 
 
 class ProbesFactory(Factory):

@@ -155,7 +155,9 @@ class ApiService(MultiService):
         for endpoint, others, clients in served:
             if endpoint is not None:
                 https, limits = self.security.https.get(endpoint), self._limits.peers
-                factory = PeerOrHttpFactory(others, clients, reactor, https, limits, self._turns)
+                factory = PeerOrHttpFactory(
+                    others, clients, reactor, https, limits, self._turns, site.overflow
+                )
                 self._ports.append(listen(reactor, endpoint, factory))
 
     def _stop_listening(self) -> Deferred[Any]:

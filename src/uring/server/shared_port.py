@@ -63,7 +63,8 @@ class ProtocolDetector(Protocol):
         if self._is_queued:
             return
         if self._factory.peers is not None and self._received.startswith(MAGIC):
-            self._pass_on(self._factory.peers, self._received[len(MAGIC) :])
+            protocol = self._factory.peers.buildProtocol(self._address)
+            self._pass_on(protocol, self._received[len(MAGIC) :])
         elif self._factory.peers is None or not MAGIC.startswith(self._received):
             self._accept_client()
 
@@ -78,10 +79,8 @@ class ProtocolDetector(Protocol):
             return
         try:
             factory, received = self._factory, self._received
-            if not factory.count_client(self._address, self.transport):
-                self.transport.abortConnection()
-            elif received.startswith(TLS_HANDSHAKE) == (factory.https is not None):
-                self._pass_on(factory.https or factory.http, received)
+            if received.startswith(TLS_HANDSHAKE) == (factory.https is not None):
+                self._pass_on(factory.client_protocol(self._address, self.transport), received)
             else:
                 self.transport.write(USE_HTTP if factory.https is None else USE_TLS)
                 self.transport.loseConnection()
@@ -103,10 +102,9 @@ class ProtocolDetector(Protocol):
         if self._timeout.active():
             self._timeout.cancel()
 
-    def _pass_on(self, factory: Any, received: bytes) -> None:
+    def _pass_on(self, protocol: Any, received: bytes) -> None:
         self._decided()
         transport = self.transport
-        protocol = factory.buildProtocol(self._address)
         if protocol is None:
             transport.abortConnection()
             return
@@ -145,7 +143,8 @@ class _WithoutAlpn(Factory):
 class PeerOrHttpFactory(Factory):
     """Passes connections on to the factory ``peers`` (None to accept no nodes) or ``http``.
 
-    With the TLS options ``https``, clients must use TLS.
+    With the TLS options ``https``, clients must use TLS.  Those beyond the limits are passed on to
+    ``overflow``, or closed without it.
     """
 
     noisy = False
@@ -158,12 +157,16 @@ class PeerOrHttpFactory(Factory):
         https: Any = None,
         limits: PeerLimits | None = None,
         turns: FairShare | None = None,
+        overflow: Any = None,
     ) -> None:
         self.peers = peers
         self.http = http
         self.https = (
             None if https is None else HttpsFactory(https, False, _WithoutAlpn(http), clock=clock)
         )
+        self._overflow = overflow
+        if https is not None and overflow is not None:
+            self._overflow = HttpsFactory(https, False, overflow, clock=clock)
         self.clock = clock
         self.limits = limits or PeerLimits()
         self.turns = turns or FairShare(clock)
@@ -178,7 +181,16 @@ class PeerOrHttpFactory(Factory):
         if len(self.undecided) > self.limits.undecided:
             next(iter(self.undecided)).time_out()
 
-    def count_client(self, address: IAddress | None, transport: Any) -> bool:
+    def client_protocol(self, address: IAddress | None, transport: Any) -> Any:
+        """Return the protocol for a client's connection, or None to close it."""
+        protocol = None
+        if self._count_client(address, transport):
+            protocol = (self.https or self.http).buildProtocol(address)
+        if protocol is None and self._overflow is not None:
+            protocol = self._overflow.buildProtocol(address)
+        return protocol
+
+    def _count_client(self, address: IAddress | None, transport: Any) -> bool:
         """Count a client's connection until it ends; return False if its address has too many."""
         host = getattr(address, "host", None)
         if host is None:  # a Unix socket

@@ -12,7 +12,7 @@ from uring.api.http.fast_parser import PlainParser
 from uring.api.http.request import UringRequest, is_ours
 from uring.api.schema import replies
 from uring.api.schema.replies import Response
-from uring.errors import BadRequest
+from uring.errors import BadRequest, UringError
 from uring.net.http_channel import ExtensibleChannel
 from uring.net.sockets import unsent_bytes, write_now
 
@@ -35,6 +35,8 @@ class UringChannel(ExtensibleChannel):
     """The time of the last response, to the second."""
     _unsent = 0
     """The size of the data that was not sent yet at the last :meth:`check`."""
+    refusal: UringError | None = None
+    """The answer to all requests but health probes."""
     lingering = False
     in_body = False
     site: Any
