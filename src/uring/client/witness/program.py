@@ -321,7 +321,7 @@ class LeaseWatcher(Thread):
             plain.connect(address[4])
             if not endpoint.startswith(_SECURE):
                 return plain.dup()
-            host = endpoint.removeprefix(_SECURE).rpartition(":")[0].strip("[]")
+            host = endpoint.removeprefix(_SECURE).rpartition(":")[0].strip("[]").rstrip(".")
             context = _tls_context(*self._tls_files)
             context.set_alpn_protocols(["http/1.1" if self._etcd is None else "h2"])
             return context.wrap_socket(plain, server_hostname=host)  # type: ignore[no-any-return]
