@@ -103,6 +103,9 @@ class InitTests(SynchronousTestCase):
         self.uring("init", *map(self.address, (1, 2, 3)), "--name=lb.example", "--valid-for=3d")
         copies = {node_id: self.start(node_id) for node_id in (3, 2)}
         self.until(lambda: "serves at" in (self.folder / "2.log").read_text())
+        report = json.loads(self.uring("doctor", code=8))
+        (waiting,) = (each for each in report["findings"] if each["subject"].startswith("node 2"))
+        self.assertIn(f"these nodes do not answer: {self.address(1)}", waiting["next"][0])
         copies[1] = self.start(1)
         self.uring("put", "greeting", "hello")
         self.assertRaises(Unauthorized, self.client(1, token="0.wrong").get, "greeting")

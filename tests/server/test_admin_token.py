@@ -72,7 +72,7 @@ class FileTests(SynchronousTestCase):
             path.write_bytes(content)
             path.chmod(0o600)
             error = self.assertRaises(TokenFileError, admin_token.read, self.path)
-            self.assertIn("uring.recover --admin-token", str(error))
+            self.assertIn("uring recover --admin-token", str(error))
         path.write_text(json.dumps(good))
         path.chmod(0o666)
         self.assertIn("write", str(self.assertRaises(TokenFileError, admin_token.read, self.path)))

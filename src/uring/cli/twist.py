@@ -1,4 +1,4 @@
-"""The command that starts a node, for messages."""
+"""The commands that start a node, for messages."""
 
 from __future__ import annotations
 

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from uring.diagnosis.cluster_view import ClusterView
-from uring.diagnosis.findings import Finding, Kind
+from uring.diagnosis.findings import RENEW, Finding, Kind
 
 DAY_SECONDS = 86400
 WARNING_DAYS = 14
@@ -45,7 +45,7 @@ def _expiring(subject: str, report: Mapping[str, Any]) -> Finding | None:
         text,
         [f"{name}: valid until {datetime.fromtimestamp(end, UTC):%F %R} UTC" for end, name in ends],
         (
-            "uring init --renew  # if that command has created it; otherwise ask your authority",
+            RENEW,
             f"replace {shlex.quote(file)} on {report.get('host') or 'its machine'}; the node reads "
             "it without a restart",
         ),

@@ -25,6 +25,8 @@ class Outcome(StrEnum):
     """Timeout of the connection or of the answer."""
     UNAUTHORIZED = "unauthorized"
     TLS = "tls"
+    FULL = "full"
+    """The node has reached a limit of connections."""
     FOREIGN = "foreign"
     """The answer is not that of a node."""
     UNREACHABLE = "unreachable"
@@ -97,6 +99,11 @@ class ProbeResult:
     @property
     def cluster(self) -> str:
         return str(self.status.get("cluster") or "")
+
+    @property
+    def scheme(self) -> str:
+        """The prefix for endpoints of this node's cluster: "https://" or nothing."""
+        return SECURE if self.address.startswith(SECURE) else ""
 
     @property
     def has_diverged(self) -> bool:

@@ -9,12 +9,13 @@ from typing import Any
 from uring.diagnosis.certificates import check_certificates
 from uring.diagnosis.cluster_view import ClusterView, Outcome, ProbeResult, plain
 from uring.diagnosis.etcd import check_etcd, check_etcd_without_token
-from uring.diagnosis.findings import Finding, Kind, ordered, port_taken, start_again
+from uring.diagnosis.findings import RENEW, Finding, Kind, curl, ordered, port_taken, start_again
 from uring.diagnosis.members import check_member, check_quorum
 from uring.diagnosis.refused_nodes import RefusedNodes
 from uring.diagnosis.unserved_work import check_work
 from uring.diagnosis.wrong_disks import check_disks, wrong_disk_without_token
 from uring.errors import TlsRequired
+from uring.runtime.errors import NOT_VALID_YET, CertificateExpired
 
 CLOCK_SECONDS = 2.0
 """Larger differences of wall clocks are reported: certificates and logs depend on them."""
@@ -103,10 +104,23 @@ def _check_addresses(view: ClusterView) -> Iterator[Finding]:
             yield port_taken(where, view.process(where), result.detail)
         elif result.outcome == Outcome.UNAUTHORIZED:
             yield from _without_token(result)
+        elif result.outcome == Outcome.FULL:
+            clients = f"ss -Htn 'sport = :{where.rpartition(':')[2]}'  # there: who has them?"
+            text, _, advice = result.detail.partition("; ")
+            yield Finding(Kind.CONNECTION_LIMIT, where, text, next=[clients, advice])
+        elif result.code == CertificateExpired.code:
+            if result.named or not _reports_certificates(view, result):
+                advice = "copy the new node.pem to the node, which reads it without a restart"
+                yield Finding(Kind.CERTIFICATE, where, result.detail, next=[RENEW, advice])
         elif result.outcome == Outcome.TLS and result.named:
             yield Finding(Kind.TLS, where, result.detail, next=[_tls_advice(result)])
         elif not result.answered and result.named:
             yield from _unanswered(view, result)
+
+
+def _reports_certificates(view: ClusterView, result: ProbeResult) -> bool:
+    member = view.member_at(result)
+    return member is not None and bool(member.latest.get("certificates"))
 
 
 def _unanswered(view: ClusterView, result: ProbeResult) -> Iterator[Finding]:
@@ -117,12 +131,19 @@ def _unanswered(view: ClusterView, result: ProbeResult) -> Iterator[Finding]:
         yield port_taken(where, process, result.detail)
     elif member is None or member.is_alive:
         evidence = [result.detail, f"{process.name} listens there" if process else ""]
-        advice = ["uring doctor twistd -n uring ...  # there, with the node's own options"]
+        advice = ["uring doctor --config FILE  # there; or the node's options in place of --config"]
         if member is not None:
             evidence.append(f"the other members hear node {member.id} there")
-            advice = [f"curl -v http://{where}/livez  # is it a firewall, a tunnel, a name?"]
+            advice = [f"{curl(result, where, 'livez')}  # is it a firewall, a tunnel, a name?"]
         elif process is not None and process.is_stopped:
             advice = [f"kill -CONT {process.pid}"]
+        elif view.clusters and all(m.is_alive for c in view.clusters for m in c.members.values()):
+            evidence.append("no member has this address, and all members run")
+            advice = [
+                f"if its node was removed, take {where} out of the endpoints: in config.toml, "
+                "URING_ENDPOINTS or --endpoint",
+                "if its node is new, start it, and run uring doctor again",
+            ]
         elif result.outcome == Outcome.REFUSED:
             advice.insert(0, start_again({}))
         yield Finding(Kind.UNREACHABLE, where, f"nothing answers at {where}", evidence, advice)
@@ -161,10 +182,12 @@ def _tls_advice(result: ProbeResult) -> str:
         return f"uring -e https://{where} --ca FILE doctor"
     if result.code == "tls_not_spoken":
         return f"uring -e {where} doctor  # it does not speak TLS"
+    if NOT_VALID_YET in result.detail:
+        return "timedatectl status  # here, and on the machine that has issued the certificate"
+    if result.code == "certificate_refused" and "expired" in result.detail:
+        return f"{RENEW}; it is your own certificate that has expired"
     if result.code == "certificate_refused":
         return f"uring -e https://{where} --ca FILE --cert FILE --key FILE doctor"
-    if result.code == "certificate_expired":
-        return "uring init --renew  # or renew the certificate of the node at your authority"
     if result.code == "wrong_certificate":
         shown = "openssl x509 -noout -ext subjectAltName"
         return f"openssl s_client -connect {where} </dev/null | {shown}"

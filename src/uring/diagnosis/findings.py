@@ -9,8 +9,13 @@ from typing import Any
 
 from attrs import field, frozen
 
-from uring.diagnosis.cluster_view import Cluster, MemberView, plain
+from uring.diagnosis.cluster_view import Cluster, MemberView, ProbeResult, plain
 from uring.diagnosis.procfs import Process
+
+RENEW = (
+    "uring init --renew  # beside its folder uring-cluster, or with --dir; if uring init did not "
+    "create the certificate, ask your authority"
+)
 
 
 class Kind(StrEnum):
@@ -27,6 +32,7 @@ class Kind(StrEnum):
     ID_TAKEN = "id taken"
     NOT_A_MEMBER = "not a member"
     REFUSED = "peers refused"
+    CONNECTION_LIMIT = "connection limit"
     ALARM = "alarm"
     SLOW_DISK = "slow disk"
     DISK_FULL = "disk nearly full"
@@ -125,11 +131,19 @@ def start_again(entry: Mapping[str, Any]) -> str:
     return f"ls {shlex.quote(data_dir)}/journal && {command}  # on {entry.get('host')}"
 
 
+def curl(seen: ProbeResult, address: str, path: str) -> str:
+    """Return how to ask for a health check, which sends no secret, in the cluster of ``seen``."""
+    url = shlex.quote(f"{seen.scheme or 'http://'}{address}/{path}")
+    return f"curl -v{'k' if seen.scheme else ''} {url}"
+
+
 def check_connection(cluster: Cluster, member: MemberView) -> str:
     """Return how to test whether another node reaches ``member``."""
     contact = cluster.contact
     other = plain(contact.address) if contact.id != member.id else "each other member"
-    return f"curl -v http://{member.address}/livez  # on the machine of {other}: is it a firewall?"
+    return (
+        f"{curl(contact, member.address, 'livez')}  # on the machine of {other}: is it a firewall?"
+    )
 
 
 def bring_back(cluster: Cluster, member: MemberView) -> str:
@@ -142,7 +156,8 @@ def bring_back(cluster: Cluster, member: MemberView) -> str:
 def replace_member(cluster: Cluster, member: MemberView) -> list[str]:
     """Return how to replace a member that has lost its data."""
     if not cluster.has_quorum:
-        return ["start the other voters first", last_resort(cluster)]
+        can_wait = len(cluster.voters) - member.is_voter >= cluster.quorum
+        return ["start the other voters first" if can_wait else "", last_resort(cluster)]
     return [
         f"{cluster.command} members remove {member.id}",
         f"{cluster.command} members add {member.id} {member.address}",
@@ -151,8 +166,10 @@ def replace_member(cluster: Cluster, member: MemberView) -> list[str]:
 
 def last_resort(cluster: Cluster) -> str:
     """Return where to read on if the quorum is lost forever.  The command changes nothing."""
+    contact = cluster.contact
+    data_dir = shlex.quote(str(contact.status.get("data_dir") or "DIR"))
     return (
-        "only if the disks of a majority are lost for good, see docs/EMERGENCIES.md; it begins "
-        f"with python -m uring.recover --id {cluster.contact.id} on each survivor, which changes "
-        "nothing"
+        "only if the disks of a majority are lost for good, see docs/EMERGENCIES.md; it begins on "
+        "each stopped survivor with a command that changes nothing, such as: "
+        f"uring recover --id {contact.id} --data-dir {data_dir}"
     )

@@ -6,12 +6,13 @@ import shlex
 from collections.abc import Iterator
 from statistics import median
 
-from uring.diagnosis.cluster_view import NEVER, SECURE, Cluster, ClusterView, MemberView, Outcome
+from uring.diagnosis.cluster_view import NEVER, Cluster, ClusterView, MemberView, Outcome
 from uring.diagnosis.findings import (
     Finding,
     Kind,
     bring_back,
     check_connection,
+    curl,
     data_exposed,
     last_resort,
 )
@@ -57,8 +58,7 @@ def check_quorum(cluster: Cluster, wiped: set[int]) -> Finding | None:
     ]
     if len(unknown) >= cluster.quorum:
         text += f" through node {cluster.contact.id}; the others may go on without it"
-        scheme = SECURE if cluster.contact.address.startswith(SECURE) else ""
-        others = ",".join(scheme + member.address for member in unknown)
+        others = ",".join(cluster.contact.scheme + member.address for member in unknown)
         question = "from another machine: do they have a leader?"
         advice.insert(0, f"uring -e {others} doctor  # {question}")
     reasons = [
@@ -126,7 +126,7 @@ def _behind(view: ClusterView, cluster: Cluster, member: MemberView) -> Finding 
     if not behind or not (is_late or behind > BEHIND_MAX):
         return None
     evidence = [_positions(cluster, member)]
-    advice = f"curl -s http://{member.address}/readyz?verbose"
+    advice = curl(cluster.contact, member.address, "readyz?verbose")
     if _is_isolated(cluster, member):
         evidence += ["it runs, but the others do not reach it", *_peer_problems(member)]
         advice = check_connection(cluster, member)

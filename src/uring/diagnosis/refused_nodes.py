@@ -14,7 +14,7 @@ from uring.diagnosis.cluster_view import (
     ProbeResult,
     plain,
 )
-from uring.diagnosis.findings import Finding, Kind, replace_member
+from uring.diagnosis.findings import RENEW, Finding, Kind, replace_member
 
 _NOT_TRUSTED = frozenset({"secret", "certificate", "tls", "version"})
 """Codes of problems with peers."""
@@ -70,7 +70,7 @@ class RefusedNodes:
             f"start it with {cluster.peer_option}, without --bootstrap",
             f"{cluster.command} members add {member.id}",
         ]
-        why = f"it has founded another cluster ({other.id}) with --bootstrap"
+        why = f"it has founded another cluster ({other.id}) on its empty disk"
         self._wiped(cluster, member, why, member.address, advice)
 
     def _wiped(
@@ -138,7 +138,7 @@ class RefusedNodes:
         advice = (
             f"remove --peer {peer} from the options of the node at {own}, or --peer {own} from "
             f"those of the node at {peer}",
-            f"uring -e {first},{second} status",
+            f"uring -e {result.scheme}{first},{result.scheme}{second} status",
         )
         evidence = f"at {own}: {problem.reason}"
         self._add(Kind.WRONG_CLUSTER, f"{first} and {second}", text, [evidence], advice)
@@ -154,12 +154,17 @@ class RefusedNodes:
                 ["start the one that is no member yet with a new --id and a new --data-dir"],
             )
         elif problem.code in _NOT_TRUSTED:
+            advice = "compare --peer-ca, --peer-cert, --peer-key and --peer-secret-file of both"
+            if problem.code == "version":
+                advice = "upgrade the older node: see docs/UPGRADING.md"
+            elif "expired" in problem.reason:
+                advice = RENEW
             self._add(
                 Kind.REFUSED,
                 f"node {result.id} ({result.advertised}) and {problem.address}",
                 "they do not trust each other",
                 [f"at {result.advertised}: {problem.reason}"],
-                ["compare --peer-ca, --peer-cert, --peer-key and --peer-secret-file of both"],
+                [advice],
             )
         else:
             return False
@@ -172,7 +177,9 @@ class RefusedNodes:
                 name = f"node {result.id} ({plain(result.address)})"
                 text = f"it is no member of {cluster.name}: it was removed, or is not added yet"
                 purpose = "only if it is to be a member; otherwise stop it"
-                advice = f"{cluster.command} members add {result.id}  # {purpose}"
+                advice = (
+                    f"{cluster.command} members add {result.id} {result.advertised}  # {purpose}"
+                )
                 self._add(Kind.NOT_A_MEMBER, name, text, (), [advice])
 
     # -- nodes without a cluster -----------------------------------------------------------------
@@ -215,7 +222,8 @@ class RefusedNodes:
             self._other_directory(cluster, member, result.advertised, problem.reason, why)
         else:
             text = "it has come back without the data that it had, or its id is another node's"
-            advice = f"uring -e {problem.address} doctor  # whether node {result.id} runs elsewhere"
+            advice = f"uring -e {result.scheme}{problem.address} doctor"
+            advice += f"  # whether node {result.id} runs elsewhere"
             self._add(Kind.WIPED, name, text, [why], [advice])
 
     def _not_added(self, result: ProbeResult, name: str, cluster: Cluster | None) -> None:
@@ -229,12 +237,14 @@ class RefusedNodes:
             elif result.status.get("connected"):
                 del advice[0]
         elif members := result.status.get("ask"):
-            advice = [f"uring -e {members[0]} {add}"]
+            advice = [f"uring -e {result.scheme}{members[0]} {add}"]
         elif "bootstrap" in (result.status.get("fault_codes") or ()):
             advice = [str(result.status.get("unavailable"))]
         elif result.problems:
             peer = result.problems[0].address
-            advice = [f"is {peer} right? start it with --peer of a node that runs"]
+            advice = [
+                f"start the node at {peer}, or start this one with --peer of a member that runs"
+            ]
         else:
             advice = [
                 "start it with --peer HOST:PORT of a member; only the first node of a new cluster "

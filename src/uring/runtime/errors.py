@@ -44,6 +44,7 @@ class CertificateRefused(TlsFailed):
     code = "certificate_refused"
 
 
+NOT_VALID_YET = "is not valid yet"
 _NO_MEMBER = "no member of etcd can be reached"
 _REASONS = {
     "ConnectionRefusedError": "connection refused",
@@ -110,6 +111,8 @@ def tls_failed(endpoint: str, reason: str, names: Sequence[str] = ()) -> TlsFail
         return WrongCertificate(f"the certificate of {endpoint} is for another name{shown}")
     if "certificate has expired" in reason:
         return CertificateExpired(f"the certificate of {endpoint} has expired; renew it")
+    if "certificate is not yet valid" in reason:
+        return TlsFailed(f"the certificate of {endpoint} {NOT_VALID_YET}; check the clocks")
     if refuses_certificate(reason):
         alert = reason.lower().replace("_", " ").partition("alert ")[2]
         return CertificateRefused(

@@ -9,6 +9,7 @@ anyway (docs/SECURITY.md).  All other tokens remain, and the cluster stays prote
 from __future__ import annotations
 
 import os
+import shlex
 import stat
 from contextlib import suppress
 from functools import partial
@@ -85,7 +86,7 @@ def read(data_dir: Path) -> Token | None:
     except (OSError, ValueError) as problem:
         raise TokenFileError(
             f"{path}: {problem}; remove the file, or create it again: "
-            "python -m uring.recover --admin-token"
+            f"uring recover --admin-token --id ID --data-dir {shlex.quote(str(path.parent))}"
         ) from None
     return Token(content.id, bytes.fromhex(content.sha256), "admin", name=tokens.RECOVERED)
 

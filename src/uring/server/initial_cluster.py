@@ -7,7 +7,7 @@ With --initial-wait-for-all, neither do the lost disks of a majority.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
 
@@ -67,6 +67,30 @@ class Founder:
         if 1 + len(self._empty) > self.size // 2:
             for each in self._failures.items():
                 self.bootstrap.answered(*each)
+
+
+def explain_waiting(node: Node, members: Mapping[int, str]) -> None:
+    """Let an initial member other than the founder say which nodes it waits for."""
+    context = node.context
+    if context.directory.identity.cluster_id:
+        return
+    problems = {each["address"]: each for each in context.mesh.problems()}
+    is_refused = any(each["code"] == "instance" for each in problems.values())
+    if is_refused or node.admission.connected_clusters():
+        context.faults.pop("bootstrap", None)  # the cluster exists
+        return
+    missing = [
+        f"{address} ({problems.get(address, {}).get('reason', 'no answer')})"
+        for node_id, address in members.items()
+        if node_id != context.id and node_id not in context.mesh.connected()
+    ]
+    text = f"node {context.id} waits until node {min(members)} founds the cluster"
+    if missing:
+        text += (
+            f", and these nodes do not answer: {', '.join(missing)}; start them; if this node has "
+            "had data, stop it, and mount its disk"
+        )
+    context.faults["bootstrap"] = text
 
 
 @define(eq=False)

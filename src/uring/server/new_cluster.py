@@ -33,8 +33,8 @@ def require_finished(directory: DataDirectory) -> None:
     """Raise DirectoryError if :func:`finish` was not reached."""
     if directory.identity.cluster_id == UNFINISHED:
         raise DirectoryError(
-            f"{directory.path}: a recovery or a restore was interrupted here; run uring.recover "
-            "again with the same options, or remove this directory and run uring restore again"
+            f"{directory.path}: a recovery or a restore was interrupted here; run uring recover "
+            "again with the same options, or empty this directory and run uring restore again"
         )
 
 

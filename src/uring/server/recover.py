@@ -134,8 +134,8 @@ def recover(directory: DataDirectory, advertise: str | None) -> None:
     identity = directory.identity
     if not identity.cluster_id or not directory.log.last_index():
         raise ValueError(
-            f"{directory.path} holds no data of a cluster, so there is nothing to recover; start a "
-            "new cluster with --bootstrap"
+            f"{directory.path} holds no data of a cluster, so there is nothing to recover; check "
+            "that its disk is mounted, or restore a backup (uring restore)"
         )
     address = advertise or members_of(directory).get(identity.node_id, "")
     if not address:

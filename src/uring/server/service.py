@@ -114,6 +114,9 @@ class NodeService(ApiService):
             adding = initial_cluster.InitialMembers(node, frozenset(members))
             self._add_timer(initial_cluster.CHECK_SECONDS, adding.check)
         is_founder = settings.bootstrap or settings.node_id == min(members, default=0)
+        if members and not is_founder:
+            explain = partial(initial_cluster.explain_waiting, node, members)
+            self._add_timer(initial_cluster.CHECK_SECONDS, explain)
         if is_founder and not self._directory.identity.cluster_id:
             bootstrap = self._bootstrap = Bootstrap(
                 node.context,
@@ -122,6 +125,7 @@ class NodeService(ApiService):
                 settings.peers,
                 self._create_core,
                 waits_for_all=settings.initial_wait_for_all,
+                peers_option="--initial-cluster" if members else "--peer",
             )
             founder = initial_cluster.Founder(bootstrap, len(members)) if members else bootstrap
             mesh.on_answer = founder.answered

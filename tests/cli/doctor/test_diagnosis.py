@@ -58,7 +58,7 @@ class QuorumTests(SynchronousTestCase):
         self.assertIn("2 of 3 voters", found.text)
         self.assertIn(address(3), found.evidence[1])
         self.assertIn(f"-e {address(2)} -i 2", found.next[0])
-        self.assertIn("uring.recover --id 1", found.next[-1])
+        self.assertIn("uring recover --id 1", found.next[-1])
 
     def test_a_leader_that_does_not_know_yet(self) -> None:
         """A leader that has just lost its followers has no quorum."""
@@ -223,7 +223,7 @@ class StrangerTests(SynchronousTestCase):
         left = (line(1, age=0.0), gone(2), gone(3))
         found = findings([without_leader(answer(1, *left, peer_problems=refused))])
         self.assertEqual([each.kind for each in found], [Kind.NO_QUORUM, Kind.WIPED, Kind.WIPED])
-        self.assertIn("uring.recover --id 1", " ".join(found[1].next))
+        self.assertIn("uring recover --id 1", " ".join(found[1].next))
 
     def test_founder(self) -> None:
         """A wiped member was started with --bootstrap, and has founded a cluster."""

@@ -18,8 +18,16 @@ from twisted.python.usage import UsageError
 
 from uring.cli.doctor.probe import is_address
 from uring.cli.local.cluster import PortTaken, require_free
+from uring.cli.twist import twist_uring
 from uring.diagnosis.cluster_view import SECURE, Cluster, ClusterView, MemberView, Outcome, plain
-from uring.diagnosis.findings import Finding, Kind, data_exposed, port_taken, start_again
+from uring.diagnosis.findings import (
+    Finding,
+    Kind,
+    data_exposed,
+    port_taken,
+    replace_member,
+    start_again,
+)
 from uring.diagnosis.members import MIB, SLOW_MS, disk_full, is_nearly_full
 from uring.diagnosis.procfs import Machine, Process, is_here
 from uring.node.monitoring.disk_probe import measure
@@ -46,7 +54,7 @@ def parse_command(words: Sequence[str]) -> Settings:
         options.parseOptions(given)
     except UsageError as problem:
         raise ValueError(str(problem)) from None
-    command = shlex.join(["twistd", "-n", "uring", *options.words])
+    command = f"{twist_uring()} {shlex.join(options.words)}"
     return evolve(options.settings, command=command)
 
 
@@ -121,14 +129,25 @@ class LocalNode:
 
     def _not_running(self, can_start: bool) -> Finding:
         if not has_data(self.path):
+            settings = self.settings
+            start, place = settings.command, shlex.quote(str(self.path))
+            if not (settings.peers or settings.bootstrap or settings.initial_cluster):
+                start += " --peer HOST:PORT"
+            restore = ""
+            if not settings.peers:  # no other node can have its data
+                restore = (
+                    f"uring restore FILE --id {settings.node_id} --advertise "
+                    f"{settings.advertise or self.address} --data-dir {place}  # if it was the "
+                    "only node, and its data is lost"
+                )
             return Finding(
                 Kind.NOT_RUNNING,
                 self.name,
                 "it does not run, and its data directory has no data",
                 next=(
-                    f"findmnt -T {shlex.quote(str(self.path))}  # is its disk mounted?",
-                    "if it has run before, find its data; if it is new, start it with --peer "
-                    "HOST:PORT of a member",
+                    f"findmnt -T {place}  # is its disk mounted?",
+                    restore,
+                    f"{start}  # only if it is new",
                 ),
             )
         text = "no process has its data directory open"
@@ -146,7 +165,7 @@ class LocalNode:
             secure(self.settings, self.reactor)
             advertised(self.settings.advertise or self.settings.endpoint)
         except (ValueError, OSError) as problem:
-            advice = "twist uring --check-config  # with the node's options"
+            advice = f"{self.settings.command} --check-config"
             yield Finding(Kind.CONFIGURATION, self.name, str(problem), next=[advice])
 
     # -- ports -----------------------------------------------------------------------------------
@@ -204,6 +223,9 @@ class LocalNode:
             text, _, advice = why.partition("; ")
             yield Finding(Kind.DIRECTORY, self.name, text, next=[advice])
 
+    def _doctor_command(self) -> str:
+        return "uring doctor -- " + self.settings.command.removeprefix(f"{twist_uring()} ")
+
     def _lost_data(self, cluster: Cluster, member: MemberView) -> Finding:
         host, data_dir = member.location
         if host and data_dir and member.location != (socket.gethostname(), str(self.path)):
@@ -212,7 +234,7 @@ class LocalNode:
                 self.name,
                 f"{self.path} is not where the node has its data",
                 [f"{member.name} ran on {host} with the data directory {data_dir}"],
-                [f"uring doctor -d {shlex.quote(data_dir)} ...  # on {host}"],
+                [f"{self._doctor_command()} --data-dir {shlex.quote(data_dir)}  # on {host}"],
             )
         replace = (
             f"{cluster.command} members remove {member.id}  # only if its data is lost",
@@ -230,7 +252,7 @@ class LocalNode:
             (
                 f"findmnt -T {shlex.quote(str(self.path))}  # if its disk is not mounted, "
                 "mount it and start the node; nothing else is needed",
-                *(replace if cluster.has_quorum else ("start the other voters first",)),
+                *(replace if cluster.has_quorum else replace_member(cluster, member)),
             ),
         )
 

@@ -9,14 +9,13 @@ from typing import Any, TypeVar
 
 import h11
 from attrs import evolve
-from twisted.internet import error as network
 from twisted.internet.defer import Deferred, gatherResults
 
 from uring import errors
 from uring.cli.settings import Settings
 from uring.client import Client
 from uring.client.errors import ProtocolError, TlsFailed
-from uring.diagnosis.cluster_view import SECURE, Outcome, ProbeResult, plain
+from uring.diagnosis.cluster_view import Outcome, ProbeResult, plain
 from uring.errors import UringError
 from uring.runtime.endpoints import endpoint
 
@@ -28,7 +27,7 @@ ADDRESSES_MAX = 200
 """Limit for addresses that nodes report, because a node may not be trustworthy."""
 
 _OF_CLUSTER = re.compile(r"\]member ok: node (\d+) of cluster ([0-9a-f]{32})")
-_TIMEOUTS = (TimeoutError, network.TimeoutError, network.TCPTimedOutError)
+_FULL = "its limit of connections"
 
 
 async def gather(*work: Coroutine[Any, Any, Any]) -> list[Any]:
@@ -94,6 +93,8 @@ async def _probe(settings: Settings, address: str, named: bool, brief: bool = Fa
             _attempt(client.all_timers()),
             _attempt(client.probe_disk()),
         )
+        if refusal := next((error for _, error in answers if _FULL in error), None):
+            raise errors.Overloaded(refusal)  # the first question took the last connection
         (handoffs, read_error), (partitions, _), (schedules, _), (timers, _) = answers[:-1]
         writes_ms, write_error = answers[-1]
         return evolve(
@@ -146,11 +147,13 @@ def _classify(error: UringError) -> tuple[Outcome, str]:
     cause, text = error.__cause__, str(error)
     if isinstance(error, errors.Unauthorized | errors.Forbidden | errors.TooManyFailures):
         return Outcome.UNAUTHORIZED, text
-    if isinstance(cause, network.ConnectionRefusedError):
+    if isinstance(cause, ConnectionRefusedError):
         return Outcome.REFUSED, "connection refused: nobody listens there"
     if isinstance(error, TlsFailed | errors.TlsRequired):
         return Outcome.TLS, text
-    if isinstance(cause, _TIMEOUTS):
+    if isinstance(error, errors.Overloaded) and _FULL in text:
+        return Outcome.FULL, text
+    if isinstance(cause, TimeoutError):
         return Outcome.SILENT, "no answer in time"
     is_garbled = isinstance(cause, h11.ProtocolError)
     if is_garbled or isinstance(error, errors.BadRequest | errors.NotFound | ProtocolError):
@@ -171,9 +174,8 @@ def _unknown_addresses(results: Sequence[ProbeResult]) -> list[str]:
     known = {plain(result.address) for result in results}
     found: dict[str, str] = {}
     for result in results:
-        scheme = SECURE if result.address.startswith(SECURE) else ""
         reported = [str(node.get("address")) for node in result.nodes]
         for address in [*reported, *(problem.address for problem in result.problems)]:
             if is_address(address) and address not in known:
-                found.setdefault(address, scheme + plain(address))
+                found.setdefault(address, result.scheme + plain(address))
     return list(found.values())[:ADDRESSES_MAX]

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import shlex
 from statistics import median_high
 from typing import Any
 
 import click
+from attrs import evolve
+from click.core import ParameterSource
 
 from uring.cli.output import fields, one_line, show_json, show_table
 from uring.cli.settings import Settings
@@ -14,10 +17,22 @@ from uring.diagnosis.conclusions import clocks
 from uring.diagnosis.findings import Finding
 
 GIB = 2**30
+_CONNECTING = {
+    "endpoints": "-e",
+    "ca": "--ca",
+    "cert_file": "--cert",
+    "key_file": "--key",
+    "token_file": "--token-file",
+}
+"""The options for connections, by their fields in Settings."""
+_WITHOUT_CLUSTER = ("uring init ", "uring restore ", "uring doctor --")
 
 
 def show_diagnosis(settings: Settings, view: ClusterView, findings: list[Finding]) -> None:
     """Print the state of all clusters and nodes, and the findings."""
+    findings = [
+        evolve(each, next=[_with_options(settings, x) for x in each.next]) for each in findings
+    ]
     if not settings.json:
         _show_text(view, findings)
         return
@@ -36,6 +51,19 @@ def show_diagnosis(settings: Settings, view: ClusterView, findings: list[Finding
             ],
         }
     )
+
+
+def _with_options(settings: Settings, advice: str) -> str:
+    """Return a command with the options that the doctor itself needed to reach the cluster."""
+    if not advice.startswith("uring ") or advice.startswith(_WITHOUT_CLUSTER):
+        return advice
+    words, options = advice.partition("  #")[0].split(), []
+    for name, option in _CONNECTING.items():
+        source = settings.sources.get(name)
+        if source and source.kind is ParameterSource.COMMANDLINE and option not in words:
+            value = getattr(settings, name)
+            options += [option, value if isinstance(value, str) else ",".join(value)]
+    return shlex.join(["uring", *options]) + advice.removeprefix("uring")
 
 
 def _cluster(cluster: Cluster) -> dict[str, Any]:

@@ -15,7 +15,8 @@ def other_data_directory(node_id: int) -> str:
     """Return the error message for a member that has lost its data directory."""
     return (
         f"member {node_id} is known with another data directory; if its data is lost, "
-        f"DELETE /node/{node_id} and POST /node/{node_id} to add it anew"
+        f"add it anew: uring members remove {node_id} && uring members add {node_id} "
+        f"(DELETE /node/{node_id} and POST /node/{node_id})"
     )
 
 
@@ -121,6 +122,22 @@ class Admission:
         others = [member.address for each, member in context.members.items() if each != context.id]
         met = context.connected_hellos()
         return others or [met[each].address for each in sorted(met) if self.clusters[each]]
+
+    def how_to_join(self) -> str:
+        """Return what to do about this node, which has never been in a cluster."""
+        context, problems = self.context, self.context.mesh.problems()
+        if any(each["code"] == "instance" and each["by"] == "there" for each in problems):
+            return f"{other_data_directory(context.id)}; otherwise stop it, and mount its disk"
+        add = (
+            f"add it: uring members add {context.id} {context.settings.address} "
+            f"(POST /node/{context.id})"
+        )
+        if self.connected_clusters():
+            return add
+        if problems:
+            peers = ", ".join(f"{each['address']} ({each['reason']})" for each in problems)
+            return f"it reaches no member at {peers}; start one, then {add}"
+        return f"{add}; the first node of a new cluster needs --bootstrap or --initial-cluster"
 
     def on_announce(self, announce: Announce) -> None:
         self.announced[announce.node_id] = Member(announce.address, announce.instance)

@@ -29,11 +29,13 @@ from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle, Entry
 REMINDER_SECONDS = 1.0
 """After this time the log says which peers do not answer."""
 _FINAL = {
-    "id": "is another node with the same --id, so one of them needs another",
+    "id": "is another node with the same --id",
     "instance": "belongs to a cluster in which this node had another data directory",
     "level": "belongs to a cluster that needs a newer program",
 }
 """Why a peer refuses a hello, by the code of its answer, where waiting would change nothing."""
+_REMEDIES = {"id": "give one of them another --id", "level": "upgrade uring on this machine"}
+"""For the answers with which joining would fail, too."""
 
 
 def found_cluster(directory: Directory, address: str, cluster_id: bytes) -> None:
@@ -77,6 +79,8 @@ class Bootstrap:
     """Makes a Raft core from the data directory."""
     waits_for_all: bool = False
     """Whether it also waits for peers that refuse connections, whose disks may have a cluster."""
+    peers_option: str = "--peer"
+    """The option that names the peers, for messages."""
     log: Logger = field(factory=lambda: Logger(namespace="uring.bootstrap"))
     _free: set[str] = field(factory=set, init=False)
     """Addresses whose last answer allows this node to found a cluster."""
@@ -116,7 +120,8 @@ class Bootstrap:
             nobody = error.ConnectionRefusedError | error.ConnectionDone
             is_free, final = isinstance(answer.value, nobody) and not self.waits_for_all, ""
         if final:
-            self._refuse(f"{address} {final}")
+            code = answer.code if isinstance(answer, HelloRefused) else ""
+            self._refuse(f"{address} {final}", _REMEDIES.get(code, ""))
         (self._free.add if is_free else self._free.discard)(address)
         self._go_on()
 
@@ -139,7 +144,7 @@ class Bootstrap:
     def _reason(self) -> str:
         problems = {each["address"]: each["reason"] for each in self.node.mesh.problems()}
         missing = [f"{each} ({problems.get(each, 'no answer')})" for each in self._missing()]
-        remedy = "start them, or leave them out of --peer"
+        remedy = f"start them, or leave them out of {self.peers_option}"
         if self.waits_for_all:
             remedy = "start them; if this node has had data, stop it, and mount its disk"
         return (
@@ -151,12 +156,13 @@ class Bootstrap:
         if self.is_waiting:
             self.log.warn("{reason}", reason=self._reason())
 
-    def _refuse(self, why: str) -> None:
+    def _refuse(self, why: str, remedy: str = "") -> None:
         """Stop the node: it must not found a cluster."""
         node_id = self.node.id
-        self.stop()
-        self.node.fail_stop(
-            f"node {node_id} founds no cluster, because {why}; start it without --bootstrap, and "
-            f"add it with POST /node/{node_id} on a member, after DELETE /node/{node_id} if it was "
-            "a member and has lost its data"
+        remedy = remedy or (
+            f"start it without --bootstrap, and add it: uring members add {node_id} (POST /node/"
+            f"{node_id}); if it was a member and has lost its data, first uring members remove "
+            f"{node_id} (DELETE /node/{node_id})"
         )
+        self.stop()
+        self.node.fail_stop(f"node {node_id} founds no cluster, because {why}; {remedy}")

@@ -104,8 +104,7 @@ class ServingStatus:
         if waiting := context.faults.get("bootstrap"):
             return NotMember(waiting)
         return NotMember(
-            f"node {context.id} is not a member of a cluster{ask}; to add it, POST "
-            f"/node/{context.id} to a member, or start it with --bootstrap to found a cluster"
+            f"node {context.id} is not a member of a cluster{ask}; {self.admission.how_to_join()}"
         )
 
     def catch_up(self) -> Deferred[None]:
