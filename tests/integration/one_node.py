@@ -1,0 +1,154 @@
+"""Follows docs/ONE_NODE.md command by command, on machines that are network namespaces.
+
+Only ``scp`` is replaced, by a script that copies into the home folder of a machine.
+"""
+
+import os
+import re
+import shutil
+import signal
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from contrib import SOURCE, sandbox
+from contrib.sandbox import run
+from tests.integration.tutorial import ROOT, Terminal, blocks
+from tests.support.patience import WAIT_SECONDS
+
+PAGE = ROOT / "docs/ONE_NODE.md"
+ADDRESSES = {f"db{n}": f"10.99.0.{n}" for n in (1, 2, 3)}
+SCP = """#!/bin/bash
+target=${@: -1}
+exec cp "${@:1:$#-1}" "$MACHINES/${target/:/\\/}"
+"""
+
+
+class Machines:
+    """Three servers and the admin's computer, which share one file of host names."""
+
+    def __init__(self, folder):
+        self.folder, self.terminals = folder, {}
+        for path in ("/run", "/mnt"):
+            run("mount", "-t", "tmpfs", "none", path)
+        Path("/mnt/backups").mkdir()
+        self.resolve(ADDRESSES.items())
+        run("mount", "--bind", str(folder / "hosts"), "/etc/hosts")
+        for words in ("set lo up", "add lan type bridge", "set lan up"):
+            run("ip", "link", *words.split())
+        run("ip", "address", "add", "10.99.0.9/24", "dev", "lan")
+        for name, address in ADDRESSES.items():
+            (folder / name).mkdir()
+            for words in (
+                f"netns add {name}",
+                f"link add {name} type veth peer name eth0 netns {name}",
+                f"link set {name} master lan up",
+                f"-n {name} address add {address}/24 dev eth0",
+                f"-n {name} link set eth0 up",
+                f"-n {name} link set lo up",
+            ):
+                run("ip", *words.split())
+        for name in ("admin", "bin"):
+            (folder / name).mkdir()
+        (folder / "bin/scp").write_text(SCP)
+        (folder / "bin/scp").chmod(0o755)
+
+    def resolve(self, hosts):
+        lines = ["127.0.0.1 localhost", *(f"{address} {name}" for name, address in hosts)]
+        (self.folder / "hosts").write_text("\n".join(lines) + "\n")
+
+    def terminal(self, name):
+        if name not in self.terminals:
+            home = self.folder / (name if name in ADDRESSES else "admin")
+            environment = {
+                "HOME": str(home),
+                "MACHINES": str(self.folder),
+                "PATH": f"{self.folder}/bin:{Path(sys.executable).parent}:{os.environ['PATH']}",
+                "PYTHONPATH": str(SOURCE),
+                "PYTHONUNBUFFERED": "1",
+                "RESOLV_MULTI": "on",  # all addresses of a name in /etc/hosts
+                "URING_OUTPUT": "text",
+            }
+            self.terminals[name] = Terminal(home, environment)
+            if name in ADDRESSES:
+                self.terminals[name].type(f"exec ip netns exec {name} bash --noprofile --norc")
+        return self.terminals[name]
+
+    def follow(self, block):
+        terminal = self.terminal(block.terminal)
+        for command in block.commands[: -1 if block.stays else None]:
+            terminal.run(command)
+        if block.stays:
+            terminal.type(block.commands[-1])
+            terminal.until("serves at|wrote 1$", WAIT_SECONDS)
+
+    def kill(self, name):
+        for pid in run("ip", "netns", "pids", name).split():
+            os.kill(int(pid), signal.SIGKILL)
+        self.terminals.pop(name).close()
+
+
+def follow(machines):
+    text = PAGE.read_text("utf-8")
+    (machines.folder / "admin/count.py").write_text(re.search(r"(?s)```python\n(.*?)```", text)[1])
+    _, start, restore, program, grow = map(blocks, re.split(r"(?m)^## ", text))
+    admin, data = machines.terminal("admin"), machines.folder / "db1/node-1/data"
+
+    def set_shared_name(*nodes):
+        shared = [("uring.example", ADDRESSES[each]) for each in nodes]
+        machines.resolve([*ADDRESSES.items(), *shared])
+
+    def lose_first_disk():
+        machines.kill("db1")
+        shutil.rmtree(data)
+        (data / "lost+found").mkdir(parents=True)
+
+    def require_progress(writes):
+        """The program ends if a write fails, or if it loses its lock."""
+        admin.run("uring get app/count")
+        count = int(re.findall(r"(?m)^\d+$", admin.output)[-1])
+        machines.terminal("app").until(f"wrote {count + writes}$", 2 * WAIT_SECONDS)
+
+    set_shared_name("db1")
+    for block in start:
+        machines.follow(block)
+    deadline = time.monotonic() + WAIT_SECONDS
+    while not list(Path("/mnt/backups").glob("*.backup")):
+        assert time.monotonic() < deadline, "the node has made no backup"
+        time.sleep(0.2)
+    lose_first_disk()
+    for block in (*restore, *program, *grow):
+        machines.follow(block)
+    admin.run('test "$(uring get greeting)" = hello')
+    require_progress(5)
+
+    set_shared_name(*ADDRESSES)
+    lose_first_disk()
+    machines.follow(start[1])
+    machines.terminal("db1").until("waits to be added|another data directory", WAIT_SECONDS)
+    require_progress(110)  # for longer than the lock's TTL
+
+    admin.run("! uring doctor")
+    remedies = re.findall(r"uring -e \S+ members .*", admin.output)
+    assert len(remedies) == 2, remedies
+    for command in (*remedies, "uring doctor"):
+        admin.run(command)
+    require_progress(5)
+
+
+def main():
+    if not sandbox.is_inside():
+        return sandbox.run_inside(__spec__.name, ())
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
+        machines = Machines(Path(folder))
+        try:
+            follow(machines)
+        finally:
+            for terminal in machines.terminals.values():
+                terminal.close()
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
