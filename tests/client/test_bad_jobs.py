@@ -11,6 +11,8 @@ from tests.support.fleet import ExactClock, Process
 from tests.support.nearby import Nearby
 from uring.client import Run, put_op
 from uring.client.schedules import job as job_module
+from uring.client.schedules.turns import STAND_INS_MAX
+from uring.client.schedules.writes import Writer
 from uring.recipes.schedules.attempts import GIVEN_UP, INTERRUPTED, TIMED_OUT
 from uring.recipes.schedules.keys import CRASHES, STATE
 from uring.recipes.schedules.state import Attempt, State, encode
@@ -158,6 +160,19 @@ class CrashTests(FleetTestCase):
         self.assertLess(self.supervise(start, 1, 40), 5)
         found = [(each.name, each.failed, each.error) for each in self.done(timers.list())]
         self.assertEqual(found, [("bad", True, GIVEN_UP)])
+
+    def test_many_at_once(self):
+        """Not every process writes for every schedule of one that has died."""
+        start = self.schedules(**{f"job-{it}": {"every": 5, "seconds": 3} for it in range(150)})
+        self.supervise(start, 3, 6)
+        writes, write = [], Writer.write
+        self.patch(Writer, "write", lambda *args: writes.append(args[1]) or write(*args))
+        before = len(self.starts)
+        self.processes[0].kill()
+        self.clock.run_for(0.5)
+        repeated = len(self.starts) - before
+        self.assertGreater(repeated, 30)
+        self.assertLessEqual(len(writes), 2 * (repeated + STAND_INS_MAX))
 
     def test_cancellations_are_no_crashes(self):
         self.behaviour["bad"] = SLEEP

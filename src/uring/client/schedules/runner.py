@@ -122,6 +122,8 @@ class Runner:
         crashes = Crashes.of(state, None if noted is None else noted.value)
         rank = (order.rank - state.failures) % order.processes  # a retry goes to the next one
         if current is not None and current.ended is None and not crashes.is_over:
+            if wait := scheduler.wait_for_turn(rank, now):  # many schedules crash together
+                return wait
             if state.is_early and current.attempt == 1 and current.started > now:
                 await self._store(item, state.take_back())  # its process has ended meanwhile
             else:
