@@ -40,7 +40,7 @@ def main(arguments):
     def end(outcome):
         """Threads that wait for the reactor would keep the process alive after a signal."""
         if isinstance(outcome, Failure):
-            outcome.printTraceback()
+            outcome.printTraceback(sys.stderr)
         Stage.kill_all()
         sys.stdout.flush()
         os._exit(0 if outcome == 0 else 1)
