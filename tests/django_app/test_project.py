@@ -11,22 +11,22 @@ from uring.testbed.node import fresh_node
 
 @slow
 class ProjectTests(ProjectTestCase):
-    def run_cases(self, *names):
-        self.manage("test", "--noinput", *(f"{PROJECT}.cases_{name}" for name in names))
+    def run_cases(self):
+        self.manage("test", f"{PROJECT}.cases_locks", f"{PROJECT}.cases_jobs")
 
     def test_sqlite(self):
-        self.run_cases("locks", "jobs")
+        self.run_cases()
 
     def test_postgres(self):
         self.environment["POSTGRES_PORT"] = str(self.enterContext(running_postgres()).port)
-        self.run_cases("locks", "jobs")
+        self.run_cases()
 
     def test_real_cluster_is_untouched(self):
         node = self.enterContext(fresh_node())
         self.settings["URING"] = {"ENDPOINTS": [node.endpoint]}
         real = self.enterContext(Client(node.endpoint))
         revision = real.put("config/delay", "1")
-        self.run_cases("testing")
+        self.manage("test", "--parallel=2", f"{PROJECT}.cases_testing")
         project = Path(__file__).with_name("project")
         files = project / "with_pytest.py", project / "cases_testing.py"
         self.manage("-q", "-p", "no:cacheprovider", *files, module="pytest")

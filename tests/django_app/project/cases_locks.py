@@ -47,6 +47,12 @@ class BlockTests(ThreadsTestCase):
         write("kept", wait=0)
         self.assertEqual(effects(), ["kept"])
 
+    def test_within_own_block(self):
+        with atomic_lock("a"):
+            self.assertRaises(LockTimeout, write, "nested")
+            write("other name", "b")
+        self.assertEqual(effects(), ["other name"])
+
     def test_other_database(self):
         write("there", using="other")
         self.assertEqual((effects(), effects("other")), ([], ["there"]))
