@@ -45,6 +45,12 @@ def fetch(port: int, method: str, path: str, body: Any = None, timeout: float = 
         connection.close()
 
 
+def cpu_seconds_of(process: int | None) -> float:
+    """Return the processor time of a process, with that of its children that have ended."""
+    fields = Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split()
+    return sum(map(int, fields[11:15])) / _TICKS
+
+
 class Process(Protocol):
     """The process of a node."""
 
@@ -176,11 +182,7 @@ class Cluster:
 
     def cpu_seconds(self) -> float:
         """Return the processor time that all nodes have used."""
-        total = 0
-        for process in self.processes.values():
-            fields = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()
-            total += int(fields[11]) + int(fields[12])
-        return total / _TICKS
+        return sum(cpu_seconds_of(process.pid) for process in self.processes.values())
 
     def peak_megabytes(self) -> float:
         """Return the peak memory of the largest node since :meth:`forget_peaks`."""

@@ -26,6 +26,13 @@ METRICS = {
     "client_cpu_us": "Processor time of the client for each request, in microseconds",
     "start_seconds": "Processor time of a client until the end of its first call, in seconds",
     "client_mb": "Peak memory of a client in MB",
+    "delay_p50_ms": "Median delay of a timer in ms",
+    "delay_p99_ms": "99th percentile of the delay of a timer in ms",
+    "timer_cpu_us": "Processor time of servers and workers for each timer, in microseconds",
+    "worker_cpu_us": "Processor time of the workers for each timer, in microseconds",
+    "idle_cpu_us": "Processor time of an idle worker, in microseconds per second",
+    "idle_cpu_growth": "Processor time of an idle worker, compared with a hundredth of the timers",
+    "memory_growth": "Peak memory of a worker, compared with a hundredth of the timers",
 }
 
 

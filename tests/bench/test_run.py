@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+from importlib.util import find_spec
 from pathlib import Path
 
 from twisted.internet.utils import getProcessOutputAndValue
@@ -11,6 +12,7 @@ from twisted.trial.unittest import TestCase
 
 from contrib import ROOT, SOURCE
 from tests.selection import slow
+from tests.support.postgres import find_programs
 
 
 class RunTests(TestCase):
@@ -50,6 +52,19 @@ class RunTests(TestCase):
         self.assertIn("| asyncio | sync | twisted |", output)
         for workload in workloads:
             self.assertRegex(output, rf"\| {workload}( \| [0-9.,]+){{3}} \|")
+
+    @slow
+    async def test_timers(self) -> None:
+        """Each workload of timers is measured, also with APScheduler if it is installed."""
+        has_peer = find_spec("apscheduler") and find_programs()
+        peer = () if has_peer else ("--no-apscheduler",)
+        output, errors, code = await self.bench(
+            "timers", *peer, "--rounds=1", "--seconds=0.1", "--keys=500"
+        )
+        self.assertEqual(code, 0, errors)
+        columns = 3 if has_peer else 1
+        for workload in ("timers-steady", "timers-burst", "timers-idle"):
+            self.assertRegex(output, rf"\| {workload}( \| [0-9.,]+){{{columns}}} \|\n")
 
     async def test_unknown(self) -> None:
         """An unknown workload is refused, and the known ones are named."""

@@ -56,11 +56,16 @@ class Postgres:
         return self.run("psql", "-XAt", *options, self.url, text=statements, check=False).strip()
 
 
+def find_programs() -> Path | None:
+    """Return the directory of PostgreSQL's programs, if it is installed."""
+    found = [*Path("/usr/lib/postgresql").glob("*/bin/initdb"), shutil.which("initdb")]
+    return next((Path(each).parent for each in found if each), None)
+
+
 @contextmanager
 def running_postgres(*settings: str) -> Iterator[Postgres]:
     """Run a server with ``settings`` such as ``max_connections=20``.  Raises SkipTest."""
-    found = [*Path("/usr/lib/postgresql").glob("*/bin/initdb"), shutil.which("initdb")]
-    programs = next((Path(each).parent for each in found if each), None)
+    programs = find_programs()
     if programs is None:
         raise SkipTest("PostgreSQL is not installed")
     with tempfile.TemporaryDirectory(prefix="postgres-") as directory:
