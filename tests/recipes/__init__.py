@@ -1,1 +1,1 @@
-"""Schedules, locks and elections in real processes that are killed: ``tox -e recipes``."""
+"""Schedules, timers, locks and elections in real processes that are killed: ``tox -e recipes``."""

@@ -13,7 +13,8 @@ from collections import Counter
 from contextlib import closing
 from itertools import cycle, pairwise
 
-from tests.recipes.cluster import Site, wait_until
+from tests.recipes.cluster import Site, spread, wait_until
+from tests.recipes.timers import timers
 
 TABLES = """
 CREATE TABLE fences (name, token); INSERT INTO fences VALUES ('tick', 0);
@@ -209,14 +210,9 @@ def election(site, given):
     yield "within 0.2 s", max(delays) < 0.2
 
 
-def spread(seconds):
-    ordered = sorted(seconds)
-    median, most = ordered[len(ordered) // 2], ordered[len(ordered) * 99 // 100]
-    return f"{median:.3f} s (median), {most:.3f} s (99 %), {ordered[-1]:.3f} s at most"
-
-
 def main():
-    runs = {each.__name__: each for each in (faults, locks, restore, many, many_asyncio, election)}
+    scenarios = faults, locks, restore, many, many_asyncio, election, timers
+    runs = {each.__name__: each for each in scenarios}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("runs", nargs="*", default=list(runs), help=", ".join(runs))
     parser.add_argument("--kills", type=int, default=200, help="signals, at least 20")
@@ -228,6 +224,8 @@ def main():
     )
     parser.add_argument("--every", type=int, default=60, help="many: a divisor of 60 seconds")
     parser.add_argument("--times", type=int, default=2, help="many: the number of due times")
+    parser.add_argument("--timers", type=int, default=20_000, help="timers: their number")
+    parser.add_argument("--rate", type=int, default=200, help="timers: how many are due a second")
     given, has_failed = parser.parse_args(), False
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     for name in given.runs:

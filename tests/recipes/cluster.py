@@ -22,6 +22,12 @@ def wait_until(holds, seconds=90):
     return found
 
 
+def spread(seconds):
+    ordered = sorted(seconds)
+    median, most = ordered[len(ordered) // 2], ordered[len(ordered) * 99 // 100]
+    return f"{median:.3f} s (median), {most:.3f} s (99 %), {ordered[-1]:.3f} s at most"
+
+
 class Site(ExitStack):
     """Three nodes, and workers."""
 
@@ -67,13 +73,16 @@ class Site(ExitStack):
         wanted = {each.pid for each in workers}
         wait_until(lambda: wanted <= {each[1] for each in self.events(role, "ready")})
 
-    def kill_leader(self):
+    def leader(self):
         def leader():
             with suppress(UringError):
                 self.client.get("any")
                 return self.client.status()["leader"]
             return None
 
-        node = self.nodes[wait_until(leader) - 1]
+        return self.nodes[wait_until(leader) - 1]
+
+    def kill_leader(self):
+        node = self.leader()
         node.kill()
         node.start()

@@ -75,6 +75,28 @@ def many_asyncio(seconds):
     asyncio.run(main())
 
 
+def timers():
+    from uring.client import LockLost, compare, put_op
+
+    def job(run):
+        log("began", run.timer, run.data, run.due.timestamp(), run.token)
+        time.sleep(random.uniform(0, 0.3))
+        if "waiting" in run.timer and run.data == 1:
+            while run.is_held and reminders.get(run.timer).data == 1:
+                time.sleep(0.2)
+        done, effect = f"done/{run.id}", f"effects/{run.timer}/{run.token}"
+        try:
+            run.txn([compare(done, "created", 0)], [put_op(done, ""), put_op(effect, "")])
+        except LockLost:
+            log("fenced", run.timer, run.token)
+            raise
+        time.sleep(random.uniform(0, 0.1))  # a kill now repeats a run that has had its effect
+        log("ended", run.timer, run.token)
+
+    reminders = client.timers("reminders", ttl=3)
+    reminders.run(job, concurrency=32, retries=10)
+
+
 def holder():
     """Log periods throughout which ``is_held`` was true."""
     log("ready")
@@ -100,4 +122,5 @@ def leader():
     client.election("boss").run(lead)
 
 
-{each.__name__: each for each in (schedule, many, many_asyncio, holder, leader)}[role](*arguments)
+roles = schedule, many, many_asyncio, timers, holder, leader
+{each.__name__: each for each in roles}[role](*arguments)
