@@ -70,7 +70,7 @@ class RefusedNodes:
             f"start it with {cluster.peer_option}, without --bootstrap",
             f"{cluster.command} members add {member.id}",
         ]
-        why = f"it has founded another cluster ({other.id}) on its empty disk"
+        why = f"it has founded another cluster ({other.id}) with --bootstrap or --initial-cluster"
         self._wiped(cluster, member, why, member.address, advice)
 
     def _wiped(
