@@ -30,7 +30,7 @@ CLASSES = (
     "uring.client.schedules.run.Run",
     "uring.client.schedules.schedule.Schedule",
     "uring.client.timers.timers.Timers",
-    "uring.client.settings.Settings",
+    "uring.client.live_settings.Settings",
     "uring.client.base.BaseClient",
 )
 """Base classes come before their subclasses."""

@@ -18,9 +18,9 @@ from uring.client.transport.failover import Limits
 from uring.client.transport.nodes import NodeTransport
 from uring.client.transport.requests import Request
 from uring.errors import OutcomeUnknown, Unavailable
-from uring.runtime.certificates import authorities
 from uring.runtime.http import HttpClient
 from uring.runtime.threaded import ThreadedRuntime, run
+from uring.runtime.tls_contexts import authorities
 
 SECONDS = 30.0
 Answer = Callable[[bytes], bytes]

@@ -8,8 +8,8 @@ from twisted.internet.error import ConnectionDone
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.certificates import Authority
-from uring.runtime.certificates import authorities
-from uring.runtime.tls import TlsStream
+from uring.runtime.tls_contexts import authorities
+from uring.runtime.tls_stream import TlsStream
 
 
 class Recorder:

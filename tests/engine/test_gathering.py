@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.client.etcd.conversation import GATHER_SECONDS, Conversation
+from uring.client.etcd.connection import GATHER_SECONDS, Conversation
 from uring.runtime.twisted import TwistedRuntime
 
 

@@ -187,7 +187,7 @@ class PairTests(SynchronousTestCase):
             SECRET.prove("dialled", b"ab", b""),
         ):
             self.assertNotEqual(proof, other)
-        self.assertTrue(SECRET.is_proof(proof, "dialled", b"a", b"b"))
+        self.assertIs(SECRET.proven_by(proof, "dialled", b"a", b"b"), SECRET)
 
     def test_secret_that_can_be_guessed(self) -> None:
         """Short secrets are refused, and the representation contains no secret."""

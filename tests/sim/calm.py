@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 from tests.sim.linearizable import offending_keys
 from tests.sim.process import ELECTION_TICKS, TICK, address
 from tests.sim.properties import Violation
+from tests.support.callbacks import single
 from tests.support.commands import get, put
-from uring.engine.callbacks import single
 from uring.errors import OutcomeUnknown, Overloaded, StillLearning, UringError
 from uring.keyspace import leases
 from uring.keyspace.commands import Range

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from attrs import define, field
 
 from tests.sim.linearizable import Operation
+from tests.support.callbacks import single
 from tests.support.commands import cas, delete, get, put, value
 from uring.api.client_limits import Limits
 from uring.api.websocket.session import Session
-from uring.engine.callbacks import single
 from uring.errors import OutcomeUnknown, Unavailable, UringError
 from uring.keyspace.commands import (
     Command,

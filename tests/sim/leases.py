@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 from attrs import define, field
 
 from tests.sim.process import TICK
+from tests.support.callbacks import single
 from tests.support.commands import put
-from uring.engine.callbacks import single
 from uring.errors import UringError
 from uring.keyspace import leases
 from uring.keyspace.commands import (

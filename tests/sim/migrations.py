@@ -24,13 +24,13 @@ from tests.sim.remote import Remote
 from tests.sim.replicas import Replicas
 from tests.sim.stores import open_files
 from tests.sim.versions import NEWER
+from tests.support.callbacks import single
 from uring.cli.copy import Copy
 from uring.cli.exit_codes import Stop
 from uring.cli.import_export import Export
 from uring.cli.importing import Import
 from uring.cli.records import read_records
 from uring.client.transactions import delete_op
-from uring.engine.callbacks import single
 from uring.errors import UringError
 from uring.keyspace import history, keys, leases
 from uring.keyspace.commands import Put, RaiseCounters

@@ -13,8 +13,8 @@ from collections.abc import Callable, Generator, Iterable, Mapping
 from random import Random
 from typing import TYPE_CHECKING, Any
 
+from tests.support.callbacks import single
 from tests.support.commands import get, put
-from uring.engine.callbacks import single
 
 if TYPE_CHECKING:
     from tests.sim.process import Life

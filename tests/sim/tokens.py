@@ -11,11 +11,11 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
+from tests.support.callbacks import single
 from tests.support.commands import get, put
 from uring.api.guard import Guard
 from uring.auth import tokens
 from uring.auth.tokens import Token
-from uring.engine.callbacks import single
 from uring.engine.interface import Engine
 from uring.engine.requests import read, update
 from uring.errors import UringError

@@ -16,8 +16,8 @@ from uring.cli.exit_codes import Stop
 from uring.cli.output import show
 from uring.cli.parameters import UserPath
 from uring.cli.progress import progress_bar
-from uring.cli.runner import with_twisted_client
 from uring.cli.settings import Settings
+from uring.cli.with_client import with_twisted_client
 from uring.client import Client
 from uring.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.errors import Conflict, NotSupported, Unauthorized, Unavailable, UringError

@@ -21,8 +21,8 @@ from uring.cli.load.websocket import WebSocketConnection
 from uring.cli.output import show_json, show_table
 from uring.cli.parameters import Duration, Size
 from uring.cli.progress import progress_bar
-from uring.cli.runner import with_blocking_client
 from uring.cli.settings import Settings
+from uring.cli.with_client import with_blocking_client
 from uring.client.sync import Client
 from uring.client.transport.requests import authorization
 from uring.errors import UringError

@@ -14,8 +14,8 @@ from uring.cli.etcd_client import PAGE_KEYS, EtcdClient
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show
 from uring.cli.progress import progress_bar
-from uring.cli.runner import errors_as_exits
 from uring.cli.settings import Settings
+from uring.cli.with_client import errors_as_exits
 from uring.errors import BadRequest, Forbidden
 from uring.etcd_engine.address import Login
 from uring.etcd_protocol.messages import KeyValue

@@ -20,8 +20,8 @@ from uring.cli.command_under_lock import run_command
 from uring.cli.executable import BY_SIGNAL, reaping_orphans, require_executable
 from uring.cli.lock_and_elect import NAME, TTL
 from uring.cli.parameters import Duration
-from uring.cli.runner import with_twisted_client
 from uring.cli.settings import Settings
+from uring.cli.with_client import with_twisted_client
 from uring.client import Client, Run
 from uring.inputs.units import parse_duration
 from uring.recipes.schedules.state import Missed

@@ -19,8 +19,8 @@ from uring.cli.output import show, show_json
 from uring.cli.parameters import UserFile, name_of
 from uring.cli.progress import progress_bar, warn
 from uring.cli.records import Record, read_records
-from uring.cli.runner import with_blocking_client
 from uring.cli.settings import Settings
+from uring.cli.with_client import with_blocking_client
 from uring.client.base import BaseClient
 from uring.client.sync import Client
 from uring.client.values import key_bytes

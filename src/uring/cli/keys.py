@@ -12,8 +12,8 @@ from uring.cli.exit_codes import Stop
 from uring.cli.json_input import read_document
 from uring.cli.output import show, show_json, show_table, show_text
 from uring.cli.parameters import Duration, UserFile, name_of
-from uring.cli.runner import with_blocking_client
 from uring.cli.settings import Settings
+from uring.cli.with_client import with_blocking_client
 from uring.client.arguments import TTL_SECONDS_MAX, TTL_SECONDS_MIN
 from uring.client.base import BaseClient
 from uring.client.results import Item

@@ -8,8 +8,8 @@ import click
 
 from uring.cli.output import show, show_json, show_table
 from uring.cli.parameters import Duration
-from uring.cli.runner import with_blocking_client
 from uring.cli.settings import Settings
+from uring.cli.with_client import with_blocking_client
 from uring.client.sync import Client
 
 _lease_id = click.argument("lease_id", metavar="ID", type=click.IntRange(1, 2**63 - 1))

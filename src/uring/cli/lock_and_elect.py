@@ -13,8 +13,8 @@ from uring.cli.executable import reaping_orphans
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show
 from uring.cli.parameters import Duration, Parsed
-from uring.cli.runner import with_twisted_client
 from uring.cli.settings import Settings
+from uring.cli.with_client import with_twisted_client
 from uring.client import Client, Leader
 from uring.client.locks.queue import check_name
 

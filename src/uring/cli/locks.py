@@ -11,8 +11,8 @@ from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.leases import age, key_text
 from uring.cli.output import one_line, show_json, show_table
-from uring.cli.runner import with_blocking_client
 from uring.cli.settings import Settings
+from uring.cli.with_client import with_blocking_client
 from uring.client.sync import Client
 from uring.client.values import key_bytes, key_from_json
 from uring.recipes.locks import is_lock_key

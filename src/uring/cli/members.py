@@ -8,8 +8,8 @@ from uring.cli import exit_codes
 from uring.cli.doctor.probe import probe_all
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show, show_json, show_table
-from uring.cli.runner import with_blocking_client, with_twisted_client
 from uring.cli.settings import Settings
+from uring.cli.with_client import with_blocking_client, with_twisted_client
 from uring.client import Client, sync
 from uring.diagnosis.cluster_view import Cluster, ClusterView, Outcome
 from uring.inputs.addresses import without_scheme

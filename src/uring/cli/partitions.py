@@ -14,8 +14,8 @@ from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.output import one_line, show, show_json, show_table
 from uring.cli.parameters import Duration
-from uring.cli.runner import with_blocking_client
 from uring.cli.settings import Settings
+from uring.cli.with_client import with_blocking_client
 from uring.client.partitions import counting, steering
 from uring.client.sync import Client
 from uring.diagnosis.unserved_work import as_text, describe_aside, describe_heavy

@@ -15,8 +15,8 @@ from uring.cli.exit_codes import Stop
 from uring.cli.json_input import read_document
 from uring.cli.output import show, show_json, show_table, show_text
 from uring.cli.parameters import Parsed, UserFile, name_of
-from uring.cli.runner import with_blocking_client
 from uring.cli.settings import Settings
+from uring.cli.with_client import with_blocking_client
 from uring.client import RingNode
 from uring.client.sync import Client
 from uring.errors import NotFound

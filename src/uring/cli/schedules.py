@@ -8,8 +8,8 @@ import click
 from attrs import asdict
 
 from uring.cli.output import local_time, show, show_json, show_table, timetable_text
-from uring.cli.runner import with_blocking_client
 from uring.cli.settings import Settings
+from uring.cli.with_client import with_blocking_client
 from uring.client.sync import Client
 
 _name = click.argument("name")

@@ -176,7 +176,7 @@ class Settings:
         """The files of the client's certificate and its key.  Raises click.BadParameter."""
         if self.cert_file is None and self.key_file is None:
             return None
-        from uring.runtime.certificates import own_certificate
+        from uring.runtime.tls_contexts import own_certificate
 
         try:
             return own_certificate(self.cert_file, self.key_file)
@@ -230,7 +230,7 @@ def _endpoints(given: str) -> tuple[str, ...]:
 
 
 def _authorities(file: str) -> str:
-    from uring.runtime.certificates import authorities
+    from uring.runtime.tls_contexts import authorities
 
     authorities(file)
     return file

@@ -9,8 +9,8 @@ import click
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show_json, show_table
-from uring.cli.runner import with_blocking_client
 from uring.cli.settings import Settings
+from uring.cli.with_client import with_blocking_client
 from uring.client.sync import Client
 from uring.errors import UringError
 

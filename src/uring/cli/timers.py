@@ -14,8 +14,8 @@ from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.output import local_time, one_line, show, show_json, show_table, timetable_text
 from uring.cli.parameters import Duration, Parsed
-from uring.cli.runner import with_blocking_client
 from uring.cli.settings import Settings
+from uring.cli.with_client import with_blocking_client
 from uring.client import Timer
 from uring.client.sync import Client
 from uring.recipes.schedules.timetable import find_zone

@@ -5,8 +5,8 @@ from __future__ import annotations
 import click
 
 from uring.cli.output import show, show_json, show_table
-from uring.cli.runner import with_blocking_client
 from uring.cli.settings import Settings
+from uring.cli.with_client import with_blocking_client
 from uring.client.sync import Client
 
 

@@ -27,13 +27,13 @@ from uring.cli.local.cluster import Cluster, Node, PortTaken, require_free
 from uring.cli.local.secure_cluster import SecureCluster
 from uring.cli.local.server import NodeStopped, UringServer
 from uring.cli.parameters import UserPath
-from uring.cli.runner import in_reactor
 from uring.cli.settings import Settings
+from uring.cli.with_client import in_reactor
 from uring.client.discovery import Access, announced, lock_ports, running
 from uring.errors import UringError
 from uring.inputs.files import read_text
-from uring.runtime.certificates import authorities
 from uring.runtime.endpoints import SECURE
+from uring.runtime.tls_contexts import authorities
 
 FAILED = 1
 HOST = "127.0.0.1"

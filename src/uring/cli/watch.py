@@ -10,8 +10,8 @@ import click
 from twisted.internet.defer import CancelledError
 
 from uring.cli.output import one_line, show
-from uring.cli.runner import with_twisted_client
 from uring.cli.settings import Settings
+from uring.cli.with_client import with_twisted_client
 from uring.client import Change, Client
 from uring.client.values import key_from_json
 

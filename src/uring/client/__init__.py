@@ -18,41 +18,8 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from uring.client.fencing import LockLost as LockLost
-    from uring.client.groups import Group as Group
-    from uring.client.groups import Member as Member
-    from uring.client.locks.elections import Election as Election
-    from uring.client.locks.elections import Leader as Leader
-    from uring.client.locks.elections import Leadership as Leadership
-    from uring.client.locks.errors import LockTimeout as LockTimeout
-    from uring.client.locks.errors import LockUnavailable as LockUnavailable
-    from uring.client.locks.errors import SelfDeadlock as SelfDeadlock
-    from uring.client.locks.lock import Lock as Lock
-    from uring.client.partitions.owners import Owner as Owner
-    from uring.client.partitions.partition import Partition as Partition
-    from uring.client.partitions.partitions import Partitions as Partitions
-    from uring.client.results import Item as Item
-    from uring.client.results import Page as Page
-    from uring.client.results import Reply as Reply
-    from uring.client.results import RingNode as RingNode
-    from uring.client.results import Swap as Swap
-    from uring.client.results import TxnResult as TxnResult
-    from uring.client.schedules.control import PastRun as PastRun
-    from uring.client.schedules.run import Run as Run
-    from uring.client.schedules.schedule import Schedule as Schedule
-    from uring.client.settings import Settings as Settings
-    from uring.client.timers.records import Timer as Timer
-    from uring.client.timers.timers import Timers as Timers
-    from uring.client.transactions import compare as compare
-    from uring.client.transactions import delete_op as delete_op
-    from uring.client.transactions import get_op as get_op
-    from uring.client.transactions import put_op as put_op
+    from uring.client.public_names import *  # noqa: F403
     from uring.client.twisted import Client as Client
-    from uring.client.watches.subscription import Subscription as Subscription
-    from uring.client.watches.watch import Change as Change
-    from uring.client.watches.watch import Snapshot as Snapshot
-    from uring.client.watches.watch import Watch as Watch
-    from uring.client.websocket_session import WebSocketSession as WebSocketSession
 
 _MODULES = {
     "fencing": ("LockLost",),
@@ -67,7 +34,7 @@ _MODULES = {
     "schedules.control": ("PastRun",),
     "schedules.run": ("Run",),
     "schedules.schedule": ("Schedule",),
-    "settings": ("Settings",),
+    "live_settings": ("Settings",),
     "timers.records": ("Timer",),
     "timers.timers": ("Timers",),
     "transactions": ("compare", "delete_op", "get_op", "put_op"),

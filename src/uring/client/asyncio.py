@@ -15,40 +15,7 @@ from uring.client.context import Context
 from uring.runtime.asyncio import AsyncioRuntime
 
 if TYPE_CHECKING:
-    from uring.client import Change as Change
-    from uring.client import Election as Election
-    from uring.client import Group as Group
-    from uring.client import Item as Item
-    from uring.client import Leader as Leader
-    from uring.client import Leadership as Leadership
-    from uring.client import Lock as Lock
-    from uring.client import LockLost as LockLost
-    from uring.client import LockTimeout as LockTimeout
-    from uring.client import LockUnavailable as LockUnavailable
-    from uring.client import Member as Member
-    from uring.client import Owner as Owner
-    from uring.client import Page as Page
-    from uring.client import Partition as Partition
-    from uring.client import Partitions as Partitions
-    from uring.client import PastRun as PastRun
-    from uring.client import Reply as Reply
-    from uring.client import RingNode as RingNode
-    from uring.client import Run as Run
-    from uring.client import Schedule as Schedule
-    from uring.client import SelfDeadlock as SelfDeadlock
-    from uring.client import Settings as Settings
-    from uring.client import Snapshot as Snapshot
-    from uring.client import Subscription as Subscription
-    from uring.client import Swap as Swap
-    from uring.client import Timer as Timer
-    from uring.client import Timers as Timers
-    from uring.client import TxnResult as TxnResult
-    from uring.client import Watch as Watch
-    from uring.client import WebSocketSession as WebSocketSession
-    from uring.client import compare as compare
-    from uring.client import delete_op as delete_op
-    from uring.client import get_op as get_op
-    from uring.client import put_op as put_op
+    from uring.client.public_names import *  # noqa: F403
 
 if not TYPE_CHECKING:  # which would take every name for a valid one
     __all__ = [*uring.client.__all__, "ReactorInUse"]

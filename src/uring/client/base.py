@@ -23,11 +23,11 @@ if TYPE_CHECKING:
     from zoneinfo import ZoneInfo
 
     from uring.client.groups import Group
+    from uring.client.live_settings import Settings
     from uring.client.locks.elections import Election
     from uring.client.locks.lock import Lock
     from uring.client.partitions.partitions import Partitions
     from uring.client.schedules.schedule import Schedule
-    from uring.client.settings import Settings
     from uring.client.timers.timers import Timers
     from uring.client.transport.failover import Transport
     from uring.client.watches.watch import Watch
@@ -270,7 +270,7 @@ class BaseClient(KeyCalls, ClusterCalls):
         its previous value.  In the blocking client, ``lazy`` settings need no start: their first
         read connects, and raises Unavailable if no node answers.
         """
-        from uring.client.settings import Settings
+        from uring.client.live_settings import Settings
 
         return Settings(self._context, prefix, decode, check_flag("lazy", lazy))
 

@@ -75,7 +75,7 @@ def configure(
         limits = patient_limits(timeout, patience or 0.0, bool(repeat), len(nodes))
     ca = os.fspath(ca) if ca is not None else os.environ.get("URING_CA") or local_ca
     if ca is not None:
-        from uring.runtime.certificates import authorities
+        from uring.runtime.tls_contexts import authorities
 
         authorities(ca)
         ca = os.path.abspath(expand(ca))  # it is read again later, perhaps after a chdir
@@ -95,7 +95,7 @@ def _certificate(cert: Any, key: Any) -> tuple[str, str] | None:
         key = key or (cert and os.environ.get("URING_KEY"))
     if not cert and not key:
         return None
-    from uring.runtime.certificates import own_certificate
+    from uring.runtime.tls_contexts import own_certificate
 
     return own_certificate(cert and os.fspath(cert), key and os.fspath(key))
 

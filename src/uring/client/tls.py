@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import define
 
-from uring.runtime.certificates import authorities
+from uring.runtime.tls_contexts import authorities
 
 
 @define

@@ -41,11 +41,6 @@ def call_back(done: Callable[..., None], *answer: Any) -> None:
         _log.failure("the callback of a request failed")
 
 
-def single(done: Callable[[Any], None]) -> Done:
-    """Return the callback for a list of one command or query; ``done`` gets the one answer."""
-    return lambda answers: done(answers[0])
-
-
 def with_refusals(problems: Sequence[UringError | None], done: Done) -> Done:
     """Return a callback for the answers to all requests without a problem.
 

@@ -12,13 +12,15 @@ from uring.errors import UringError
 from uring.etcd_engine.grpc import errors, methods
 from uring.etcd_engine.grpc.channel import Channel
 from uring.etcd_engine.grpc.errors import Refusal
-from uring.etcd_engine.grpc.metrics import read_metrics
 from uring.etcd_protocol import messages as m
 from uring.runtime.base import Runtime
+from uring.runtime.http import HttpClient
+from uring.runtime.network import NoResponse
 
 NEARLY_FULL = 0.8
 """The share of the quota from which a database is reported."""
-METRICS_SECONDS = 60.0
+METRICS_SECONDS, METRICS_TIMEOUT_SECONDS = 60.0, 2.0
+_GAUGE = re.compile(rb"^(etcd_\w+) (-?[0-9]+(?:\.[0-9]+)?(?:e[+-][0-9]{1,2})?)\n", re.MULTILINE)
 _QUOTA, _SIZE = "etcd_server_quota_backend_bytes", "etcd_mvcc_db_total_size_in_bytes"
 _IN_USE, _HAS_LEADER = "etcd_mvcc_db_total_size_in_use_in_bytes", "etcd_server_has_leader"
 _ALARM = re.compile(r"alarm:\s*(\w+)")
@@ -96,13 +98,19 @@ class Health:
         now, is_status_denied = self._runtime.seconds(), not member.version
         if is_status_denied or now >= self._metrics_at.get(member.endpoint, now):
             self._metrics_at[member.endpoint] = now + METRICS_SECONDS
-            with suppress(UringError):
-                found = await read_metrics(self._runtime, self._channel.dialer, member.endpoint)
+            with suppress(UringError, NoResponse):
+                found = await self._read_metrics(member.endpoint)
                 member.quota_bytes = max(0, int(found.get(_QUOTA, member.quota_bytes)))
                 if is_status_denied and _SIZE in found:
                     member.database_bytes = int(found[_SIZE])
                     member.used_bytes = int(found.get(_IN_USE, 0))
                     member.has_leader = bool(found.get(_HAS_LEADER, 1))
+
+    async def _read_metrics(self, endpoint: str) -> dict[str, float]:
+        """Return etcd's own metrics without labels, which it serves at the port for clients."""
+        http, once = HttpClient(self._runtime, self._channel.dialer), {"Connection": "close"}
+        found = await http.request(endpoint, "GET", "/metrics", once, None, METRICS_TIMEOUT_SECONDS)
+        return {name.decode(): float(value) for name, value in _GAUGE.findall(found.body)}
 
     async def _ask(self, member: Member) -> None:
         try:

@@ -73,7 +73,3 @@ class Secret:
         if hmac.compare_digest(proof, self.prove(side, dialled, accepted)):
             return self
         return self._earlier and self._earlier.proven_by(proof, side, dialled, accepted)
-
-    def is_proof(self, proof: bytes, side: Side, dialled: bytes, accepted: bytes) -> bool:
-        """Check a proof in constant time."""
-        return self.proven_by(proof, side, dialled, accepted) is not None

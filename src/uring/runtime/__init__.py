@@ -4,6 +4,6 @@ Start with ``base.py``, the interface of an event loop.  ``twisted.py``, ``async
 ``threaded.py`` implement it, and each imports only its own framework.  ``threads.py`` reuses
 threads.
 
-``network.py`` has the interfaces of connections.  ``connector.py`` opens them, ``tls.py`` encrypts
-them, and ``http.py`` sends requests over them, all in the same way for each loop.
+``network.py`` has the interfaces of connections.  ``connector.py`` opens them, ``tls_stream.py``
+encrypts them, and ``http.py`` sends requests over them, all in the same way for each loop.
 """

@@ -54,7 +54,7 @@ class Connector(ABC):
         except (OSError, UnicodeError) as error:  # UnicodeError: a name with an empty label
             raise unreachable(endpoint, error) from error
         if endpoint.startswith(SECURE) and self._contexts is None:
-            from uring.runtime.certificates import renewable_context
+            from uring.runtime.tls_contexts import renewable_context
 
             # Reading the authorities of the system would block the loop.
             load = partial(renewable_context, self._ca, self._certificate)
@@ -97,7 +97,7 @@ class Connector(ABC):
     async def _connect_tls(
         self, address: Address, endpoint: str, receiver: Receiver, timeout: float
     ) -> Stream:
-        from uring.runtime.tls import TlsStream
+        from uring.runtime.tls_stream import TlsStream
 
         assert self._contexts is not None
         handshake: Future[BaseException | None] = self._runtime.future()
@@ -114,7 +114,7 @@ class Connector(ABC):
 
     async def _names(self, endpoint: str, timeout: float) -> list[str]:
         """Return the names in the certificate of a server."""
-        from uring.runtime.certificates import names_at
+        from uring.runtime.tls_contexts import names_at
 
         found: Future[list[str]] = self._runtime.future()
         self._runtime.start_thread(

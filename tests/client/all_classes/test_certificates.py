@@ -16,7 +16,7 @@ from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
 from uring.client.errors import CertificateRefused, WrongCertificate
 from uring.errors import Conflict, Forbidden, Unauthorized
-from uring.runtime.certificates import authorities
+from uring.runtime.tls_contexts import authorities
 
 
 class CertificateTestCase(BlockingTestCase):

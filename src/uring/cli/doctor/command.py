@@ -14,8 +14,8 @@ from uring.cli.doctor.probe import probe_again, probe_all
 from uring.cli.doctor.report import show_diagnosis
 from uring.cli.exit_codes import Stop
 from uring.cli.parameters import UserPath
-from uring.cli.runner import in_reactor
 from uring.cli.settings import Settings
+from uring.cli.with_client import in_reactor
 from uring.diagnosis.cluster_view import ClusterView
 from uring.diagnosis.conclusions import diagnose
 from uring.diagnosis.findings import Finding, ordered

@@ -16,8 +16,8 @@ from uring.cli.incident.formats import page, text
 from uring.cli.incident.report import make_report
 from uring.cli.output import show_json, show_text
 from uring.cli.parameters import Duration, UserPath
-from uring.cli.runner import in_reactor
 from uring.cli.settings import Settings
+from uring.cli.with_client import in_reactor
 
 DAY_SECONDS = 86_400
 """Nodes remember a day."""

@@ -9,7 +9,7 @@ from typing import Any
 
 from uring.api.client_limits import Limits
 from uring.client.configuration import Configuration
-from uring.client.etcd.conversation import Conversation, DirectConnection
+from uring.client.etcd.connection import Conversation, DirectConnection
 from uring.client.etcd.engine import EngineHost
 from uring.client.transport import failover
 from uring.client.transport.commands import Command
@@ -23,7 +23,7 @@ from uring.etcd_engine.hosted import await_in
 from uring.etcd_engine.members import WithoutMembers
 from uring.keyspace.limits import VALUE_BYTES_MAX
 from uring.runtime.base import Runtime, Task
-from uring.runtime.certificates import authorities
+from uring.runtime.tls_contexts import authorities
 
 
 def prepare(runtime: Runtime, given: Configuration) -> Callable[[], EtcdTransport]:

@@ -1,15 +1,22 @@
-"""The options of a worker."""
+"""The description of a worker: its options, and its process, by which operators can find it."""
 
 from __future__ import annotations
 
-from typing import Literal, TypeAlias
+import hashlib
+import os
+import socket
+import sys
+import time
+from functools import cache
+from pathlib import Path
+from typing import Any, Literal, TypeAlias
 
 import msgspec
 from attrs import frozen
 
 from uring.client.arguments import check_number, check_text, check_timeout, check_ttl
 from uring.client.errors import InvalidValue
-from uring.client.partitions.process import describe_process
+from uring.runtime.base import monotonic
 
 NAME_LENGTH_MAX = 200
 WEIGHT_MAX = 65_535
@@ -57,3 +64,26 @@ class Worker:
             "balance": self.balance,
         }
         return msgspec.json.encode(about | describe_process()).decode()
+
+
+def describe_process() -> dict[str, Any]:
+    """Return the fields of a worker's key that are about its process.
+
+    The keeper recognises a restarted worker by its host and its command.  The command is stored
+    only as a hash, because its arguments may be secrets.
+    """
+    command = hashlib.sha256(repr(sys.orig_argv).encode()).hexdigest()[:8]
+    pid = os.getpid()
+    host = socket.gethostname().encode(errors="replace").decode()
+    return {"host": host, "pid": pid, "started_at": _started_at(pid), "command": command}
+
+
+@cache
+def _started_at(pid: int) -> int:
+    """Return the wall-clock time when this process started, or else when it first asked."""
+    try:
+        fields = Path("/proc/self/stat").read_bytes().rpartition(b") ")[2].split()
+        age = monotonic() - int(fields[19]) / os.sysconf("SC_CLK_TCK")
+    except (OSError, ValueError, IndexError):  # this is not Linux
+        age = 0.0
+    return round(time.time() - max(0.0, age))

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from uring.client.fencing import P
     from uring.client.groups import Group as CoreGroup
     from uring.client.groups import Member as CoreMember
+    from uring.client.live_settings import Settings as CoreSettings
     from uring.client.locks.elections import Election as CoreElection
     from uring.client.locks.elections import Leader
     from uring.client.locks.elections import Leadership as CoreLeadership
@@ -30,7 +31,6 @@ if TYPE_CHECKING:
     from uring.client.schedules.control import PastRun
     from uring.client.schedules.run import Run as CoreRun
     from uring.client.schedules.schedule import Schedule as CoreSchedule
-    from uring.client.settings import Settings as CoreSettings
     from uring.client.timers.records import Timer
     from uring.client.timers.timers import Timers as CoreTimers
     from uring.client.values import Value
@@ -800,7 +800,7 @@ class Timers(Facade, core="uring.client.timers.timers.Timers"):
         return self._call(self._core.local_run, name, data, due, token)
 
 
-class Settings(Facade, Mapping[str, Decoded], core="uring.client.settings.Settings"):
+class Settings(Facade, Mapping[str, Decoded], core="uring.client.live_settings.Settings"):
     """The keys with a prefix, by :meth:`Client.settings`; names lack the prefix.
 
     ``with`` reads them, and follows their changes.  Reading a value then asks no node.

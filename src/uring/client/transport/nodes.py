@@ -16,9 +16,9 @@ from uring.client.transport.commands import Command
 from uring.client.transport.connection import STAMPED, Connection
 from uring.client.transport.failover import Limits, Transport
 from uring.client.transport.json_text import encode
+from uring.client.transport.node_search import Finder, Node, Plan
 from uring.client.transport.operations import Operation
 from uring.client.transport.requests import Answer, Call, Request
-from uring.client.transport.search import Finder, Node, Plan
 from uring.client.transport.websocket import WebSocket
 from uring.errors import NotSupported, Unavailable, UringError
 from uring.runtime.base import Runtime, Task

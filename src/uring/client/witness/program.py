@@ -348,7 +348,7 @@ def _tls_context(ca: str | None, certificate: list[str] | None) -> Any:
 @cache
 def _tls_contexts(ca: str | None, certificate: Any) -> Any:
     _find_package()
-    from uring.runtime.certificates import renewable_context
+    from uring.runtime.tls_contexts import renewable_context
 
     return renewable_context(ca, certificate)
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import ssl
 
-from uring.runtime.certificates import renewable_context
 from uring.runtime.endpoints import SECURE, host_and_port
 from uring.runtime.network import Network, Receiver, Stream
-from uring.runtime.tls import TlsStream
+from uring.runtime.tls_contexts import renewable_context
+from uring.runtime.tls_stream import TlsStream
 
 
 class Dialer:
@@ -20,7 +20,7 @@ class Dialer:
         self._contexts = renewable_context(ca, certificate) if ca or certificate else None
 
     async def connect(
-        self, endpoint: str, receiver: Receiver, timeout: float, protocol: str
+        self, endpoint: str, receiver: Receiver, timeout: float, protocol: str = "http/1.1"
     ) -> Stream:
         """Open a connection for a protocol of ALPN.  Raises Unreachable.
 
