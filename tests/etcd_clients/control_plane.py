@@ -146,7 +146,7 @@ def api_server(directory: Path, stores: list[Server], *options: str) -> Iterator
         yield server
 
 
-def controller_manager(directory: Path, server: ApiServer):
+def controller_manager(directory: Path, server: ApiServer, controllers: str = CONTROLLERS):
     command = [find("kube-controller-manager"), f"--kubeconfig={server.kubeconfig}"]
-    command += [f"--controllers={CONTROLLERS}", "--secure-port=0"]
+    command += [f"--controllers={controllers}", "--secure-port=0"]
     return _running(command, directory / "kube-controller-manager.log")

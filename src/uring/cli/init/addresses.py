@@ -1,4 +1,4 @@
-"""The addresses of nodes and the further names of their certificates, as users type them."""
+"""The addresses of nodes, and the names of certificates and images, as users type them."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ _LABEL = r"[a-z0-9_-]{1,63}"
 _DNS_NAME = re.compile(rf"(?!-)(?:{_LABEL}\.)*(?![0-9]+$){_LABEL}")
 _NAME_MAX = 253
 _CLIENT_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@:+-]{0,63}")
+_IMAGE = re.compile(r"[A-Za-z0-9]([A-Za-z0-9_.:/@-]*[A-Za-z0-9_])?")
 _PEER_NAME = re.compile(r"node-[0-9]+\.uring")
 
 
@@ -53,6 +54,13 @@ def client_name(text: str) -> str:
         )
     if _PEER_NAME.fullmatch(text.lower()):
         raise ValueError(f"{text} is reserved: it is the name of the certificate of a node")
+    return text
+
+
+def image_name(text: str) -> str:
+    """Return the reference to the image of a container.  Raises ValueError."""
+    if not _IMAGE.fullmatch(text):
+        raise ValueError(f"{text!r} is no name of an image; write REGISTRY/NAME:TAG")
     return text
 
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
@@ -12,10 +13,12 @@ import click
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
-from uring.cli.init import installed_settings, instructions
-from uring.cli.init.addresses import Address, client_name, host_name
+from uring.cli.init import compose, installed_settings, instructions, kubernetes
+from uring.cli.init.addresses import DEFAULT_PORT, Address, client_name, host_name, image_name
 from uring.cli.init.certificates import NODE_LIFETIME
+from uring.cli.init.compose import ComposeFolder
 from uring.cli.init.folders import ClusterFolder
+from uring.cli.init.kubernetes import KubernetesFolder
 from uring.cli.parameters import Duration, Parsed, UserPath
 from uring.cli.progress import warn
 from uring.cli.settings_file import default_path
@@ -29,6 +32,29 @@ from uring.cli.settings_file import default_path
     default="uring-cluster",
     show_default=True,
     help="Folder for the files of the cluster.",
+)
+@click.option("for_compose", "--compose", is_flag=True, help="Write a project for Docker Compose.")
+@click.option(
+    "--nodes", type=click.Choice(["1", "3"]), help="With --compose: how many.  [default: 3]"
+)
+@click.option(
+    "--port",
+    type=click.IntRange(1, 65000),
+    metavar="PORT",
+    help="With --compose: the port of the first node on this machine.  [default: 8080]",
+)
+@click.option(
+    "for_kubernetes", "--kubernetes", is_flag=True, help="Write manifests for Kubernetes."
+)
+@click.option(
+    "--image",
+    type=Parsed("image", image_name),
+    help="The image that you have built.  Without it, Compose builds one from the checkout.",
+)
+@click.option(
+    "--namespace",
+    type=Parsed("name", kubernetes.namespace_name),
+    help="With --kubernetes: a namespace that exists.  [default: a new one, uring]",
 )
 @click.option("--renew", is_flag=True, help="Renew the certificates of all nodes and clients.")
 @click.option("--add", is_flag=True, help="Prepare one more node, at HOST.")
@@ -72,6 +98,12 @@ from uring.cli.settings_file import default_path
 def init(
     hosts: tuple[Address, ...],
     directory: Path,
+    for_compose: bool,
+    nodes: str | None,
+    port: int | None,
+    for_kubernetes: bool,
+    image: str | None,
+    namespace: str | None,
     renew: bool,
     add: bool,
     node_id: int | None,
@@ -88,26 +120,38 @@ def init(
     \b
     uring init db1 db2 db3            a new cluster
     uring init db1 --name uring.lan   a single node, which can grow later
+    uring init --compose              a project for Docker Compose
+    uring init --kubernetes --image registry.example/uring:1
     uring init --add db2              one more node
     uring init --client app           a certificate for a client
     uring init --renew                new certificates for all of them
     """
+    _check_one_kind(for_compose, for_kubernetes, bool(hosts or add or renew))
+    _check_containers(for_compose, nodes, port, for_kubernetes, image, namespace)
+    folder: ClusterFolder
+    if for_compose:
+        folder = ComposeFolder(directory, port or DEFAULT_PORT, image, names)
+        hosts, names = compose.addresses(int(nodes or 3)), (compose.SHARED_NAME, *names)
+    elif for_kubernetes:
+        folder = KubernetesFolder(directory, namespace or "uring", image or "", not namespace)
+        hosts, names = folder.pods(), (*folder.service_names(), *names)
+    else:
+        folder = _existing_or_plain(directory)
     _check_usage(hosts, renew, add, node_id, names, bool(clients) or require_certificates)
-    folder, lifetime = ClusterFolder(directory), timedelta(seconds=valid_for)
+    lifetime = timedelta(seconds=valid_for)
     clients, is_new = tuple(dict.fromkeys(clients)), bool(hosts) and not add
-    try:
+    with _errors_stop(directory):
         _refuse_to_overwrite(folder, is_new, clients)
         if is_new:
             folder.create(hosts, names, lifetime)
         elif add:
             _add(folder, hosts[0], node_id, names, lifetime, installs_settings)
         elif renew:
-            instructions.renewed(folder.renew(names, lifetime))
+            instructions.renewed(folder, folder.renew(names, lifetime))
         if require_certificates:
             folder.require_certificates(lifetime)
-        if (renew or require_certificates) and (folder.admin / "client.pem").exists():
-            use = partial(installed_settings.use_certificate, admin=folder.admin)
-            _change_settings(folder, installs_settings, use)
+        if renew or require_certificates:
+            _distribute_certificates(folder, installs_settings)
         for name in clients:
             folder.add_client(name, lifetime)
         if is_new:
@@ -116,10 +160,49 @@ def init(
             instructions.certificates_required(folder)
         if clients:
             instructions.clients_added(folder, clients)
+
+
+@contextmanager
+def _errors_stop(directory: Path) -> Iterator[None]:
+    try:
+        yield
     except ValueError as problem:
         raise Stop(exit_codes.FAILED, str(problem)) from None
     except OSError as error:
         raise Stop(exit_codes.FAILED, f"{error.filename or directory}: {error.strerror}") from None
+
+
+def _existing_or_plain(path: Path) -> ClusterFolder:
+    return ComposeFolder.at(path) or KubernetesFolder.at(path) or ClusterFolder(path)
+
+
+def _check_one_kind(*kinds: bool) -> None:
+    if sum(kinds) > 1:
+        raise click.UsageError(
+            "--compose and --kubernetes each write a new cluster, and name its nodes themselves; "
+            "use one of them, without hosts, --add and --renew"
+        )
+
+
+def _check_containers(
+    for_compose: bool,
+    nodes: str | None,
+    port: int | None,
+    for_kubernetes: bool,
+    image: str | None,
+    namespace: str | None,
+) -> None:
+    if (nodes or port) and not for_compose:
+        raise click.UsageError("--nodes and --port are only for --compose")
+    if namespace and not for_kubernetes:
+        raise click.UsageError("--namespace is only for --kubernetes")
+    if image and not (for_compose or for_kubernetes):
+        raise click.UsageError("--image is only for --compose and --kubernetes")
+    if for_kubernetes and not image:
+        raise click.UsageError(
+            "no image of uring is published; build one in the checkout with "
+            f'"docker build -t IMAGE -f {compose.CONTAINERFILE} .", push it, and add --image IMAGE'
+        )
 
 
 def _check_usage(
@@ -160,12 +243,23 @@ def _add(
     lifetime: timedelta,
     changes_settings: bool,
 ) -> None:
-    instructions.added(folder, folder.add_node(address, node_id, names, lifetime), address)
-    if founder := folder.introduce_to_founder(address):
+    node_id = folder.add_node(address, node_id, names, lifetime)
+    instructions.added(folder, node_id, address)
+    founder = folder.introduce_to_founder(address)
+    if founder and not isinstance(folder, ComposeFolder):  # whose nodes mount their folders
         instructions.founder_changed(founder)
-    add = partial(installed_settings.add_endpoint, endpoint=f"https://{address}")
+    (endpoint,) = folder.endpoints({node_id: address})
+    add = partial(installed_settings.add_endpoint, endpoint=f"https://{endpoint}")
     for file in _change_settings(folder, changes_settings, add, "*/config.toml"):
         click.echo(f"Added the node to the endpoints in {file}.")
+
+
+def _distribute_certificates(folder: ClusterFolder, changes_settings: bool) -> None:
+    if isinstance(folder, KubernetesFolder):
+        folder.update_secrets()
+    if (folder.admin / "client.pem").exists():
+        use = partial(installed_settings.use_certificate, admin=folder.admin)
+        _change_settings(folder, changes_settings, use)
 
 
 def _install_settings(folder: ClusterFolder) -> bool:

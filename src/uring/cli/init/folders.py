@@ -10,13 +10,15 @@
 
 The folders of the nodes, the admin and the clients are copied to other machines, so they refer to
 nothing outside.  The files themselves are the only record of the cluster.
+
+The subclasses in ``compose.py`` and ``kubernetes.py`` add the files of these tools.
 """
 
 from __future__ import annotations
 
 import re
 import secrets
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -84,6 +86,10 @@ class ClusterFolder:
                 raise InputError(file, 'no valid line advertise = "HOST:PORT"') from None
         return found
 
+    def endpoints(self, members: Mapping[int, Address]) -> list[Address]:
+        """Return the addresses at which the admin reaches these nodes."""
+        return list(members.values())
+
     def shared_names(self) -> list[str]:
         """Return the names of ``--name`` that the certificates of all nodes have."""
         names, own = [], []
@@ -118,14 +124,15 @@ class ClusterFolder:
             pair = {"ca.pem": authority.certificate_pem, "ca.key": authority.key_pem}
             write_folder(new / "authority", 0o700, pair)
             admin = {
-                "config.toml": templates.admin_settings(addresses).encode(),
+                "config.toml": templates.admin_settings(self.endpoints(members)).encode(),
                 "ca.pem": authority.certificate_pem,
                 "token": f"{token_id}.{secret}\n".encode(),
             }
             write_folder(new / "admin", 0o700, admin)
             for node_id, address in members.items():
-                files = _node_files(authority, node_id, address, names, lifetime, forming)
+                files = self._node_files(authority, node_id, address, names, lifetime, forming)
                 write_folder(ClusterFolder(new).node(node_id), 0o755, files)
+            self._complete(new, members)
 
     def add_node(
         self, address: Address, node_id: int | None, names: Sequence[str], lifetime: timedelta
@@ -140,7 +147,7 @@ class ClusterFolder:
         if self.requires_certificates:
             joining += f'client-ca = "{_CLIENT_CA["client-ca"]}"\n'
         names = [*self.shared_names(), *names]
-        files = _node_files(authority, node_id, address, names, lifetime, joining)
+        files = self._node_files(authority, node_id, address, names, lifetime, joining)
         with new_folder(self.node(node_id), 0o755) as new:
             keep_out_of_git(self.path)  # earlier releases did not
             write_files(new, files)
@@ -162,7 +169,7 @@ class ClusterFolder:
     def add_client(self, name: str, lifetime: timedelta) -> None:
         """Write the folder of a client, whose certificate has the common name ``name``."""
         authority = self._authority()
-        settings = templates.client_settings(name, list(self.addresses().values()))
+        settings = templates.client_settings(name, self.endpoints(self.addresses()))
         files = {"config.toml": settings.encode(), "ca.pem": authority.certificate_pem}
         with new_folder(self.client(name), 0o755) as new:
             keep_out_of_git(self.path)
@@ -199,6 +206,36 @@ class ClusterFolder:
             replace_file(file, certificate.public_bytes(Encoding.PEM))
         return certificates
 
+    def _node_files(
+        self,
+        authority: KeyPair,
+        node_id: int,
+        address: Address,
+        names: Sequence[str],
+        lifetime: timedelta,
+        membership: str,
+    ) -> dict[str, bytes]:
+        hosts = [node_name(node_id), *self._own_names(address), *names]
+        pair = issue(authority, node_name(node_id), hosts, lifetime)
+        texts = self._node_texts(node_id, address, membership)
+        return {name: text.encode() for name, text in texts.items()} | {
+            "ca.pem": authority.certificate_pem,
+            "node.pem": pair.certificate_pem,
+            "node.key": pair.key_pem,
+        }
+
+    def _own_names(self, address: Address) -> list[str]:
+        return address.names
+
+    def _node_texts(self, node_id: int, address: Address, membership: str) -> dict[str, str]:
+        return {
+            "uring.toml": templates.node_configuration(node_id, address, membership),
+            "uring.service": templates.systemd_unit(),
+        }
+
+    def _complete(self, new: Path, members: Mapping[int, Address]) -> None:
+        """Add further files to the folder ``new``, before its content moves to :attr:`path`."""
+
     def _options(self, node_id: int) -> dict[str, Any]:
         return TomlFile(self.configuration(node_id)).content
 
@@ -224,25 +261,6 @@ def _require_distinct(addresses: Sequence[Address]) -> None:
                 f"{addresses[0]} and {address} cannot reach each other, because one is a loopback "
                 "address; write the addresses that the other machines use"
             )
-
-
-def _node_files(
-    authority: KeyPair,
-    node_id: int,
-    address: Address,
-    names: Sequence[str],
-    lifetime: timedelta,
-    membership: str,
-) -> dict[str, bytes]:
-    hosts = [node_name(node_id), *address.names, *names]
-    pair = issue(authority, node_name(node_id), hosts, lifetime)
-    return {
-        "uring.toml": templates.node_configuration(node_id, address, membership).encode(),
-        "uring.service": templates.systemd_unit().encode(),
-        "ca.pem": authority.certificate_pem,
-        "node.pem": pair.certificate_pem,
-        "node.key": pair.key_pem,
-    }
 
 
 def _client_files(authority: KeyPair, name: str, lifetime: timedelta) -> dict[str, bytes]:

@@ -10,24 +10,54 @@ import click
 from cryptography import x509
 
 from uring.cli.init.addresses import Address
+from uring.cli.init.compose import ComposeFolder
 from uring.cli.init.folders import ClusterFolder
+from uring.cli.init.kubernetes import KubernetesFolder
 from uring.cli.progress import warn
 from uring.cli.settings_file import default_path
 from uring.cli.twist import twist_uring
 
 
 def created(folder: ClusterFolder, names: Sequence[str], has_settings: bool) -> None:
+    if isinstance(folder, ComposeFolder | KubernetesFolder):
+        _containers_created(folder, has_settings)
+    else:
+        _machines_created(folder, names, has_settings)
+
+
+def _containers_created(folder: ComposeFolder | KubernetesFolder, has_settings: bool) -> None:
+    if isinstance(folder, ComposeFolder):
+        start = f"{_compose(folder)} up --wait"
+    else:
+        kubectl = f"kubectl -n {folder.namespace}"
+        start = f"""kubectl apply -f {_quoted(folder.manifests)}
+  {kubectl} rollout status statefulset/uring
+  {kubectl} port-forward service/uring {folder.endpoints({})[0].port}:8080 &"""
+    click.echo(f"""\
+Wrote {folder.path}.  It has the keys and the admin token, so only you can open it.
+Start the cluster:
+
+  {start}
+
+{_first_write(folder, has_settings)}""")
+
+
+def _first_write(folder: ClusterFolder, has_settings: bool) -> str:
+    if has_settings:
+        use = f"The command uring now uses this cluster (see {default_path()}):\n"
+    else:
+        settings = _quoted(folder.admin.absolute() / "config.toml")
+        use = f"To use this cluster:\n\n  export URING_SETTINGS={settings}"
+    return f"{use}\n  uring put greeting hello"
+
+
+def _machines_created(folder: ClusterFolder, names: Sequence[str], has_settings: bool) -> None:
     addresses = folder.addresses()
     contents = {folder.node(node_id): f"for {each}" for node_id, each in addresses.items()}
     contents[folder.admin] = "the admin token, and the settings of the command uring"
     contents[folder.path / "authority"] = "signs certificates; copy it to no node"
     width = max(len(str(path)) for path in contents)
     table = "\n".join(f"  {path!s:{width}}  {text}" for path, text in contents.items())
-    if has_settings:
-        use = f"The command uring now uses this cluster (see {default_path()}):\n"
-    else:
-        settings = _quoted(folder.admin.absolute() / "config.toml")
-        use = f"To use this cluster:\n\n  export URING_SETTINGS={settings}"
     click.echo(f"""\
 Wrote these folders:
 
@@ -37,8 +67,7 @@ Copy the folder of each node to its machine (scp -rp), and start the node there,
 
 {_how_to_start(folder, 1)}
 
-The nodes form their cluster by themselves.  {use}
-  uring put greeting hello""")
+The nodes form their cluster by themselves.  {_first_write(folder, has_settings)}""")
     if len(addresses) < 3:
         click.echo(
             "\nWith fewer than three nodes, the cluster stops when one fails.  Keep backups, and "
@@ -53,10 +82,13 @@ The nodes form their cluster by themselves.  {use}
 
 
 def added(folder: ClusterFolder, node_id: int, address: Address) -> None:
+    if isinstance(folder, ComposeFolder):
+        start = f"Start the node:\n\n  {_compose(folder)} up --detach {address.host}"
+    else:
+        start = f"Copy it to {address.host} (scp -rp), and start the node there:\n\n"
+        start += _how_to_start(folder, node_id)
     click.echo(f"""\
-Wrote {folder.node(node_id)}.  Copy it to {address.host} (scp -rp), and start the node there:
-
-{_how_to_start(folder, node_id)}
+Wrote {folder.node(node_id)}.  {start}
 
 Then add it to the cluster:
 
@@ -71,16 +103,29 @@ old file, that node would found a second cluster if it lost its disk.
 """)
 
 
-def renewed(certificates: Mapping[Path, x509.Certificate]) -> None:
+def renewed(folder: ClusterFolder, certificates: Mapping[Path, x509.Certificate]) -> None:
     for file, certificate in certificates.items():
         click.echo(f"{file} is valid until {certificate.not_valid_after_utc:%F %R} UTC.")
-    click.echo("\nCopy each file to its node or client, which uses it without a restart.")
+    if isinstance(folder, ComposeFolder):
+        click.echo("\nThe nodes use their files without a restart.  Copy those of clients to them.")
+    elif isinstance(folder, KubernetesFolder):
+        click.echo(f"""
+Copy the files of clients to them.  The nodes use theirs without a restart, after this command:
+
+  kubectl apply -f {_quoted(folder.secrets)}""")
+    else:
+        click.echo("\nCopy each file to its node or client, which uses it without a restart.")
 
 
 def certificates_required(folder: ClusterFolder) -> None:
+    deliver = "copy each uring.toml to its node, and "
+    if isinstance(folder, ComposeFolder):
+        deliver = ""
+    elif isinstance(folder, KubernetesFolder):
+        deliver = f"apply {folder.secrets}, and "
     click.echo(f"""\
 The files uring.toml in {folder.path} now require certificates of clients, and the admin has one.
-When all programs have theirs, copy each uring.toml to its node, and restart one node at a time.""")
+When all programs have theirs, {deliver}restart one node at a time.""")
 
 
 def clients_added(folder: ClusterFolder, names: Sequence[str]) -> None:
@@ -95,6 +140,10 @@ Wrote {folder.client(name)}.  Give its certificate a role, and use it in the pro
 The nodes do not ask for certificates yet.  To require one of every client:
 
   uring init --require-certificates{_dir_option(folder)}""")
+
+
+def _compose(folder: ComposeFolder) -> str:
+    return f"docker compose -f {_quoted(folder.file)}"
 
 
 def _dir_option(folder: ClusterFolder) -> str:

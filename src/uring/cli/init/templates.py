@@ -5,8 +5,15 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from importlib.resources import files
+from string import Template
 
 from uring.cli.init.addresses import Address
+
+_CERTIFICATES = """\
+peer-ca = "${config_dir}/ca.pem"
+peer-cert = "${config_dir}/node.pem"
+peer-key = "${config_dir}/node.key"\
+"""
 
 
 def node_configuration(node_id: int, address: Address, membership: str) -> str:
@@ -23,11 +30,32 @@ endpoint = '{endpoint}'
 # The systemd unit uses /var/lib/uring instead.
 data-dir = "${{config_dir}}/data"
 
-peer-ca = "${{config_dir}}/ca.pem"
-peer-cert = "${{config_dir}}/node.pem"
-peer-key = "${{config_dir}}/node.key"
+{_CERTIFICATES}
 
 {membership}"""
+
+
+def container_configuration(node_id: int, address: Address, membership: str) -> str:
+    """Like :func:`node_configuration`, with the paths of the image."""
+    return f"""\
+# Node {node_id}.  "twist uring --help" lists all options.
+id = {node_id}
+advertise = "{address}"
+endpoint = "ssl:{address.port}"
+# For health checks, which have no certificate to show.
+http = "ssl:9080"
+data-dir = "/data/node"
+backup-dir = "/backups"
+
+{_CERTIFICATES}
+
+{membership}"""
+
+
+def manifest(name: str, **values: str) -> str:
+    """Return a file of the folder ``manifests``, with ``values`` in place of each ``${key}``."""
+    text = (files("uring.cli.init") / "manifests" / name).read_text("utf-8")
+    return Template(text).safe_substitute(values)
 
 
 def forming(members: Mapping[int, Address], token_digest: str) -> str:

@@ -59,7 +59,7 @@ def write_folder(path: Path, mode: int, files: Mapping[str, bytes]) -> None:
 def write_files(folder: Path, files: Mapping[str, bytes]) -> None:
     """Create files.  Whatever the umask is, the node's user can read those without secrets."""
     for name, content in files.items():
-        is_secret = name == "token" or name.endswith(".key")
+        is_secret = name == "token" or name.endswith((".key", "secrets.yaml"))
         _create(folder / name, content, 0o600 if is_secret else 0o644)
 
 

@@ -1,0 +1,145 @@
+"""The folder of a cluster that is also a project of Docker Compose."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from datetime import timedelta
+from importlib.metadata import PackageNotFoundError, distribution
+from pathlib import Path
+from typing import Self
+from urllib.parse import unquote
+
+from attrs import frozen
+
+from uring.cli.init import templates
+from uring.cli.init.addresses import DEFAULT_PORT, Address
+from uring.cli.init.folders import ClusterFolder
+from uring.cli.init.writing import replace_file, write_files
+from uring.inputs.files import read_text
+
+CONTAINERFILE = "contrib/container/Containerfile"
+SHARED_NAME = "uring"
+"""The name of all nodes in the network of the project."""
+_FILE = "compose.yaml"
+_VOLUMES = "\nvolumes:\n"
+_PUBLISHED_PORT = re.compile(rf':([0-9]+):{DEFAULT_PORT}"')
+
+
+def addresses(count: int) -> tuple[Address, ...]:
+    return tuple(Address(f"uring-{number}", DEFAULT_PORT) for number in range(1, count + 1))
+
+
+@frozen
+class ComposeFolder(ClusterFolder):
+    """Each node is a service, which mounts its folder."""
+
+    port: int
+    """The port of node 1 on the host.  The other nodes have the following ones."""
+    image: str | None = None
+    """For a new project: its image, or None to build it."""
+    aliases: Sequence[str] = ()
+    """For a new project: further names of all nodes."""
+
+    @classmethod
+    def at(cls, path: Path) -> Self | None:
+        """Return the project at ``path``, unless ``uring init`` has written none there."""
+        with suppress(ValueError):
+            text = read_text(path / _FILE)
+            if "\nx-uring-node:" in text:
+                first = _PUBLISHED_PORT.search(text)
+                return cls(path, int(first[1]) if first else DEFAULT_PORT)
+        return None
+
+    @property
+    def file(self) -> Path:
+        return self.path / _FILE
+
+    def endpoints(self, members: Mapping[int, Address]) -> list[Address]:
+        return [Address("127.0.0.1", self._published(node_id)) for node_id in members]
+
+    def add_node(
+        self, address: Address, node_id: int | None, names: Sequence[str], lifetime: timedelta
+    ) -> int:
+        if address.port != DEFAULT_PORT or address.interface or address.host == SHARED_NAME:
+            raise ValueError(f"{address} cannot be a service; write a name such as uring-2")
+        node_id = node_id or max(self.node_ids(), default=0) + 1
+        text = self._with_service(read_text(self.file), node_id, address)
+        super().add_node(address, node_id, names, lifetime)
+        _share_key(self.node(node_id))
+        replace_file(self.file, text.encode())
+        return node_id
+
+    def _node_texts(self, node_id: int, address: Address, membership: str) -> dict[str, str]:
+        return {"uring.toml": templates.container_configuration(node_id, address, membership)}
+
+    def _complete(self, new: Path, members: Mapping[int, Address]) -> None:
+        aliases = json.dumps(list(dict.fromkeys([SHARED_NAME, *self.aliases])))
+        text = templates.manifest(_FILE, image=self._image_keys(), aliases=aliases)
+        for node_id, address in members.items():
+            text = self._with_service(text, node_id, address)
+            _share_key(ClusterFolder(new).node(node_id))
+        write_files(new, {_FILE: text.encode()})
+
+    def _published(self, node_id: int) -> int:
+        return self.port + node_id - 1
+
+    def _image_keys(self) -> str:
+        if self.image:
+            return f'  image: "{self.image}"'
+        context = json.dumps(str(_checkout()), ensure_ascii=False).replace("$", "$$")
+        return f"""\
+  build:
+    context: {context}
+    dockerfile: {CONTAINERFILE}
+  pull_policy: never"""
+
+    def _with_service(self, text: str, node_id: int, address: Address) -> str:
+        """Return the project ``text`` with one more node, and with all changes of the user."""
+        services, found, volumes = text.partition(_VOLUMES)
+        if not found or "\nservices:\n" not in services:
+            raise ValueError(f"{self.file} must have the key volumes directly after services")
+        if self._published(node_id) > 65535:
+            raise ValueError(f"there is no port {self._published(node_id)}; choose a lower --id")
+        return f"""\
+{services}\
+  "{address.host}":
+    <<: *node
+    ports: ["127.0.0.1:{self._published(node_id)}:{DEFAULT_PORT}"]
+    volumes:
+      - ./node-{node_id}:/etc/uring:ro,z
+      - data-{node_id}:/data
+      - backups-{node_id}:/backups
+{_VOLUMES}\
+  data-{node_id}:
+  backups-{node_id}:
+{volumes}"""
+
+
+def _share_key(node: Path) -> None:
+    """Let the user of the image read the key, whose owner only root could change.
+
+    Other users of the host cannot reach it, because they cannot enter the folder of the cluster.
+    """
+    (node / "node.key").chmod(0o644)
+
+
+def _checkout() -> Path:
+    """Return the source from which Compose builds the image.  Raises ValueError."""
+    for folder in _possible_checkouts():
+        if (folder / CONTAINERFILE).is_file() and (folder / "src/uring").is_dir():
+            return folder
+    raise ValueError(
+        "Compose builds the image from a checkout of uring; run this command in one, or name an "
+        "image that you have built: --image IMAGE"
+    )
+
+
+def _possible_checkouts() -> Iterator[Path]:
+    yield from (Path.cwd(), *Path.cwd().parents)
+    with suppress(PackageNotFoundError):  # the installer has recorded where it took the package
+        origin = json.loads(distribution("uring").read_text("direct_url.json") or "{}")
+        if origin.get("url", "").startswith("file:///"):
+            yield Path(unquote(origin["url"].removeprefix("file://")))

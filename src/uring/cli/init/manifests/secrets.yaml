@@ -1,0 +1,18 @@
+# uring init writes this file again whenever it changes the folders of the nodes.  Keep it secret.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: uring-nodes
+  namespace: ${namespace}
+data:
+${files}
+---
+# For programs.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: uring-ca
+  namespace: ${namespace}
+data:
+  ca.pem: |
+${authority}

@@ -1,0 +1,176 @@
+"""The files of ``uring init --compose`` and ``--kubernetes``; ``tests.containers`` runs them."""
+
+import os
+import stat
+import tomllib
+from base64 import b64decode
+from pathlib import Path
+
+import yaml
+from click.testing import CliRunner
+from cryptography import x509
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.containers.image import CHECKOUT, instructions
+from uring.cli.exit_codes import FAILED
+from uring.cli.init import compose
+from uring.cli.main import main
+from uring.peers.certificate_names import host_names
+from uring.server.options import Options
+
+KUBERNETES = ("--kubernetes", "--image=registry.example:5000/uring:1")
+
+
+class FolderTestCase(SynchronousTestCase):
+    def setUp(self):
+        self.folder = Path(self.mktemp()).absolute()
+
+    def init(self, *words, code=0):
+        result = CliRunner().invoke(main, ["init", f"-d{self.folder}", "--no-settings", *words])
+        self.assertIsInstance(result.exception, SystemExit | None)
+        self.assertEqual(result.exit_code, code, result.output)
+        return result.output
+
+    def names(self, node_id):
+        pem = (self.folder / f"node-{node_id}/node.pem").read_bytes()
+        return set(host_names(x509.load_pem_x509_certificate(pem)))
+
+    def settings(self, node_id):
+        options = Options()
+        options.parseOptions(["--config", str(self.folder / f"node-{node_id}/uring.toml")])
+        return options.settings
+
+    def mode(self, name):
+        return stat.S_IMODE((self.folder / name).stat().st_mode)
+
+
+class UsageTests(FolderTestCase):
+    def test_refused(self):
+        for words in (
+            ["--compose", "db1"],
+            ["--compose", "--renew"],
+            ["--compose", "--nodes=2"],
+            ["--compose", "--namespace=a"],
+            ["--compose", *KUBERNETES],
+            ["--kubernetes"],
+            ["--kubernetes", '--image=a"b'],
+            [*KUBERNETES, "--namespace=A_"],
+            [*KUBERNETES, "--nodes=1"],
+            ["db1", "--image=a"],
+        ):
+            self.init(*words, code=2)
+            self.assertFalse(self.folder.exists())
+
+    def test_nothing_is_overwritten(self):
+        self.init("--compose")
+        self.assertIn("nothing is overwritten", self.init(*KUBERNETES, code=FAILED))
+
+
+class ComposeTests(FolderTestCase):
+    def project(self):
+        return yaml.safe_load((self.folder / "compose.yaml").read_text())
+
+    def endpoints(self, name="admin"):
+        return tomllib.loads((self.folder / name / "config.toml").read_text())["endpoints"]
+
+    def test_three_nodes(self):
+        self.init("--compose", "--port=7000", "--name=locks")
+        services = self.project()["services"]
+        self.assertEqual(list(services), ["uring-1", "uring-2", "uring-3"])
+        for node_id, (name, service) in enumerate(services.items(), 1):
+            self.assertEqual(service["ports"], [f"127.0.0.1:{6999 + node_id}:8080"])
+            self.assertEqual(service["build"]["context"], str(CHECKOUT))
+            self.assertEqual(service["pull_policy"], "never")
+            self.assertEqual(service["networks"]["default"]["aliases"], ["uring", "locks"])
+            self.assertLessEqual({name, "uring", "locks", "127.0.0.1"}, self.names(node_id))
+            self.assertEqual(self.settings(node_id).advertise, f"{name}:8080")
+            self.assertTrue(self.settings(node_id).initial_wait_for_all)
+        self.assertEqual(self.endpoints(), [f"https://127.0.0.1:700{n}" for n in range(3)])
+
+    def test_only_the_owner_and_the_containers_read_keys(self):
+        self.addCleanup(os.umask, os.umask(0o077))
+        self.folder.mkdir()
+        self.folder.chmod(0o755)
+        self.init("--compose")
+        modes = [self.mode(each) for each in (".", "node-1", "node-1/node.key", "admin/token")]
+        self.assertEqual(modes, [0o700, 0o755, 0o644, 0o600])
+
+    def test_added_node_keeps_changes(self):
+        self.init("--compose", "--nodes=1", "--port=7000")
+        file = self.folder / "compose.yaml"
+        file.write_text(file.read_text().replace("unless-stopped", "always"))
+        self.init("--add", "10.0.0.2", code=FAILED)
+        self.assertIn("up --detach uring-2", self.init("--add", "uring-2", "--client=app"))
+        added = self.project()["services"]["uring-2"]
+        self.assertEqual((added["restart"], added["ports"]), ("always", ["127.0.0.1:7001:8080"]))
+        self.assertLessEqual({"data-1", "data-2", "backups-2"}, self.project()["volumes"].keys())
+        self.assertIn("uring", self.names(2))
+        self.assertEqual(self.mode("node-2/node.key"), 0o644)
+        for name in ("admin", "client-app"):
+            self.assertEqual(self.endpoints(name), [f"https://127.0.0.1:700{n}" for n in range(2)])
+
+    def test_without_a_checkout(self):
+        self.patch(compose, "_possible_checkouts", lambda: [])
+        self.assertIn("--image", self.init("--compose", code=FAILED))
+        self.assertFalse(self.folder.exists())
+        self.init("--compose", "--image=mine:1")
+        service = self.project()["services"]["uring-1"]
+        self.assertEqual((service["image"], service.get("build")), ("mine:1", None))
+
+    def test_development_stays_on_loopback(self):
+        (service,) = yaml.safe_load((CHECKOUT / "compose.yaml").read_text())["services"].values()
+        self.assertEqual(service["ports"], ["127.0.0.1:8080:8080"])
+
+    def test_build_sees_what_it_copies(self):
+        rules = (CHECKOUT / ".dockerignore").read_text().splitlines()
+        self.assertIn("*", rules)
+        for keyword, rest in instructions():
+            if keyword == "COPY" and "--from" not in rest:
+                self.assertLessEqual({f"!{each}" for each in rest.split()[:-1]}, set(rules))
+
+
+class KubernetesTests(FolderTestCase):
+    def objects(self):
+        files = sorted((self.folder / "kubernetes").iterdir())
+        found = [each for file in files for each in yaml.safe_load_all(file.read_text())]
+        return {(each["kind"], each["metadata"]["name"]): each for each in found}
+
+    def assert_mounts_the_folders(self):
+        objects = self.objects()
+        (volume,) = objects["StatefulSet", "uring"]["spec"]["template"]["spec"]["volumes"]
+        data = objects["Secret", volume["secret"]["secretName"]]["data"]
+        self.assertEqual(
+            {self.folder / x["path"]: b64decode(data[x["key"]]) for x in volume["secret"]["items"]},
+            {file: file.read_bytes() for file in self.folder.glob("node-*/*")},
+        )
+
+    def test_files(self):
+        self.init(*KUBERNETES)
+        objects = self.objects()
+        self.assertEqual(next(iter(objects)), ("Namespace", "uring"))
+        self.assertTrue(objects["Service", "uring-nodes"]["spec"]["publishNotReadyAddresses"])
+        spec = objects["StatefulSet", "uring"]["spec"]
+        self.assertEqual(spec["podManagementPolicy"], "Parallel")
+        (container,) = spec["template"]["spec"]["containers"]
+        self.assertEqual(container["image"], "registry.example:5000/uring:1")
+        for ordinal in range(spec["ordinals"]["start"], 4):
+            host = f"uring-{ordinal}.{spec['serviceName']}.uring.svc"
+            self.assertEqual(self.settings(ordinal).advertise, f"{host}:8080")
+            self.assertTrue(self.settings(ordinal).initial_wait_for_all)
+            self.assertLessEqual({host, "uring.uring.svc"}, self.names(ordinal))
+        authority = objects["ConfigMap", "uring-ca"]["data"]["ca.pem"]
+        self.assertEqual(authority, (self.folder / "admin/ca.pem").read_text())
+        self.assertEqual(self.mode("kubernetes/secrets.yaml"), 0o600)
+        self.assert_mounts_the_folders()
+
+    def test_secret_follows_the_folders(self):
+        self.init(*KUBERNETES, "--namespace=123")
+        for option in ("--renew", "--require-certificates"):
+            self.assertIn("secrets.yaml", self.init(option))
+            self.assert_mounts_the_folders()
+        self.assertEqual({x["metadata"]["namespace"] for x in self.objects().values()}, {"123"})
+
+    def test_no_further_node(self):
+        self.init(*KUBERNETES)
+        self.init("--add", "uring-4", code=FAILED)
+        self.assertFalse((self.folder / "node-4").exists())
