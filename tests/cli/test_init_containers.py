@@ -110,7 +110,7 @@ class ComposeTests(FolderTestCase):
             self.assertEqual(self.endpoints(name), [f"https://127.0.0.1:700{n}" for n in range(2)])
 
     def test_without_a_checkout(self):
-        self.patch(compose, "_possible_checkouts", lambda: [])
+        self.patch(compose, "_possible_checkouts", list)
         self.assertIn("--image", self.init("--compose", code=FAILED))
         self.assertFalse(self.folder.exists())
         self.init("--compose", "--image=mine:1")

@@ -69,9 +69,12 @@ class Cluster:
         for number in range(2, len(self.nodes) + 1):
             self.admin("members", "promote", str(number))
 
-    def expect_waiting(self, *nodes):
+    def wait_until_listening(self, *nodes):
         for node in nodes:
             until(lambda node=node: self._certificate(node), f"see {node.log}", PATIENCE)
+
+    def expect_waiting(self, *nodes):
+        self.wait_until_listening(*nodes)
         time.sleep(5)
         assert not any(self.is_ready(each) or each.process.poll() is not None for each in nodes)
 
@@ -152,6 +155,7 @@ class Cluster:
         for node in self.nodes:
             node.start()
         self.wait(self.nodes[0])
+        self.wait_until_listening(*self.nodes)
         for number, node in enumerate(self.nodes[1:], 2):
             self.admin("members", "add", str(number), f"{node.names[0]}:8080")
         self.wait()

@@ -83,11 +83,21 @@ def one_node(engine):
     cluster.nodes += cluster_of(engine, folder).nodes[1:]
     for number, node in enumerate(cluster.nodes[1:], 2):
         node.start()
+        cluster.wait_until_listening(node)
         cluster.admin("members", "add", str(number), f"uring-{number}:8080")
     cluster.wait()
     cluster.expect_data()
     cluster.stop()
     passed("it grows to three nodes")
+    uring("init", "--require-certificates", "--dir", folder, HOME=home)
+    for node in cluster.nodes:
+        node.start()
+    cluster.wait()
+    cluster.admin("--cert=/etc/uring/node.pem", "--key=/etc/uring/node.key", "members")
+    with published(services(folder / "compose.yaml")["uring-1"], first):
+        uring("put", "greeting", "again", HOME=home)
+    cluster.stop()
+    passed("the nodes stay healthy when they require certificates")
 
 
 def three_nodes(engine):
@@ -95,6 +105,7 @@ def three_nodes(engine):
     uring("init", "--compose", "--no-settings", "--dir", folder)
     cluster = cluster_of(engine, folder)
     cluster.form((3, 1, 2))
+    print(cluster.admin("doctor", "--text"))
     cluster.restart_all()
     cluster.restart_in_turn("uring")
     cluster.renew()
