@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -12,6 +11,7 @@ from pathlib import Path
 from typing import Self
 from urllib.parse import unquote
 
+import msgspec
 from attrs import frozen
 
 from uring.cli.init import templates
@@ -76,7 +76,7 @@ class ComposeFolder(ClusterFolder):
         return {"uring.toml": templates.container_configuration(node_id, address, membership)}
 
     def _complete(self, new: Path, members: Mapping[int, Address]) -> None:
-        aliases = json.dumps(list(dict.fromkeys([SHARED_NAME, *self.aliases])))
+        aliases = msgspec.json.encode(list(dict.fromkeys([SHARED_NAME, *self.aliases]))).decode()
         text = templates.manifest(_FILE, image=self._image_keys(), aliases=aliases)
         for node_id, address in members.items():
             text = self._with_service(text, node_id, address)
@@ -89,7 +89,7 @@ class ComposeFolder(ClusterFolder):
     def _image_keys(self) -> str:
         if self.image:
             return f'  image: "{self.image}"'
-        context = json.dumps(str(_checkout()), ensure_ascii=False).replace("$", "$$")
+        context = msgspec.json.encode(str(_checkout())).decode().replace("$", "$$")
         return f"""\
   build:
     context: {context}
@@ -140,6 +140,6 @@ def _checkout() -> Path:
 def _possible_checkouts() -> Iterator[Path]:
     yield from (Path.cwd(), *Path.cwd().parents)
     with suppress(PackageNotFoundError):  # the installer has recorded where it took the package
-        origin = json.loads(distribution("uring").read_text("direct_url.json") or "{}")
+        origin = msgspec.json.decode(distribution("uring").read_text("direct_url.json") or "{}")
         if origin.get("url", "").startswith("file:///"):
             yield Path(unquote(origin["url"].removeprefix("file://")))
