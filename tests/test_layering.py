@@ -27,7 +27,7 @@ PACKAGES: dict[str, str] = {
     "net": "",
     "runtime": "errors inputs",
     "store": "errors raft",
-    "peers": "errors inputs net raft",
+    "peers": "errors inputs net raft runtime.twisted_hostnames",
     "watch": "errors keyspace",
     "auth": "errors keyspace",
     "engine": "auth errors keyspace watch",

@@ -15,7 +15,6 @@ from uring.diagnosis.refused_nodes import RefusedNodes
 from uring.diagnosis.unserved_work import check_work
 from uring.diagnosis.wrong_disks import check_disks, wrong_disk_without_token
 from uring.errors import TlsRequired
-from uring.runtime.errors import NOT_VALID_YET, CertificateExpired
 
 CLOCK_SECONDS = 2.0
 """Larger differences of wall clocks are reported: certificates and logs depend on them."""
@@ -108,7 +107,7 @@ def _check_addresses(view: ClusterView) -> Iterator[Finding]:
             clients = f"ss -Htn 'sport = :{where.rpartition(':')[2]}'  # there: who has them?"
             text, _, advice = result.detail.partition("; ")
             yield Finding(Kind.CONNECTION_LIMIT, where, text, next=[clients, advice])
-        elif result.code == CertificateExpired.code:
+        elif result.code == "certificate_expired":
             if result.named or not _reports_certificates(view, result):
                 advice = "copy the new node.pem to the node, which reads it without a restart"
                 yield Finding(Kind.CERTIFICATE, where, result.detail, next=[RENEW, advice])
@@ -182,9 +181,9 @@ def _tls_advice(result: ProbeResult) -> str:
         return f"uring -e https://{where} --ca FILE doctor"
     if result.code == "tls_not_spoken":
         return f"uring -e {where} doctor  # it does not speak TLS"
-    if NOT_VALID_YET in result.detail:
+    if result.code == "certificate_not_valid_yet":
         return "timedatectl status  # here, and on the machine that has issued the certificate"
-    if result.code == "certificate_refused" and "expired" in result.detail:
+    if result.code == "own_certificate_expired":
         return f"{RENEW}; it is your own certificate that has expired"
     if result.code == "certificate_refused":
         return f"uring -e https://{where} --ca FILE --cert FILE --key FILE doctor"

@@ -157,8 +157,8 @@ class RefusedNodes:
             advice = "compare --peer-ca, --peer-cert, --peer-key and --peer-secret-file of both"
             if problem.code == "version":
                 advice = "upgrade the older node: see docs/UPGRADING.md"
-            elif "expired" in problem.reason:
-                advice = RENEW
+            elif problem.code == "tls":
+                advice += f"; if a certificate has expired: {RENEW}"
             self._add(
                 Kind.REFUSED,
                 f"node {result.id} ({result.advertised}) and {problem.address}",

@@ -32,6 +32,12 @@ class CertificateExpired(TlsFailed):
     code = "certificate_expired"
 
 
+class CertificateNotValidYet(TlsFailed):
+    """The certificate of a node is not valid yet, so one of the clocks is probably wrong."""
+
+    code = "certificate_not_valid_yet"
+
+
 class WrongCertificate(TlsFailed):
     """The certificate of the node is for another name than the one in the endpoint."""
 
@@ -44,7 +50,12 @@ class CertificateRefused(TlsFailed):
     code = "certificate_refused"
 
 
-NOT_VALID_YET = "is not valid yet"
+class OwnCertificateExpired(CertificateRefused):
+    """The node has refused the certificate of the client, because it is no longer valid."""
+
+    code = "own_certificate_expired"
+
+
 _NO_MEMBER = "no member of etcd can be reached"
 _REASONS = {
     "ConnectionRefusedError": "connection refused",
@@ -112,10 +123,13 @@ def tls_failed(endpoint: str, reason: str, names: Sequence[str] = ()) -> TlsFail
     if "certificate has expired" in reason:
         return CertificateExpired(f"the certificate of {endpoint} has expired; renew it")
     if "certificate is not yet valid" in reason:
-        return TlsFailed(f"the certificate of {endpoint} {NOT_VALID_YET}; check the clocks")
+        return CertificateNotValidYet(
+            f"the certificate of {endpoint} is not valid yet; check the clocks"
+        )
     if refuses_certificate(reason):
         alert = reason.lower().replace("_", " ").partition("alert ")[2]
-        return CertificateRefused(
+        kind = OwnCertificateExpired if "expired" in alert else CertificateRefused
+        return kind(
             f"{endpoint} requires a valid client certificate of its authority ({alert}); specify "
             "one with its key (cert=FILE, key=FILE; --cert FILE --key FILE)"
         )
