@@ -4,7 +4,7 @@ import argparse
 import os
 import sys
 from pathlib import Path
-from tempfile import mkdtemp
+from tempfile import TemporaryDirectory, mkdtemp
 
 from contrib import sandbox
 from tests.containers import compose, image, kubernetes
@@ -28,10 +28,11 @@ def main():
         return 0
     if problem := "root is needed" if os.geteuid() else sandbox.lacking():
         return problem
-    stages = (options.image or Path(mkdtemp(prefix="uring-image-"))).absolute()
-    if not (stages / "final").exists():
-        image.build(stages)
-    return sandbox.run_inside(__package__, [*sys.argv[1:], f"--image={stages}"])
+    with TemporaryDirectory(prefix="uring-image-") as temporary:
+        stages = (options.image or Path(temporary)).absolute()
+        if not (stages / "final").exists():
+            image.build(stages)
+        return sandbox.run_inside(__package__, [*sys.argv[1:], f"--image={stages}"])
 
 
 if __name__ == "__main__":

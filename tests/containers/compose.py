@@ -105,7 +105,7 @@ def three_nodes(engine):
     uring("init", "--compose", "--no-settings", "--dir", folder)
     cluster = cluster_of(engine, folder)
     cluster.form((3, 1, 2))
-    print(cluster.admin("doctor", "--text"))
+    cluster.admin("doctor")
     cluster.restart_all()
     cluster.restart_in_turn("uring")
     cluster.renew()
