@@ -280,14 +280,13 @@ class MemberTests(SynchronousTestCase):
         self.assertEqual(self.bench.stopped, [])
 
     def test_committed_entry_replaced(self) -> None:
-        """P16: a leader that would replace a committed entry is told what is committed."""
+        """P16: a node keeps a committed entry that its leader would replace, and stops serving."""
         entries = (seal(2, 2, EntryKind.NORMAL, b"other"),)
         self.take(Append(to=1, from_=2, term=2, prev_index=1, prev_term=1, entries=entries))
         log = self.bench.directory.log
         self.assertEqual((log.term(2), log.last_index()), (1, 3))
-        answer = self.bench.mesh.sent[-1][1]
-        assert isinstance(answer, AppendResponse)
-        self.assertEqual((answer.index, answer.reject), (2, False))
+        self.assertIn("diverged", self.bench.node.context.faults)
+        self.assertFalse(self.bench.node.context.runner.is_running)
 
     def test_votes_of_strangers(self) -> None:
         """P17: votes from no voter, twice, or for an older term make no leader."""

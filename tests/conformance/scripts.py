@@ -39,9 +39,9 @@ class Disagreement:
 def testdata_directory() -> Path:
     """Return where the scripts should be; whether they are is another matter.
 
-    The environment variable URING_ETCD_TESTDATA says so, or they are beside the project.
+    The environment variable ETCD_RAFT_TESTDATA says so, or they are beside the project.
     """
-    named = os.environ.get("URING_ETCD_TESTDATA")
+    named = os.environ.get("ETCD_RAFT_TESTDATA")
     if named:
         return Path(named)
     return Path(__file__).resolve().parents[2].parent / "shared" / "etcd-raft-testdata"

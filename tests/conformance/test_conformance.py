@@ -22,7 +22,7 @@ class Conformance(SynchronousTestCase):
         directory = testdata_directory() / kind
         scripts = scripts_below(directory)
         if not scripts:
-            raise SkipTest(f"no scripts in {directory}: set URING_ETCD_TESTDATA")
+            raise SkipTest(f"no scripts in {directory}: set ETCD_RAFT_TESTDATA")
         found = {path.name: first_disagreement(path) for path in scripts}
         self.assertEqual({}, {name: str(what) for name, what in found.items() if what})
         self.assertGreaterEqual(len(scripts), at_least)

@@ -34,7 +34,7 @@ class LockTests:
         start, election, begun = Runtime.to_thread, self.client.election("jobs"), []
         late = threading.Event()
 
-        def start_late(runtime, function):
+        def start_late(runtime, function, *how):
             def run():
                 if not late.is_set():
                     late.set()
@@ -43,7 +43,7 @@ class LockTests:
                     self.wait_until(lambda: losses)
                 return function()
 
-            return start(runtime, run)
+            return start(runtime, run, *how)
 
         losses, lose = [], FencedKey._lose
         self.patch(FencedKey, "_lose", lambda *arguments: losses.append(lose(*arguments)))
