@@ -285,7 +285,7 @@ class MemberTests(SynchronousTestCase):
         self.take(Append(to=1, from_=2, term=2, prev_index=1, prev_term=1, entries=entries))
         log = self.bench.directory.log
         self.assertEqual((log.term(2), log.last_index()), (1, 3))
-        self.assertIn("diverged", self.bench.node.context.faults)
+        self.assertIn("contradicts the entries that this node has committed", self.bench.stopped[0])
         self.assertFalse(self.bench.node.context.runner.is_running)
 
     def test_votes_of_strangers(self) -> None:
