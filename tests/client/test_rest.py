@@ -207,6 +207,11 @@ class RingTests(ClientTestCase):
 class MemberTests(ClientTestCase):
     """Members."""
 
+    def test_forced_removal(self) -> None:
+        for force, wanted in ((False, {}), (True, {b"force": [b"true"]})):
+            self.result(self.client.remove_member(2, force))
+            self.assertEqual((self.seen[-1][0], self.params), ("DELETE", wanted))
+
     def test_members(self) -> None:
         """Members are returned with their ids as numbers."""
         members = [{"id": 1, "address": "a:1", "voter": True}, {"id": 2, "address": "b:2"}]

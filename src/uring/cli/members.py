@@ -103,10 +103,13 @@ def promote(client: sync.Client, settings: Settings, node_id: int) -> None:
 
 @members.command()
 @_node_id
+@click.option(
+    "--force", is_flag=True, help="Also if the running voters are no majority afterwards."
+)
 @with_blocking_client
-def remove(client: sync.Client, settings: Settings, node_id: int) -> None:
+def remove(client: sync.Client, settings: Settings, node_id: int, force: bool) -> None:
     """Remove the member ID from the cluster."""
-    client.remove_member(node_id)
+    client.remove_member(node_id, force)
     show(settings, {"id": node_id})
 
 

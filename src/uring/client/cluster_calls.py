@@ -98,8 +98,11 @@ class ClusterCalls:
 
     register = add_member
 
-    async def remove_member(self, node_id: int) -> None:
-        await self._remove("RemoveMember", {"id": int(node_id)})
+    async def remove_member(self, node_id: int, force: bool = False) -> None:
+        """Remove a member; if the running voters would then be no majority, only with ``force``."""
+        await self._remove(
+            "RemoveMember", {"id": int(node_id)} | ({"force": True} if force else {})
+        )
 
     async def transfer(self, node_id: int) -> None:
         """Make ``node_id`` the leader."""

@@ -942,8 +942,9 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """
         self._wait(self._core.add_member, node_id, address)
 
-    def remove_member(self, node_id: int) -> None:
-        self._wait(self._core.remove_member, node_id)
+    def remove_member(self, node_id: int, force: bool = False) -> None:
+        """Remove a member; if the running voters would then be no majority, only with ``force``."""
+        self._wait(self._core.remove_member, node_id, force)
 
     def transfer(self, node_id: int) -> None:
         """Make ``node_id`` the leader."""

@@ -45,7 +45,7 @@ ROUTES = {
     "GetPartitions": "GET /partitions/:name",
     "Steer": "POST /partitions/:name/:action",
 }
-"""Fields with a colon are in the path.  The others are the query of a GET, or else the body."""
+"""Fields with a colon are in the path.  The others are the body of a POST, or else the query."""
 
 
 class Operation(Command):
@@ -67,8 +67,10 @@ class Operation(Command):
             else self.fields
         )
         headers = headers_from(dict(self.stamp))
-        if self.is_read:
-            return Request(method, target + query(self.is_stale, **rest), None, headers)
+        if method != "POST":
+            rest = {key: "true" if it is True else it for key, it in rest.items()}
+            target += query(self.is_stale, **rest)
+            return Request(method, target, None, headers, self.repeatable)
         body = encode(rest) if rest or self.name == "Batch" else None
         headers |= JSON if body else {}
         return Request(method, target + query(self.is_stale), body, headers, self.repeatable)

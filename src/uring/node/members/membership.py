@@ -314,7 +314,8 @@ class MembershipChanges:
                 return None
             return Conflict(
                 f"without node {change.node_id}, the cluster would lose its majority; "
-                f"start the missing members first, or DELETE /node/{change.node_id}?force=true"
+                "start the missing members first, or run: uring members remove --force "
+                f"{change.node_id} (DELETE /node/{change.node_id}?force=true)"
             )
         is_own = change.node_id == self.context.id
         if is_own and not change.transfer_begun and (successor := self.successor()):
