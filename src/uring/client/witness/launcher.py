@@ -124,6 +124,8 @@ class Witness:
         self._has_failed = True
 
     def _send(self, order: bytes, times: Iterable[float]) -> tuple[socket.socket, Any]:
+        if sys.platform != "linux":
+            raise OSError("it needs Linux")
         if has_gevent_without_threads():
             raise OSError("gevent cannot start it from a real thread; let gevent patch threads")
         with ExitStack() as stack:
