@@ -127,7 +127,7 @@ class Partitions:
         try:
             self._count = await self._shared_map("count").count()
         except NotFound:
-            await self._create()
+            self._count = await counting.create(self._calls, self.name, self._wanted)
         return self._count
 
     def _loading(self) -> Awaitable[object] | None:
