@@ -223,7 +223,7 @@ class Life:
             reader=SimDisk(self, "reader", chance),
             mesh=self.mesh,
             state_machine=WatchedStateMachine(
-                lambda index, applied: world.replicas.outcome(self, index, applied)
+                lambda *outcome: world.replicas.outcome(self, *outcome)
             ),
             fail_stop=self.fail_stop,
             log=log,

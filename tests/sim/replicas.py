@@ -13,9 +13,10 @@ from attrs import frozen
 from tests.sim.leveldb import digest
 from tests.sim.ring import RingHistory
 from uring.keyspace.changes import Change
+from uring.keyspace.encoding import decode
 from uring.keyspace.history import compacted_keys
 from uring.keyspace.records import CLIENT
-from uring.keyspace.sessions import _INSTANCE_SHIFT
+from uring.keyspace.sessions import _INSTANCE_SHIFT, IN_ORDER_VERSION
 from uring.keyspace.state_machine import Applied, StateMachine
 from uring.node.applier import Outcomes
 from uring.node.context import Context
@@ -68,11 +69,11 @@ class WatchedNode(Node):
 class WatchedStateMachine(StateMachine):
     """Shows the outcome of every batch."""
 
-    watch: Callable[[int, Applied], None] = lambda index, applied: None
+    watch: Callable[[int, Applied, bytes], None] = lambda index, applied, data: None
 
     def apply(self, transaction: Any, index: int, data: bytes) -> Applied:
         applied = super().apply(transaction, index, data)
-        self.watch(index, applied)
+        self.watch(index, applied, data)
         return applied
 
 
@@ -112,7 +113,7 @@ class Replicas:
         conf = self._confs[max(self._confs)]
         return {*conf.voters, *conf.learners, *conf.voters_outgoing}
 
-    def outcome(self, life: Life, index: int, applied: Applied) -> None:
+    def outcome(self, life: Life, index: int, applied: Applied, data: bytes) -> None:
         """At one index the same is applied everywhere; a batch is applied at one index only."""
         results = None if applied.results is None else tuple(map(repr, applied.results))
         self._note_events(life, applied)
@@ -120,7 +121,7 @@ class Replicas:
             life.renewed[lease.id, lease.renewals] = self.world.now
         name = (applied.proposer, applied.incarnation, applied.sequence)
         if applied.proposer and index not in self._outcomes:
-            self._check_order(index, applied)
+            self._check_order(index, applied, decode(data).version)
             for lease in applied.leases:
                 if lease.alive and not lease.renewals:
                     self.world.effects.happened(f"grant {lease.ttl_ms} ms")
@@ -134,17 +135,18 @@ class Replicas:
                 f"applied twice: batch {name} at {self._batches[name]} and {index} (node {life.id})"
             )
 
-    def _check_order(self, index: int, applied: Applied) -> None:
+    def _check_order(self, index: int, applied: Applied, version: int) -> None:
         """A batch is left out only if it, or a newer one of the same disk, was applied before.
 
-        The batches of a node take effect in their order.
+        The batches of a node take effect in their order, if they have the rules of version 4.  A
+        node that is still catching up can make batches of an earlier version.
         """
         disk = (applied.proposer, applied.incarnation >> _INSTANCE_SHIFT)
         name, newest = (applied.incarnation, applied.sequence), self._newest.get(disk, (0, 0))
         if applied.results is None and name > newest:
             self._violated(f"batch {name} of {disk} is left out at {index}, after {newest}")
         self._newest[disk] = max(name, newest)
-        if applied.results and not self.world.upgrade.is_mixed:
+        if applied.results and version >= IN_ORDER_VERSION:
             if name < (last := self._effective.get(disk, name)):
                 self._violated(f"batch {name} of {disk} takes effect at {index}, after {last}")
             self._effective[disk] = name
