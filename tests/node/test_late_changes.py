@@ -5,8 +5,10 @@ from twisted.internet.defer import Deferred
 from tests.node.bench_cluster import BenchClusterTestCase
 from uring.api.schema import members
 from uring.api.schema.calls import run_once
-from uring.errors import Conflict, NotFound, StampExpired
-from uring.keyspace.commands import Call
+from uring.errors import Conflict, NotFound, StampExpired, Unavailable
+from uring.keyspace import idempotency
+from uring.keyspace.commands import Call, Grant, Stamped
+from uring.node.members.cluster_version import VERSION
 from uring.peers.messages import AdminRequest
 
 
@@ -66,3 +68,14 @@ class LateChangeTests(BenchClusterTestCase):
         self.successResultOf(self.run_at(3, members.TransferLeader(1)))
         self.failureResultOf(self.run_at(3, members.TransferLeader(2), self.call), Conflict)
         self.assertTrue(self.leader.raft.is_leader)
+
+
+class EarlierVersionTests(BenchClusterTestCase):
+    def test_paused_node_keeps_the_stamp(self):
+        """The cluster version may have been raised during its pause, and with it the rules."""
+        self.found(2)
+        follower, answers = self.benches[2], []
+        self.patch(idempotency, "STAMPS_VERSION", VERSION + 1)
+        follower.node.reads.caught_up_at = float("-inf")
+        follower.node.engine.submit([Stamped("call", Grant(5000), 1)], answers.extend)
+        self.assertIsInstance(answers[0], Unavailable)

@@ -83,6 +83,10 @@ class NodeEngine:
         client: object = None,
     ) -> None:
         if self.node.cluster_version.current < idempotency.STAMPS_VERSION:
+            has_stamp = any(getattr(each, "stamp", 0) for each in commands)
+            if has_stamp and (problem := self.node.serving.refusal()):
+                done([problem] * len(commands))  # the cluster version may be higher by now
+                return
             commands = list(map(without_stamp, commands))
         kinds = set(map(type, map(unwrapped, commands)))
         if Txn in kinds and any(map(_as_query, commands)):
@@ -93,6 +97,19 @@ class NodeEngine:
             return
         if Revoke in kinds or RevokeWithin in kinds:
             done = self.node.lease_endings.after_last_key(done)
+        problems = self._refusals(commands)
+        if problems and any(problems):
+            done = with_refusals(problems, done)
+            pairs = zip(commands, problems, strict=True)
+            commands = [command for command, problem in pairs if not problem]
+            if not commands:
+                done(())
+                return
+        self.node.proposals.add(commands, done, check, client)
+        self.context.schedule_turn()
+
+    def _refusals(self, commands: Sequence[Command]) -> Sequence[UringError | None]:
+        """Return for each command why it must not be proposed, or nothing if all can be."""
         leader = self.context.raft.leader_id
         problems: Sequence[UringError | None] = ()
         if self.is_stopping or not self.context.runner.is_running:
@@ -109,15 +126,7 @@ class NodeEngine:
         if self.node.cluster_version.current == 1:
             pairs = zip(commands, problems, strict=True)
             problems = [problem or self.node.budget_check.refusal(each) for each, problem in pairs]
-        if problems and any(problems):
-            done = with_refusals(problems, done)
-            pairs = zip(commands, problems, strict=True)
-            commands = [command for command, problem in pairs if not problem]
-            if not commands:
-                done(())
-                return
-        self.node.proposals.add(commands, done, check, client)
-        self.context.schedule_turn()
+        return problems
 
     def _submit_apart(
         self, commands: Sequence[Command], done: Done, check: Check | None, client: object

@@ -38,6 +38,8 @@ class Stamp(Task, frozen=True):
 
 async def run_once(engine: Engine, task: Task, call: Call | None) -> Outcome:
     """Return the outcome of ``task``.  Afterwards, no copy of ``call`` has any effect."""
+    if call is not None and not engine.is_current():  # the cluster version may be higher by now
+        await engine.catch_up()
     if call is None or engine.stamp() is None:
         return await task.run(engine)
     try:
