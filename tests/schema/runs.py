@@ -80,7 +80,8 @@ class Run:
 def with_conditions(document: bytes, but: str) -> bytes:
     """Return a document whose conditional headers are parameters like all others.
 
-    All ``but`` one, since If-Match and If-None-Match are refused together.
+    All ``but`` one, since If-Match and If-None-Match are refused together.  Stamps are left out
+    as well, because only those that the cluster has issued are valid.
     """
     found: dict[str, Any] = json.loads(document)
     # By a pattern of quoted texts schemathesis makes some that are not quoted.
@@ -88,7 +89,8 @@ def with_conditions(document: bytes, but: str) -> bytes:
     for item in (*found["paths"].values(), *found["components"]["pathItems"].values()):
         for operation in filter(lambda each: isinstance(each, dict), item.values()):
             more = operation.pop("x-conditions", [])
-            more = [each for each in more if not each["$ref"].endswith(f"/{but}")]
+            left_out = f"/{but}", "/IdempotencyStamp"
+            more = [each for each in more if not each["$ref"].endswith(left_out)]
             if more:
                 operation.setdefault("parameters", []).extend(more)
     return json.dumps(found).encode()
