@@ -10,7 +10,7 @@ from tests.sim.process import ELECTION_TICKS, TICK, address
 from tests.sim.properties import Violation
 from tests.support.callbacks import single
 from tests.support.commands import get, put
-from uring.errors import NoLeader, OutcomeUnknown, Overloaded, StillLearning, UringError
+from uring.errors import OutcomeUnknown, Overloaded, StillLearning, UringError
 from uring.keyspace import leases
 from uring.keyspace.commands import Range
 from uring.raft.messages import TimeoutNow
@@ -94,10 +94,6 @@ class Calm:
         nodes = [
             life.id for life, was in installed.items() if life.directory.state.installed != was
         ]
-        # A node with a new disk knows no members before its snapshot, and sends its clients on.
-        for what in [f"Range through {each}" for each in nodes]:
-            if isinstance(late.get(what), NoLeader):
-                del late[what]
         nodes += leader.node.transfers._outgoing if leader is not None else ()
         if self.world.trailing == 0 and nodes:
             # The log keeps no applied entry, so a flush can leave any follower behind.
