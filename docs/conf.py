@@ -46,6 +46,6 @@ def qualify_settings(
 
 
 def setup(app: Sphinx) -> None:
-    # Pygments has no lexer for HAProxy.  The tests find the block of PROXIES.md by this name.
+    # Pygments has no lexer for HAProxy.  The tests find its block in the manual by this name.
     app.add_lexer("haproxy", TextLexer)
     app.connect("autodoc-process-signature", qualify_settings)

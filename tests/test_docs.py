@@ -75,11 +75,13 @@ class DocumentTests(SynchronousTestCase):
 
     def test_read_on(self) -> None:
         """The README leads to every document, directly or by the list of an operator's tasks."""
-        readme = set(links(ROOT / "README.md"))
-        readme |= {f"docs/{each}" for each in links(ROOT / "docs" / "OPERATIONS.md")}
-        missing = [
-            path.name for path in (ROOT / "docs").glob("*.md") if f"docs/{path.name}" not in readme
-        ]
+        linked = {
+            (page.parent / target).resolve()
+            for page in (ROOT / "README.md", ROOT / "docs/operations/monitoring.md")
+            for target in links(page)
+        }
+        pages = set((ROOT / "docs").rglob("*.md")) - set((ROOT / "docs/reference").glob("*.md"))
+        missing = [path.name for path in pages if path.resolve() not in linked]
         self.assertEqual(missing, [])
 
     def test_no_installation_by_name(self) -> None:
@@ -153,7 +155,7 @@ class BackupTests(TestCase):
         """If the node answers with an error, the command fails, and the last backup remains."""
         if shutil.which("curl") is None:
             raise SkipTest("curl is not installed")
-        text = (ROOT / "docs" / "BACKUPS.md").read_text("utf-8")
+        text = (ROOT / "docs/operations/backups.md").read_text("utf-8")
         (command,) = re.findall(r"\bcurl .*/backup\b.*", text)
         port = reactor.listenTCP(0, Site(Resource()), interface="127.0.0.1")
         self.addCleanup(port.stopListening)

@@ -21,7 +21,7 @@ from uring.errors import (
 )
 
 PACKAGE = Path(uring.__file__).parent
-PROTOCOL = Path(__file__).parent.parent / "docs" / "PROTOCOL.md"
+PROTOCOL = Path(__file__).parent.parent / "docs/reference/protocol.md"
 _ROW = re.compile(r"\| `([a-z_]+)` \| ([0-9]{3}) \| `([A-Za-z]+)` \| (no|perhaps) \|")
 
 WITHOUT_CODES = {
@@ -98,7 +98,7 @@ def decisions(source: str) -> Iterator[int]:
 
 class CodeTests(SynchronousTestCase):
     def test_table(self) -> None:
-        """The table in PROTOCOL.md lists every error, and nothing else."""
+        """The table in docs/reference/protocol.md lists every error, and nothing else."""
         listed = {row[0]: row[1:] for row in _ROW.findall(PROTOCOL.read_text("utf-8"))}
         declared = {
             code: (str(kind.status), kind.__name__, "no" if kind.definite else "perhaps")

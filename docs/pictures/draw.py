@@ -1,4 +1,4 @@
-"""Draws the pictures of ARCHITECTURE.md and of the README: ``python docs/pictures/draw.py``."""
+"""Draws the pictures of the manual and of the README: ``python docs/pictures/draw.py``."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """All errors that nodes send to clients and to each other, each with a stable code.
 
 Programs must use the code or the class of an error, because its text may change at any time.
-docs/PROTOCOL.md lists all codes.
+docs/reference/protocol.md lists all codes.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Hostile input, case by case.  docs/SECURITY.md describes the protections."""
+"""Hostile input, case by case.  docs/operations/security.md describes the protections."""

@@ -1,4 +1,4 @@
-"""Abuse of the port between nodes: the names (P1 ...) are those of docs/TESTING.md.
+"""Abuse of the port between nodes: the names (P1 ...) are those of docs/internals/testing.md.
 
 P5 and P7 to P9 are in tests/peers, too, where there are secrets and certificates.
 """

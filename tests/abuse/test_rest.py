@@ -1,6 +1,6 @@
 """HTTP abuse over raw sockets: each case has its answer, changes nothing, and others are served.
 
-The names (R1 ...) are those of docs/TESTING.md.
+The names (R1 ...) are those of docs/internals/testing.md.
 """
 
 from __future__ import annotations

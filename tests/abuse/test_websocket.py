@@ -1,4 +1,4 @@
-"""WebSocket abuse over raw sockets: the names (W1 ...) are those of docs/TESTING.md."""
+"""WebSocket abuse over raw sockets: the names (W1 ...) are those of docs/internals/testing.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The program of docs/CELERY.md under the command ``celery``, with a broker in its memory."""
+"""The program of docs/guides/celery.md under the command ``celery``, with a broker in memory."""
 
 import os
 import re
@@ -12,7 +12,9 @@ from tests.celery_beat.support import BeatTestCase
 from tests.selection import slow
 from tests.test_docs import ROOT
 
-PROGRAM, LOCKED = re.findall(r"```python\n(.*?)```", (ROOT / "docs/CELERY.md").read_text(), re.S)
+PROGRAM, LOCKED = re.findall(
+    r"```python\n(.*?)```", (ROOT / "docs/guides/celery.md").read_text(), re.S
+)
 DJANGO_PROGRAM = """
 from celery import Celery
 

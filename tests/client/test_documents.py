@@ -1,4 +1,4 @@
-"""The code in docs/CLIENT.md runs against a real node, and the page leaves nothing out."""
+"""The code in docs/guides/client.md runs against a real node, and the page leaves nothing out."""
 
 import inspect
 import os
@@ -17,7 +17,7 @@ from tests.selection import slow
 from uring.client import Client, Lock, WebSocketSession
 
 DOCS = Path(__file__).parents[2] / "docs"
-TEXT = (DOCS / "CLIENT.md").read_text("utf-8")
+TEXT = (DOCS / "guides/client.md").read_text("utf-8")
 
 
 class ExampleTests(ProcessTestCase):
@@ -45,7 +45,7 @@ class ExampleTests(ProcessTestCase):
 class CompletenessTests(SynchronousTestCase):
     def test_everything_is_there(self):
         """Every public class and function is named, and every call of a client, lock and socket."""
-        others = (DOCS / name for name in ("RECIPES.md", "SCHEDULES.md"))
+        others = (DOCS / name for name in ("guides/recipes.md", "guides/schedules.md"))
         text = TEXT + "".join(path.read_text("utf-8") for path in others)
         names = {*uring.client.asyncio.__all__, *uring.client.sync.__all__}
         for kind in (Client, Lock, WebSocketSession):

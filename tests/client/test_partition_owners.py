@@ -23,7 +23,7 @@ class OwnerTests(PartitionsTestCase):
     """Clients that are no workers."""
 
     def test_vectors(self) -> None:
-        """The hash of a key is the same in every language; PARTITIONS.md has these vectors."""
+        """The hash of a key is the same in every language; the manual has these vectors."""
         found = [partition_number(key, 1000) for key in ("", "user-7", "käse")]
         self.assertEqual(found, [652, 581, 32])
 

@@ -20,7 +20,7 @@ from tests.selection import slow
 from tests.support.postgres import running_postgres
 from uring.recipes.schedules.state import State, encode
 
-DOCUMENT = (Path(__file__).parents[2] / "docs" / "SCHEDULES.md").read_text("utf-8")
+DOCUMENT = (Path(__file__).parents[2] / "docs/guides/schedules.md").read_text("utf-8")
 SECTION = re.split(r"(?m)^#+ ", DOCUMENT.partition("# An effect that happens once")[2])[0]
 TABLES, SQLITE, PSYCOPG, URING = re.findall(r"(?ms)^```\w+\n(.*?)^```", SECTION)
 COUNT = "SELECT count(*) FROM invoices"

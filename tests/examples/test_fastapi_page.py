@@ -1,4 +1,4 @@
-"""The program of docs/FASTAPI.md runs as it is printed."""
+"""The program of docs/guides/fastapi.md runs as it is printed."""
 
 import json
 import re
@@ -17,7 +17,7 @@ from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
 from uring.testbed.node import fresh_node
 
-PAGE = Path(__file__).parents[2] / "docs" / "FASTAPI.md"
+PAGE = Path(__file__).parents[2] / "docs/guides/fastapi.md"
 
 
 @slow

@@ -1,4 +1,4 @@
-"""Follows docs/ONE_NODE.md command by command, on machines that are network namespaces.
+"""Follows docs/operations/one-node.md command by command, on machines that are network namespaces.
 
 Only ``scp`` is replaced, by a script that copies into the home folder of a machine.
 """
@@ -17,7 +17,7 @@ from contrib.sandbox import run
 from tests.integration.tutorial import ROOT, Terminal, blocks
 from tests.support.patience import WAIT_SECONDS
 
-PAGE = ROOT / "docs/ONE_NODE.md"
+PAGE = ROOT / "docs/operations/one-node.md"
 ADDRESSES = {f"db{n}": f"10.99.0.{n}" for n in (1, 2, 3)}
 SCP = """#!/bin/bash
 target=${@: -1}

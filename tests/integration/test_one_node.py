@@ -1,4 +1,4 @@
-"""docs/ONE_NODE.md leads from one node to three, while a program keeps its lock."""
+"""docs/operations/one-node.md leads from one node to three, while a program keeps its lock."""
 
 import subprocess
 import sys

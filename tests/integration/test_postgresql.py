@@ -1,4 +1,4 @@
-"""The statements in docs/PARTITIONS.md that protect a PostgreSQL database by fencing tokens."""
+"""The statements in docs/guides/partitions.md that protect PostgreSQL by fencing tokens."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.postgres import running_postgres
 
-DOCUMENT = Path(__file__).parents[2] / "docs" / "PARTITIONS.md"
+DOCUMENT = Path(__file__).parents[2] / "docs/guides/partitions.md"
 CREATE, RAISE, STILL_MINE = re.findall(
     r"^```sql\n(.*?)^```", DOCUMENT.read_text("utf-8"), re.M | re.S
 )

@@ -1,4 +1,4 @@
-"""The configurations of docs/PROXIES.md, in front of one node that runs and two that are down."""
+"""The configurations of docs/operations/proxies.md, in front of one live and two dead nodes."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from uring.client import Client, sync
 from uring.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 from uring.server.embedded import EmbeddedNode
 
-PAGE = Path(__file__).parents[2] / "docs" / "PROXIES.md"
+PAGE = Path(__file__).parents[2] / "docs/operations/proxies.md"
 NAME = "uring.example.com"
 COOKIE = "user=Åsa".encode()
 

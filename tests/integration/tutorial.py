@@ -1,4 +1,4 @@
-"""Walks docs/TUTORIAL.md, command by command as printed: ``tox -e tutorial``.
+"""Walks docs/tutorial.md, command by command as printed: ``tox -e tutorial``.
 
 In a fresh clone of what is committed, in an empty directory, with nothing of this environment but
 a PATH (and what pip and TLS need to reach an index).  Each block says in a comment before it which
@@ -28,7 +28,7 @@ from twisted.trial.unittest import SkipTest
 from contrib.cluster import require_free
 
 ROOT = Path(__file__).resolve().parents[2]
-TUTORIAL = "docs/TUTORIAL.md"
+TUTORIAL = "docs/tutorial.md"
 PORTS = (8081, 8082, 8083, 9081)
 COMMAND_SECONDS = 60.0
 START_SECONDS = 400.0

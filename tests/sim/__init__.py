@@ -1,1 +1,4 @@
-"""Whole nodes over a simulated clock, network and disk, all from one seed; see docs/TESTING.md."""
+"""Whole nodes over a simulated clock, network and disk, all from one seed.
+
+See docs/internals/testing.md.
+"""

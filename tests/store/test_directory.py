@@ -36,13 +36,13 @@ class CrashNow(BaseException):
 
 class DocumentTests(DirectoryTestCase):
     def test_stopped_node(self) -> None:
-        """The program in DISK.md finds everything in the database of a stopped node."""
+        """The program in docs/internals/disk.md reads the whole database of a stopped node."""
         directory = self.open(self.base / "raft-leveldb-1")
         write(directory.log, run(1, 12))
         commit(directory.state, 10, {b"kgreeting": b"hello"})
         write(directory.log, run(13, 14))
         directory.close()
-        text = (Path(__file__).parents[2] / "docs" / "DISK.md").read_text()
+        text = (Path(__file__).parents[2] / "docs/internals/disk.md").read_text()
         program = text.split("```python\n")[1].split("```")[0]
         command = [sys.executable, "-c", program]
         found = subprocess.run(command, capture_output=True, text=True, cwd=self.base, check=True)

@@ -1,4 +1,4 @@
-"""The client for asyncio, uvloop and anyio; see docs/CLIENT.md.
+"""The client for asyncio, uvloop and anyio; see docs/guides/client.md.
 
 It imports no Twisted, and installs nothing global.  All names of :mod:`uring.client` can also be
 imported from here.

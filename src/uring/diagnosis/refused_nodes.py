@@ -156,7 +156,7 @@ class RefusedNodes:
         elif problem.code in _NOT_TRUSTED:
             advice = "compare --peer-ca, --peer-cert, --peer-key and --peer-secret-file of both"
             if problem.code == "version":
-                advice = "upgrade the older node: see docs/UPGRADING.md"
+                advice = "upgrade the older node: see docs/operations/upgrading.md"
             elif problem.code == "tls":
                 advice += f"; if a certificate has expired: {RENEW}"
             self._add(

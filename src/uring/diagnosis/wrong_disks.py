@@ -6,7 +6,7 @@ from uring.diagnosis.cluster_view import Cluster, ProbeResult, plain
 from uring.diagnosis.findings import Finding, Kind
 
 _TEXT = "it has stopped serving: this member or others run on an old or copied disk"
-_MANUAL = 'docs/EMERGENCIES.md, "When a disk is wrong"'
+_MANUAL = 'docs/operations/emergencies.md, "When a disk is wrong"'
 
 
 def check_disks(cluster: Cluster) -> dict[str, Finding]:

@@ -1,6 +1,6 @@
 """The keys, the leases and the revision of format 1, while they are converted.
 
-Keys are written to the new database at once, with the records that docs/DISK.md describes, and
+Keys are written to the new database at once, with the records of docs/internals/disk.md, and
 later commands change them there.  Leases stay in memory until :meth:`Keyspace.store`.
 """
 

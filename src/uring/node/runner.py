@@ -18,7 +18,7 @@ from uring.store.failures import StoreFailed
 
 DISK_REMEDY = (
     "check that the disk of the data directory is mounted, has space and works, and start the node "
-    'again; if its data is gone, see "A member that lost its disk" in docs/MEMBERS.md'
+    'again; if its data is gone, see "A member that lost its disk" in docs/operations/members.md'
 )
 
 

@@ -1,5 +1,5 @@
 """The data directory: the journal, and a LevelDB database with the state and the log.
 
 Start with ``state.py`` and ``log.py``.  ``README.md`` says how the other files work together, and
-``docs/DISK.md`` lists every key, and what remains after a crash.
+``docs/internals/disk.md`` lists every key, and what remains after a crash.
 """

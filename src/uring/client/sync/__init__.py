@@ -1,4 +1,4 @@
-"""The client for blocking code, also under gevent; see docs/CLIENT.md::
+"""The client for blocking code, also under gevent; see docs/guides/client.md::
 
     client = Client("10.0.0.1:8081,10.0.0.2:8081")
     with client.lock("account-7", wait=5) as lock:

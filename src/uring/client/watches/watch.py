@@ -30,7 +30,7 @@ WAITING_MAX = 1000
 
 @frozen
 class Change:
-    """One change, as ``{"Put": {...}}``; see docs/PROTOCOL.md for the events of each channel."""
+    """One change, as ``{"Put": {...}}``; docs/reference/protocol.md lists the events."""
 
     channel: str
     revision: int

@@ -14,7 +14,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No node knows a leader: nothing can be written"
-          description: "A majority of the voters must run and reach each other. See docs/EMERGENCIES.md, and GET /cluster on each node."
+          description: "A majority of the voters must run and reach each other. See docs/operations/emergencies.md, and GET /cluster on each node."
       - alert: UringQuorumAtRisk
         expr: sum by (job) (up{job="uring"}) <= floor(count by (job) (up{job="uring"}) / 2) + 1 and count by (job) (up{job="uring"}) > 1
         for: 5m

@@ -1,4 +1,4 @@
-"""The scheduler of ``celery beat -S uring``, for any number of servers; see docs/CELERY.md.
+"""The scheduler of ``celery beat -S uring``, for any number of servers; see docs/guides/celery.md.
 
 Start with ``sender.py``, which asks Celery's entries whether they are due, and sends their tasks.
 ``scheduler.py`` is the class that Celery knows.  :mod:`uring.client.schedules.external` has the

@@ -1,4 +1,4 @@
-"""The application for Django's ``INSTALLED_APPS``; see docs/DJANGO.md::
+"""The application for Django's ``INSTALLED_APPS``; see docs/guides/django.md::
 
     @schedule(cron="0 3 * * *", atomic=True)
     def invoices(run):

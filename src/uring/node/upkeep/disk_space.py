@@ -1,9 +1,9 @@
 """The disk reserve and the quota: commands that may grow the state are refused if space is short.
 
 LevelDB may lose later writes after one has failed for lack of space, so the first failed write ends
-the process (docs/DISK.md).  Below the reserve the log is still written, and commands that free
-space are still accepted.  Every node checks its own disk; the others learn of it from the health
-reports, because no node may accept what the leader's disk cannot store.
+the process (docs/internals/disk.md).  Below the reserve the log is still written, and commands
+that free space are still accepted.  Every node checks its own disk; the others learn of it from the
+health reports, because no node may accept what the leader's disk cannot store.
 """
 
 from __future__ import annotations
