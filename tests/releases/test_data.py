@@ -162,7 +162,7 @@ class DirectoryTests(DataTestCase):
 
     @slow
     async def test_format_1_cluster(self):
-        """The procedure of docs/operations/upgrading.md."""
+        """The procedure of docs/reference/format-1.md."""
         ends = {}
         for node_id in (1, 2, 3):
             path = self.unpack(FORMAT_1, f"member-{node_id}", node_id)

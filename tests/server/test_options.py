@@ -159,7 +159,7 @@ class LimitTests(SynchronousTestCase):
             self.assertEqual(parse("--limit", f"{name}={value}").limits.listed()[name], value)
         self.assertIn("peer_clients_per_address", listed)
         self.assertIn("node_waiting_commands", listed)
-        guide = Path(__file__).parents[2] / "docs/operations/security.md"
+        guide = Path(__file__).parents[2] / "docs/reference/security.md"
         if guide.exists():  # tests of an installed package may be elsewhere
             text = guide.read_text("utf-8")
             self.assertEqual([name for name in listed if f"`{name}`" not in text], [])

@@ -169,7 +169,7 @@ def last_resort(cluster: Cluster) -> str:
     contact = cluster.contact
     data_dir = shlex.quote(str(contact.status.get("data_dir") or "DIR"))
     return (
-        "only if the disks of a majority are lost for good, see docs/operations/emergencies.md; "
+        "only if the disks of a majority are lost for good, see docs/operations/lost-quorum.md; "
         "it begins on each stopped survivor with a command that changes nothing, such as: "
         f"uring recover --id {contact.id} --data-dir {data_dir}"
     )

@@ -179,7 +179,7 @@ def _require_only_member(path: Path, old: OldDirectory) -> None:
         raise DirectoryError(
             f"{path}: has format 1, and its cluster has other members; nothing was changed: stop "
             f"all members, and run uring recover --id {identity.node_id} --data-dir {path}, which "
-            "explains the next steps (see docs/operations/upgrading.md)"
+            "explains the next steps (see docs/reference/format-1.md)"
         )
 
 

@@ -3,7 +3,7 @@
 ``uring recover --admin-token`` prints a new token, and stores its digest in a file in the data
 directory.  When the node starts, it reads the file, adds the token through the log and removes the
 file.  This gives nobody new rights: a user who can write to the data directory can change all data
-anyway (docs/operations/security.md).  All other tokens remain, and the cluster stays protected.
+anyway (docs/reference/security.md).  All other tokens remain, and the cluster stays protected.
 """
 
 from __future__ import annotations

@@ -266,7 +266,7 @@ class Options(usage.Options):
         self["allow-origins"].append(origin)
 
     def opt_limit(self, text: str) -> None:
-        """NAME=VALUE: set one bound; docs/operations/security.md lists them."""
+        """NAME=VALUE: set one bound; docs/reference/security.md lists them."""
         name, separator, value = text.partition("=")
         if not separator:
             raise usage.UsageError(f"--limit={text!r}: write --limit NAME=VALUE")
