@@ -13,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.releases.fixture import FORMAT_1, files, recorded, unpack
 from tests.selection import slow
+from tests.support.disk import copy_live
 from uring.format1 import directories, reader, state
 from uring.keyspace.records import KeyValue
 from uring.raft.encoding import seal
@@ -258,8 +259,9 @@ class InterruptionTests(ConversionTestCase):
         copies, numbers, folder = [], count(), Path(self.mktemp()).absolute()
 
         def copy():
-            if not copies or files(path) != files(copies[-1]):
-                copies.append(shutil.copytree(path, folder / str(next(numbers))))
+            new = copy_live(path, folder / str(next(numbers)))
+            if not copies or files(new) != files(copies[-1]):
+                copies.append(new)
 
         with before_each_change(copy):
             run(path)

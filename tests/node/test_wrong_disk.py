@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import shutil
+from pathlib import Path
 
 from tests.node.bench_cluster import BenchClusterTestCase
 from tests.support.commands import get, put
+from tests.support.disk import copy_live
 from tests.support.node import make_bench
 from tests.support.watching import Recorder
 from uring.errors import Unavailable
@@ -16,8 +17,8 @@ from uring.watch import Watch
 
 class OlderCopyTests(BenchClusterTestCase):
     def setUp(self):
-        self.leader, self.copy = self.found(2), self.mktemp()
-        shutil.copytree(self.benches[2].directory.path, self.copy)
+        self.leader = self.found(2)
+        self.copy = copy_live(self.benches[2].directory.path, Path(self.mktemp()))
         self.leader.submit(put("beep", "boop"))
         self.pass_time(1.5)
 

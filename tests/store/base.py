@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from pathlib import Path
 
 from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.disk import JOURNAL_BYTES
+from tests.support.disk import JOURNAL_BYTES, copy_live
 from uring.raft.encoding import seal
 from uring.raft.types import Entry, EntryKind, HardState
 from uring.store.directory import DataDirectory, open_directory
@@ -96,11 +94,4 @@ class DirectoryTestCase(SynchronousTestCase):
 
     def crash(self, name: str = "crashed") -> Path:
         """Copy the files as they are now: what kill -9 at this point leaves."""
-        copy = self.base / name
-        while True:
-            before = list(self.path.rglob("*"))
-            with suppress(shutil.Error):  # LevelDB has deleted a file meanwhile
-                shutil.copytree(self.path, copy)
-                if list(self.path.rglob("*")) == before:
-                    return copy
-            shutil.rmtree(copy)
+        return copy_live(self.path, self.base / name)

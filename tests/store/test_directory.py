@@ -14,7 +14,7 @@ from unittest import mock
 
 from attrs import evolve
 
-from tests.store.base import DirectoryTestCase, commit, run, write
+from tests.store.base import DirectoryTestCase, commit, merge, run, write
 from uring.store import directory as directory_module
 from uring.store.binding import plyvel
 from uring.store.directory import open_directory
@@ -259,11 +259,15 @@ class DamageTests(DirectoryTestCase):
         directory = self.open()
         write(directory.log, run(1, 30))
         commit(directory.state, 10, {b"k%d" % i: b"v%d" % i for i in range(30)})
+        # Otherwise, the last flush below would begin a merge in LevelDB's own thread, and the copy
+        # could have tables that the database does not use yet, or not any more.
+        merge(directory.state)
         directory.close()
         directory = self.open()
         write(directory.log, run(31, 50))
         commit(directory.state, 40, {b"k%d" % i: b"v%d" % i for i in range(30, 50)})
         self.source = self.crash("source")
+        self.assertNotIn("Compacting", (self.source / "db" / "LOG").read_text())
 
     def outcome(self, file: Path, change: Callable[[bytearray], None]) -> str:
         """Change a copy of ``file`` and open its directory."""

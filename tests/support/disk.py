@@ -1,9 +1,12 @@
-"""A disk thread that does nothing until it is told, and the size of small journals."""
+"""A disk thread that does nothing until it is told, small journals, and copies of directories."""
 
 from __future__ import annotations
 
+import shutil
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from attrs import define, field
@@ -11,6 +14,26 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.python.failure import Failure
 
 JOURNAL_BYTES = 1 << 20
+
+
+def copy_live(source: Path, target: Path) -> Path:
+    """Copy an open data directory as it is at one instant, as kill -9 would leave it.
+
+    LevelDB's own thread may be merging tables.  It only creates, extends and deletes files, so a
+    copy is consistent if their names and sizes were the same before and after it.
+    """
+
+    def sizes() -> dict[Path, int]:
+        return {each: each.stat().st_size for each in source.rglob("*")}
+
+    while True:
+        with suppress(shutil.Error, FileNotFoundError):
+            before = sizes()
+            shutil.copytree(source, target)
+            if sizes() == before:
+                return target
+        assert source.is_dir(), source
+        shutil.rmtree(target, ignore_errors=True)
 
 
 @define(eq=False)
