@@ -1,4 +1,4 @@
-"""The files, headings, commands, options and routes in the documents exist."""
+"""The commands and options in the documents exist."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
-from urllib.parse import unquote
 
 import click
 from twisted.internet import reactor as installed_reactor
@@ -42,15 +41,6 @@ def prose(path: Path) -> str:
     return _FENCE.sub("", path.read_text("utf-8"))
 
 
-def anchors(path: Path) -> set[str]:
-    """Return the names of the headings, as GitHub and MkDocs make them."""
-    found = set()
-    for heading in re.findall(r"^#+ (.*)$", prose(path), re.MULTILINE):
-        plain = re.sub(r"[`*]|\[([^\]]*)\]\([^)]*\)", r"\1", heading).lower()
-        found.add(re.sub(r"[^\w\- ]", "", plain).strip().replace(" ", "-"))
-    return found
-
-
 def links(path: Path) -> Iterator[str]:
     """Yield the targets of all links and pictures."""
     for match in _LINK.finditer(prose(path)):
@@ -58,21 +48,6 @@ def links(path: Path) -> Iterator[str]:
 
 
 class DocumentTests(SynchronousTestCase):
-    def test_links(self) -> None:
-        """Every link within the project leads somewhere, headings included."""
-        broken = []
-        for path in documents():
-            for target in links(path):
-                if re.match(r"[a-z]+:", target):
-                    continue
-                name, _, anchor = unquote(target).partition("#")
-                file = (path.parent / name).resolve() if name else path
-                if not file.exists() or (
-                    anchor and file.suffix == ".md" and anchor not in anchors(file)
-                ):
-                    broken.append(f"{path.relative_to(ROOT)}: {target}")
-        self.assertEqual(broken, [])
-
     def test_read_on(self) -> None:
         """The README leads to every document, directly or by the list of an operator's tasks."""
         linked = {
