@@ -42,6 +42,29 @@ class OrderTests(SessionTestCase):
         renewal = {"KeepAlive": {"rid": 2, "lease": 1}}
         self.assertEqual(self.pipeline(ring("AddNode", 1, node="a"), renewal), [2, 1])
 
+    def test_renewal_follows_its_lease(self):
+        """A renewal does not overtake the revocation of its lease, which waits for a task."""
+        self.ask({"Grant": {"rid": 0, "ttl": 5}})
+        self.sent.clear()
+        revocation, renewal = (
+            {"Revoke": {"rid": 2, "lease": 1}},
+            {"KeepAlive": {"rid": 3, "lease": 1}},
+        )
+        self.assertEqual(
+            self.pipeline(ring("AddNode", 1, node="a"), revocation, renewal), [1, 2, 3]
+        )
+        self.assertEqual(self.sent[-1]["code"], 404)
+
+    def test_revocation_follows_renewal(self):
+        """The engine keeps no order between the two, so it gets one after the other's answer."""
+        self.engine.holding = True
+        self.session.received(
+            b'{"KeepAlive":{"rid":1,"lease":1}}', b'{"Revoke":{"rid":2,"lease":1}}'
+        )
+        self.assertEqual(len(self.engine.held), 1)
+        self.assertEqual(self.pipeline(put(3)), [1, 2, 3])
+        self.assertEqual(self.session.order._leases, {})
+
     def test_many_tasks_that_end_at_once(self):
         failing = [ring("FinishHandoff", rid, vnode=0, lease=1) for rid in range(2, 1500)]
         self.assertEqual(self.pipeline(put(1), *failing), list(range(1, 1500)))

@@ -46,6 +46,7 @@ class CommandTests(SynchronousTestCase):
                 "RevokeWithin": 2,
                 "RaiseCounters": 2,
                 "Expire": 2,
+                "ExpireInTerm": 3,
                 "Compact": 1,
                 "Once": 2,
                 "Stamped": 3,

@@ -12,6 +12,7 @@ from uring.node.upkeep import lease_expiry
 from uring.node.upkeep.lease_expiry import LeaseExpiry
 
 STEP = 0.5
+TERM = 3
 
 
 class LeaseExpiryTests(SynchronousTestCase):
@@ -25,17 +26,17 @@ class LeaseExpiryTests(SynchronousTestCase):
 
     def remaining(self, lease: int) -> float | None:
         known = self.leases._known.get(lease)
-        return None if known is None else known[0] - self.leases._now
+        return None if known is None else known.deadline - self.leases._now
 
     def submit(self, commands: Sequence[Expire], done: Callable[[Any], None]) -> None:
         self.said.extend(commands)
 
     def pass_(self, seconds: float, leads: bool = True) -> None:
         for _ in range(round(seconds / STEP)):
-            self.leases.tick(leads, STEP)
+            self.leases.tick(TERM if leads else 0, STEP)
 
     def lead(self) -> None:
-        self.leases.tick(True, 0.0)
+        self.leases.tick(TERM, 0.0)
 
     def test_over(self) -> None:
         """A lease that nobody renews is over after its time, not before."""
@@ -50,7 +51,7 @@ class LeaseExpiryTests(SynchronousTestCase):
         """A lease that begins just before a tick has its whole time, too."""
         self.lead()
         self.leases.on_applied([Lease(1, 1000, True)])
-        self.leases.tick(True, STEP)  # nearly all of it was over when the lease began
+        self.leases.tick(TERM, STEP)  # nearly all of it was over when the lease began
         self.pass_(1.0 - STEP)
         self.assertEqual(self.said, [])
 
@@ -94,7 +95,7 @@ class LeaseExpiryTests(SynchronousTestCase):
         """A process that stood still for an hour has not seen that nobody renewed."""
         self.lead()
         self.leases.on_applied([Lease(1, 2000, True)])
-        self.leases.tick(True, 3600.0)
+        self.leases.tick(TERM, 3600.0)
         self.assertEqual((self.said, self.remaining(1)), ([], 2.0))
 
     def test_said_again(self) -> None:

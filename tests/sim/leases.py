@@ -42,6 +42,41 @@ class Deadlines:
         self.world = world
         self.rates: dict[int, float] = {}
         """Lease -> the rate of the fastest clock by which somebody has said that it is over."""
+        self._promised: dict[int, tuple[float, float]] = {}
+        """Lease -> when its last confirmed renewal was asked for, and its length."""
+        self._expired: dict[int, float] = {}
+        """Lease -> when the first node has applied its expiry."""
+
+    def renew(self, life: Life, lease: int, done: Callable[[Any], None] = lambda result: None):
+        """Ask a node for a renewal.  If it is confirmed, the lease must last for its whole time."""
+        asked = self.world.now
+
+        def answered(result: Any) -> None:
+            if type(result) is Lease and result.alive:
+                promise = asked, result.ttl_ms / 1000
+                self._promised[lease] = max(promise, self._promised.get(lease, promise))
+                self._check_promise(lease)
+            done(result)
+
+        submit = life.node.engine.submit
+        life.later(0.001, "", lambda: submit([KeepAlive(lease)], single(answered)))
+
+    def applied(self, commands: Sequence[Command], results: Sequence[Any]) -> None:
+        for command, result in zip(commands, results, strict=False):
+            # A lease that was revoked, and ends in parts, has no length any more.
+            if isinstance(command, Expire) and result.ttl_ms and not result.alive:
+                self._expired.setdefault(command.lease, self.world.now)
+                self._check_promise(command.lease)
+
+    def _check_promise(self, lease: int) -> None:
+        if lease in self._promised and lease in self._expired:
+            asked, seconds = self._promised[lease]
+            passed = self._expired[lease] - asked
+            if passed * self.rates[lease] < seconds - 1e-6:
+                self.world.properties.violated(
+                    f"lease {lease} of {seconds:.3f} s has expired {passed:.3f} s after a renewal"
+                    " was asked for that was confirmed"
+                )
 
     def watch(self, life: Life) -> None:
         """See which leases a node takes for ended."""
@@ -152,7 +187,10 @@ class Holder:
                 share = self.random.choice((0.05, 0.5, 0.85, 0.85)) + self.random.uniform(0.0, 0.2)
                 self._later(self._seconds * share)
 
-        life.later(0.001, "", lambda: life.node.engine.submit([command], single(done)))
+        if type(command) is KeepAlive:
+            self.world.deadlines.renew(life, command.lease, done)
+        else:
+            life.later(0.001, "", lambda: life.node.engine.submit([command], single(done)))
         self._later(PATIENCE)
 
     def _granted(self, lease: Lease, asked: float) -> None:

@@ -71,8 +71,8 @@ class WatchedStateMachine(StateMachine):
 
     watch: Callable[[int, Applied, bytes], None] = lambda index, applied, data: None
 
-    def apply(self, transaction: Any, index: int, data: bytes) -> Applied:
-        applied = super().apply(transaction, index, data)
+    def apply(self, transaction: Any, index: int, data: bytes, term: int = 0) -> Applied:
+        applied = super().apply(transaction, index, data, term)
         self.watch(index, applied, data)
         return applied
 
@@ -121,7 +121,9 @@ class Replicas:
             life.renewed[lease.id, lease.renewals] = self.world.now
         name = (applied.proposer, applied.incarnation, applied.sequence)
         if applied.proposer and index not in self._outcomes:
-            self._check_order(index, applied, decode(data).version)
+            proposal = decode(data)
+            self._check_order(index, applied, proposal.version)
+            self.world.deadlines.applied(proposal.commands, applied.results or ())
             for lease in applied.leases:
                 if lease.alive and not lease.renewals:
                     self.world.effects.happened(f"grant {lease.ttl_ms} ms")

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from tests.sim.disk_scripts import lost_disk, lost_disk_of_the_founder
 from tests.sim.late import SCRIPTS as LATE
+from tests.sim.lease_scripts import SCRIPTS as LEASES
 from tests.sim.stage import Play, Script, Stage, between, has, is_durable, own_is_durable, remove
 from uring.raft.messages import Append, AppendResponse, Heartbeat, Vote
 from uring.raft.types import EntryKind
@@ -258,4 +259,5 @@ SCRIPTS: dict[str, Play] = {
     "lost disk of an unknown member": partial(lost_disk, unaware=True),
     "lost disk of the founder": lost_disk_of_the_founder,
     **LATE,
+    **LEASES,
 }

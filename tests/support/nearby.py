@@ -56,8 +56,8 @@ class Nearby:
             submit=self.engine.submit,
             step=2 * TICK,
         )
-        self.lessor.tick(True, 0.0)
-        self._ticking = LoopingCall(self.lessor.tick, True, TICK)
+        self.lessor.tick(1, 0.0)
+        self._ticking = LoopingCall(self.lessor.tick, 1, TICK)
         self._ticking.clock = clock
         self._ticking.start(TICK)
         self.asked: list[str] = []

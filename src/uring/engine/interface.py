@@ -97,7 +97,7 @@ class Engine(Protocol):
         ``done`` gets each command's result, or Unavailable, Overloaded, DiskFull or OutcomeUnknown.
         ``check`` is needed for commands of clients; the node's own need no token.  Commands
         with the same ``client`` keep their order, also if some take so long that those of other
-        clients are let in between.
+        clients are let in between.  Only a request that consists of renewals keeps no order.
         """
 
     def query(

@@ -141,13 +141,19 @@ class RevokeWithin(Revoke, frozen=True, tag="W"):
 
 
 class Expire(_Entry, frozen=True, tag="E"):
-    """End a lease whose time is over, unless it was renewed more than ``renewals`` times.
+    """End a lease whose time is over, unless the log has more than ``renewals`` renewals of it.
 
-    Only the leader proposes this.
+    Only the leader proposes this.  It has no effect from cluster version 4 on.
     """
 
     lease: int
     renewals: int
+
+
+class ExpireInTerm(Expire, frozen=True, tag="F"):
+    """End a lease as Expire does, only in an entry of ``term``.  This needs cluster version 4."""
+
+    term: int
 
 
 class Compact(_Entry, frozen=True, tag="C"):
@@ -195,7 +201,8 @@ class Step(Stamped, frozen=True, tag="A"):
     """
 
 
-LeaseCommand: TypeAlias = Grant | GrantUnused | KeepAlive | Revoke | RevokeWithin | Expire
+LeaseEnd: TypeAlias = Revoke | RevokeWithin | Expire | ExpireInTerm
+LeaseCommand: TypeAlias = Grant | GrantUnused | KeepAlive | LeaseEnd
 Repeatable: TypeAlias = Once | Stamped | Step
 Command: TypeAlias = Put | DeleteRange | Txn | LeaseCommand | Compact | RaiseCounters | Repeatable
 

@@ -61,6 +61,8 @@ class Batch(Struct):
     version: int
     """The cluster version whose rules apply."""
     work: Work
+    term: int = 0
+    """The term of the entry; 0 while the cluster version is below 4."""
     events: list[Event] = []
     leases: list[Lease] = []
     """Leases that were granted, renewed or ended, as they are now."""

@@ -1,8 +1,9 @@
 """Leases: keys that are deleted when nobody renews their lease.
 
-The state contains no time.  A lease is a record of its length and of the number of its renewals.
-The leader measures the time (uring.node.upkeep.lease_expiry) and proposes the end, naming the
-renewal from which it measured, so that a later renewal wins.
+The state contains no time.  A lease is a record of its length and of the number of its renewals in
+the log.  The leader measures the time (uring.node.upkeep.lease_expiry) and proposes the end.  The
+end names this number, so that a later renewal in the log wins.  It also names the leader's term,
+because a later leader may have confirmed renewals without the log (uring.node.requests.renewals).
 
 The record is stored under ``l`` and the ID: length in milliseconds, renewals, number of keys.  For
 each attached key there is an empty record under ``a``, the ID and the key's name.  ``n`` holds the
@@ -48,6 +49,8 @@ ID_END = 1 << 64
 EARLIER_ID_END = 1 << 63
 LARGER_IDS_VERSION = 3
 """From this cluster version on, the upper half of the IDs stands for etcd's negative ones."""
+UNLOGGED_RENEWALS_VERSION = 4
+"""From this cluster version on, renewals need no entry, and the end of a lease names its term."""
 ID_STEPS = (1,) * 16 + (1000,) * 128
 """How the search for a free ID proceeds, if clients have chosen up to 100,000 of the next ones."""
 OTHER_KEYS = "the lease has keys that this token does not have access to"
@@ -256,6 +259,15 @@ def keep_alive(transaction: Transaction, command: KeepAlive) -> Lease:
     ttl_ms, renewals, keys = _TRIPLE.unpack(transaction.get(_record(lease.id)) or b"")
     transaction.put(_record(lease.id), _TRIPLE.pack(ttl_ms, renewals + 1, keys))
     return Lease(lease.id, ttl_ms, True, renewals + 1)
+
+
+def term_of_ends(term: int, cluster_version: int) -> int:
+    """Return the term that an expiry must name to take effect in an entry of ``term``, or 0.
+
+    The version is that of the state, not that of the batch: an end that was proposed before the
+    version was raised must not undo the renewals that were confirmed afterwards.
+    """
+    return term if cluster_version >= UNLOGGED_RENEWALS_VERSION else 0
 
 
 def begin_end(transaction: Transaction, lease: Lease, revision: int) -> Lease:

@@ -25,6 +25,7 @@ from uring.keyspace.commands import (
     CompactResult,
     DeleteRange,
     Expire,
+    ExpireInTerm,
     Grant,
     GrantUnused,
     KeepAlive,
@@ -101,8 +102,11 @@ class StateMachine:
     work: Work = field(factory=Work, kw_only=True, eq=False)
     """All work so far, by which a node divides its time, and shows that it makes progress."""
 
-    def apply(self, transaction: Transaction, index: int, data: bytes) -> Applied:
-        """Apply the entry at ``index``.  No content of ``data`` causes an exception."""
+    def apply(self, transaction: Transaction, index: int, data: bytes, term: int = 0) -> Applied:
+        """Apply the entry at ``index``.  No content of ``data`` causes an exception.
+
+        ``term`` is the result of :func:`uring.keyspace.leases.term_of_ends` for this entry.
+        """
         try:
             batch = decode(data)
         except ProposalError:
@@ -118,7 +122,7 @@ class StateMachine:
             sessions.postpone(transaction, *identity)
             return Applied(*identity, [], is_postponed=True)
         before, size = history.present(transaction)
-        outcome = Batch(before, batch.version, self.work)
+        outcome = Batch(before, batch.version, self.work, term)
         results = _apply_all(transaction, batch.commands, outcome)
         is_postponed = len(results) < len(batch.commands) and not outcome.auth_changed
         if is_postponed:
@@ -229,7 +233,7 @@ def _apply_all(transaction: Transaction, commands: list[Command], batch: Batch) 
 
 def _fast_path(command: Command) -> Callable[..., list[Any]] | None:
     """Return the function that applies several commands of this kind together, if there is one."""
-    if type(command) is Expire or type(command) is Revoke:
+    if type(command) is Revoke or isinstance(command, Expire):
         return _prepare_endings
     if type(command) is Stamped or type(command) is Once:
         return _put_all_once if _is_plain_put(command.command) else None
@@ -353,11 +357,11 @@ def _grant_unused(transaction: Transaction, command: GrantUnused, batch: Batch) 
 
 
 def _end_lease(transaction: Transaction, command: Revoke | Expire, batch: Batch) -> Result:
-    """Delete a lease and its keys, unless it was renewed since the leader has measured."""
+    """Delete a lease and its keys, unless it may have been renewed since a leader measured it."""
     lease = leases.load(transaction, command.lease)
-    is_renewed = type(command) is Expire and command.renewals != lease.renewals
+    is_outdated = isinstance(command, Expire) and _is_outdated(command, lease, batch)
     is_remembered = batch.version >= idempotency.STAMPS_VERSION
-    if not lease.is_ending and (not lease.alive or is_renewed):
+    if not lease.is_ending and (not lease.alive or is_outdated):
         if is_remembered and not lease.alive:  # the revocation may have overtaken the grant
             idempotency.note_end(transaction, lease.id)
         return lease
@@ -374,6 +378,11 @@ def _end_lease(transaction: Transaction, command: Revoke | Expire, batch: Batch)
         ended = _end_in_parts(transaction, lease, batch)
     batch.leases.append(ended)
     return ended
+
+
+def _is_outdated(command: Expire, lease: Lease, batch: Batch) -> bool:
+    term = command.term if isinstance(command, ExpireInTerm) else 0
+    return command.renewals != lease.renewals or term != batch.term
 
 
 def _end_in_parts(transaction: Transaction, lease: Lease, batch: Batch) -> Lease:
@@ -437,6 +446,7 @@ _COMMANDS: dict[type, Callable[[Transaction, Any, Batch], Result]] = {
     Revoke: _end_lease,
     RevokeWithin: _end_lease,
     Expire: _end_lease,
+    ExpireInTerm: _end_lease,
     Compact: _compact,
     RaiseCounters: _raise_counters,
 }

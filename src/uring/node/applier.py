@@ -13,7 +13,7 @@ from typing import Any
 from attrs import define, field
 from msgspec import Struct
 
-from uring.keyspace import idempotency
+from uring.keyspace import idempotency, leases
 from uring.keyspace.state_machine import Applied
 from uring.node.context import Context
 from uring.node.members import joins
@@ -78,7 +78,9 @@ class Applier:
             if entry.kind is not EntryKind.NORMAL:
                 self._apply_conf_change(entry, transaction, outcomes)
             elif entry.data:
-                outcomes.applied.append(machine.apply(transaction, entry.index, entry.data))
+                version = transaction.cluster_version or self.cluster_version.current
+                term = leases.term_of_ends(entry.term, version)
+                outcomes.applied.append(machine.apply(transaction, entry.index, entry.data, term))
             steps = machine.work.steps
             if count < len(apply.entries) and steps >= end:
                 # The Raft core learns of all entries together, after the last one.

@@ -21,6 +21,7 @@ from uring.node.requests.command_batches import Proposals
 from uring.node.requests.proposer import Proposer
 from uring.node.requests.queries import QueryRunner
 from uring.node.requests.reads import LinearizableReads
+from uring.node.requests.renewals import Pacing, Renewals
 from uring.node.requests.serving import ServingStatus
 from uring.node.requests.time_to_live import RemainingLeaseTime
 from uring.node.snapshot_transfer import SnapshotTransfers
@@ -80,6 +81,10 @@ class Components:
             step=2 * settings.tick,
             count_keys=partial(leases.count_keys, state),
             has_room=lambda: state.has_room,
+            cluster_version=lambda: state.cluster_version,
+        )
+        self.renewals = Renewals(
+            context, self.serving, self.leases, self.proposals, Pacing(settings.tick)
         )
         self.lease_endings = LeaseEndings(state, clock.seconds, settings.request_timeout)
         self.budget_check = BudgetCheck(context)
@@ -115,10 +120,15 @@ class Components:
         self.proposals.tokens_changed(access.revision)
         self.reads.tokens_changed()
 
+    def _tokens_changed(self) -> None:
+        self.renewals.propose_all()  # first, so that they are checked with the queued commands
+        self._load_tokens()
+
     def _end_requests(self, problem: Unavailable) -> None:
         """End all requests, because this node is no longer a member."""
         self.hub.end(problem, local=True)
         self.reads.fail(problem)
+        self.renewals.propose_all()
         self.proposals.fail_queued(problem)
         self.backups.end_all(problem)
 
@@ -136,7 +146,7 @@ class Components:
             self.admission.check_connections()
             self.health.send_soon()  # a removed node may be disconnected before it knows
         if auth_changed:
-            self._load_tokens()
+            self._tokens_changed()
         for response in outcomes.responses:
             context.raft.step(response)
         measures.apply.observe(context.clock.seconds() - outcomes.began)
@@ -153,7 +163,7 @@ class Components:
         context, state = self.context, self.context.directory.state
         self.hub.state_replaced(context.state_machine.revision(state), history.oldest(state))
         self.lease_times.reset(context.clock.seconds())
-        self._load_tokens()
+        self._tokens_changed()
 
     def on_installed(self) -> None:
         """Follow a snapshot when the log begins after it."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 from attrs import define, field
 from twisted.internet.defer import Deferred, DeferredLock, fail
@@ -20,6 +20,7 @@ from uring.keyspace.commands import (
     Call,
     Command,
     GetLease,
+    KeepAlive,
     Once,
     Query,
     Range,
@@ -105,8 +106,12 @@ class NodeEngine:
             if not commands:
                 done(())
                 return
-        self.node.proposals.add(commands, done, check, client)
-        self.context.schedule_turn()
+        version = self.node.cluster_version.current
+        if kinds == {KeepAlive} and version >= leases.UNLOGGED_RENEWALS_VERSION:
+            self.node.renewals.add(cast("Sequence[KeepAlive]", commands), done, check, client)
+        else:
+            self.node.proposals.add(commands, done, check, client)
+            self.context.schedule_turn()
 
     def _refusals(self, commands: Sequence[Command]) -> Sequence[UringError | None]:
         """Return for each command why it must not be proposed, or nothing if all can be."""
@@ -349,7 +354,7 @@ class NodeEngine:
             "database_bytes": database.size() + sum(file.size for file in database.files),
             "waiting_commands": self.node.proposals.waiting,
             "waiting_bytes": self.node.proposals.waiting_bytes,
-            "waiting_reads": self.node.reads.waiting,
+            "waiting_reads": self.node.reads.waiting + self.node.renewals.waiting,
             "leases": self.node.leases.measured,
             "backup_last_timestamp_seconds": 0 if last is None else last.taken,
             "backup_last_bytes": 0 if last is None else last.bytes,

@@ -41,6 +41,7 @@ class Leadership:
             self._lost_leader = 0 if leader else self._lost_leader
             self.node.timeline.leader(now, leader, raft.term)
             context.log.info("the leader is {leader}", leader=leader or "unknown")
+            self.node.renewals.propose_all()
             if leader:
                 self.node.reads.ask_again()
                 self.node.membership.leader_changed()

@@ -96,6 +96,7 @@ class Node(Components):
         self.leadership.stop()
         self.outbox.stop()
         self.compaction.stop()
+        self.renewals.propose_all()
         self.proposals.fail_all("the node is stopping")
         self.lease_endings.stop()
         self.queries.stop()
@@ -151,7 +152,8 @@ class Node(Components):
             with suppress(UringError):
                 await self.membership.request("transfer", successor)
         self.engine.is_stopping = True
-        while runner.is_running and self.proposals.waiting:  # a node that has failed cannot answer
+        # A node that has failed cannot answer.
+        while runner.is_running and (self.proposals.waiting or self.renewals.waiting):
             await deferLater(self.context.clock, ANSWER_SECONDS)
 
     # -- time ------------------------------------------------------------------------------------
@@ -182,7 +184,10 @@ class Node(Components):
         self.serving.tick(now)
         self.hub.sweep()
         self.history_compaction.tick(self.raft.is_leader)
-        self.leases.tick(self.raft.is_leader and not context.installing, gap)
+        self.renewals.tick(now)
+        self.leases.tick(
+            self.raft.term if self.raft.is_leader and not context.installing else 0, gap
+        )
         if not context.installing:
             self.lease_endings.tick(now)
             self.token_repair.tick(self.raft.is_leader)

@@ -20,6 +20,8 @@ from uring.peers.messages import (
     ForwardRefused,
     LeaseTimeReply,
     LeaseTimeRequest,
+    RenewalReply,
+    RenewalRequest,
     Report,
     SnapshotAck,
     SnapshotChunk,
@@ -47,6 +49,8 @@ class PeerEvents:
             LeaseTimeReply: node.lease_time.on_reply,
             LeaseTimeRequest: node.lease_time.on_request,
             ReadIndex: node.serving.on_read_index,
+            RenewalReply: node.renewals.on_reply,
+            RenewalRequest: node.renewals.on_request,
             Report: self._on_report,
             SnapshotAck: node.transfers.on_ack,
             SnapshotChunk: node.transfers.on_chunk,
@@ -110,6 +114,7 @@ class PeerEvents:
         if peer == self.context.raft.leader_id:
             self.node.proposer.propose_again()
             self.node.reads.ask_again()
+            self.node.renewals.propose_all()
             self.loop.schedule()
 
     @stops_node_on_error

@@ -71,6 +71,7 @@ class RaftLoop:
             # Otherwise each batch would cost a message to every follower, and its answer.
             if not (self._is_writing and context.raft.is_leader):
                 self.node.proposer.propose_new()
+            self.node.renewals.send_if_due()
             self._request_read_index()
             self._take_ready()
             more = self._write()  # first, because other nodes wait for it
@@ -326,6 +327,7 @@ class RaftLoop:
             def written() -> None:
                 batch.done()
                 self._is_writing = context.installing = False
+                self.node.reads.ask_again()  # the core has dropped answers of unknown members
                 self.node.transfers.installed()
                 self.node.on_installed()
                 context.log.info("snapshot installed up to index {index}", index=meta.index)

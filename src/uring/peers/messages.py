@@ -13,7 +13,8 @@ Announce        any node: membership               leader: membership
 SnapshotChunk   leader: snapshot_transfer          follower: snapshot_transfer
 SnapshotAck     follower: snapshot_transfer        leader: snapshot_transfer
 Report          any node: health                   any node: health
-LeaseTime...    any node, leader: lease_time       leader, any node: lease_time
+LeaseTime...    any node, leader: time_to_live     leader, any node: time_to_live
+Renewal...      any node, leader: renewals         leader, any node: renewals
 ==============  =================================  =============================================
 """
 
@@ -158,6 +159,24 @@ class LeaseTimeReply(_Addressed, frozen=True, kw_only=True):
     left_ms: int
 
 
+class RenewalRequest(_Addressed, frozen=True, kw_only=True):
+    """Leases for the leader to renew.  Cluster version 4.
+
+    ``tokens`` is the revision of the tokens that the renewals were checked against.
+    """
+
+    round: bytes
+    tokens: int
+    leases: tuple[int, ...]
+
+
+class RenewalReply(_Addressed, frozen=True, kw_only=True):
+    """The length of each lease of a request, 0 if it was not renewed; empty if none was."""
+
+    round: bytes
+    ttls_ms: tuple[int, ...]
+
+
 Envelope: TypeAlias = (
     Forward
     | ForwardRefused
@@ -169,4 +188,6 @@ Envelope: TypeAlias = (
     | Report
     | LeaseTimeRequest
     | LeaseTimeReply
+    | RenewalRequest
+    | RenewalReply
 )

@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from uring.keyspace.leases import term_of_ends
 from uring.keyspace.state_machine import StateMachine
 from uring.node.members.cluster_version import VERSION, require_support
 from uring.node.members.member import decode_member, load_member
@@ -111,7 +112,10 @@ def apply_log(directory: DataDirectory) -> int:
             if entry.kind is not EntryKind.NORMAL:
                 _apply_version(transaction, state.cluster_version, entry)
             elif entry.data:
-                machine.apply(transaction, entry.index, entry.data)
+                version = transaction.cluster_version or state.cluster_version
+                machine.apply(
+                    transaction, entry.index, entry.data, term_of_ends(entry.term, version)
+                )
         transaction.commit(entries[-1].index, entries[-1].term)
         if state.wants_write:
             state.write_all()

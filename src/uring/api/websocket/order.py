@@ -2,12 +2,16 @@
 
 The engine keeps the order of commands that name the same client.  A task makes several requests,
 so it begins when the earlier changes have their answers, and later ones wait for its end.
+
+Renewals keep no order in the engine, and do not wait for tasks, which can take seconds.  So a
+renewal and a grant or revocation of the same lease wait for each other's answers.
 """
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Coroutine, Sequence
+from enum import Enum, auto
 from functools import partial
 from typing import Any, TypeVar
 
@@ -18,34 +22,58 @@ from twisted.logger import Logger
 from uring.api.schema import replies
 from uring.engine.callbacks import Done
 from uring.engine.interface import Engine
-from uring.keyspace.commands import Command, KeepAlive
+from uring.keyspace.commands import Command, Grant, KeepAlive, Revoke, unwrapped
 
 T = TypeVar("T")
 _log = Logger(namespace="uring.websocket")
+
+
+class _Kind(Enum):
+    COMMANDS = auto()
+    BARRIER = auto()
+    """Commands that begin when all earlier changes have their answers."""
+    TASK = auto()
+
+
+def _leases_of(commands: Sequence[Command]) -> list[tuple[int, bool]]:
+    """Return the leases that ``commands`` grant, renew or revoke, and whether they renew them."""
+    return [
+        (each.id if isinstance(each, Grant) else each.lease, type(each) is KeepAlive)
+        for each in map(unwrapped, commands)
+        if isinstance(each, (Grant, KeepAlive, Revoke))
+    ]
 
 
 @define(eq=False)
 class CommandOrder:
     is_strict: bool = True
     """If false, the engine may reorder the commands that concern different keys."""
-    _waiting: deque[tuple[bool, Callable[[], object]]] = field(factory=deque, init=False)
-    """For each change that has not begun, whether it is a task, and the call that begins it."""
+    _waiting: deque[tuple[_Kind, Callable[[], object]]] = field(factory=deque, init=False)
+    """For each change that has not begun, its kind, and the call that begins it."""
+    _leases: Counter[tuple[int, bool]] = field(factory=Counter, init=False)
+    """The result of :func:`_leases_of` for all commands without an answer."""
     _unanswered: int = field(default=0, init=False)
     _in_task: bool = field(default=False, init=False)
     _is_advancing: bool = field(default=False, init=False)
 
     def submit(self, engine: Engine, commands: Sequence[Command], done: Done) -> None:
-        """Pass commands to the engine.  Renewals never wait for a task, which can take seconds."""
+        """Pass commands to the engine when it is their turn."""
+        leases, is_barrier = _leases_of(commands), False
+        for lease, is_renewal in leases:
+            is_barrier = is_barrier or (lease, not is_renewal) in self._leases
+            self._leases[lease, is_renewal] += 1
         must_wait = self._in_task or self._waiting
-        if must_wait and not all(type(each) is KeepAlive for each in commands):
-            self._waiting.append((False, partial(self._submit, engine, commands, done)))
+        if is_barrier or (must_wait and not all(type(each) is KeepAlive for each in commands)):
+            begin = partial(self._submit, engine, commands, done, leases)
+            self._waiting.append((_Kind.BARRIER if is_barrier else _Kind.COMMANDS, begin))
+            self._advance()
         else:
-            self._submit(engine, commands, done)
+            self._submit(engine, commands, done, leases)
 
     async def run(self, task: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Return the result of ``task``, which runs while no other change does."""
         turn: Deferred[None] = Deferred()
-        self._waiting.append((True, partial(turn.callback, None)))
+        self._waiting.append((_Kind.TASK, partial(turn.callback, None)))
         self._advance()
         await turn
         try:
@@ -54,9 +82,18 @@ class CommandOrder:
             self._in_task = False
             self._advance()
 
-    def _submit(self, engine: Engine, commands: Sequence[Command], done: Done) -> None:
+    def _submit(
+        self,
+        engine: Engine,
+        commands: Sequence[Command],
+        done: Done,
+        leases: Sequence[tuple[int, bool]],
+    ) -> None:
         def answer(results: Sequence[Any]) -> None:
             self._unanswered -= 1
+            for each in leases:
+                if count := self._leases.pop(each) - 1:
+                    self._leases[each] = count
             try:
                 done(results)
             finally:
@@ -76,11 +113,11 @@ class CommandOrder:
         self._is_advancing = True
         try:
             while self._waiting and not self._in_task:
-                is_task, begin = self._waiting[0]
-                if is_task and self._unanswered:
+                kind, begin = self._waiting[0]
+                if kind is not _Kind.COMMANDS and self._unanswered:
                     return
                 self._waiting.popleft()
-                self._in_task = is_task
+                self._in_task = kind is _Kind.TASK
                 begin()
         finally:
             self._is_advancing = False

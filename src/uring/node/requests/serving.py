@@ -23,7 +23,7 @@ from uring.node.context import Context
 from uring.node.members.admission import Admission
 from uring.node.requests.command_batches import Proposals
 from uring.node.requests.reads import LinearizableReads
-from uring.peers.messages import AdminReply, AdminRequest, Forward, ForwardRefused
+from uring.peers.messages import AdminReply, AdminRequest, Forward, ForwardRefused, RenewalRequest
 from uring.raft.messages import ReadIndex
 from uring.raft.types import Role
 
@@ -195,7 +195,7 @@ class ServingStatus:
         if self.context.raft.is_leader and not self.refuses(message):
             self.context.raft.step(message)
 
-    def refuses(self, message: Forward | AdminRequest | ReadIndex) -> bool:
+    def refuses(self, message: Forward | AdminRequest | ReadIndex | RenewalRequest) -> bool:
         """As the leader, refuse a request of a node that is not a member.
 
         Such a node does not get the log, so it knows neither the tokens nor the outcome.

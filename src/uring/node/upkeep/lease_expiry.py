@@ -1,8 +1,8 @@
 """Expiry of leases: the leader measures their time, and proposes to end those that are over.
 
 A lease never ends early.  A new leader gives each lease its whole time again, a renewal counts from
-the moment when it is applied here, and the time during which this process was suspended does not
-count, because renewals may have been waiting in its sockets.
+the moment when it is confirmed or applied here, and the time during which this process was
+suspended does not count, because renewals may have been waiting in its sockets.
 """
 
 from __future__ import annotations
@@ -12,9 +12,11 @@ from functools import partial
 from heapq import heapify, heappop, heappush
 
 from attrs import define, field
+from msgspec import Struct
 
 from uring.engine.callbacks import Done
-from uring.keyspace.commands import Expire, Lease
+from uring.keyspace.commands import Expire, ExpireInTerm, Lease
+from uring.keyspace.leases import term_of_ends
 
 READ_EACH_TICK = 2_000
 """Leases that a new leader reads per tick, which takes some milliseconds."""
@@ -29,6 +31,13 @@ REPEAT_SECONDS = 1.0
 """Seconds after which an expiry without effect is proposed again."""
 
 
+class _Measured(Struct, frozen=True, gc=False):
+    lease: Lease
+    deadline: float
+    is_over: bool
+    """Whether its end is proposed or has begun.  Only a renewal in the log can undo a proposal."""
+
+
 @define(eq=False)
 class LeaseExpiry:
     read: Callable[[int, int], list[Lease]]
@@ -39,11 +48,12 @@ class LeaseExpiry:
     count_keys: Callable[[int], int] = lambda lease: 0
     has_room: Callable[[], bool] = lambda: True
     """Tells whether the store has written the earlier changes."""
-    _is_leading: bool = field(default=False, init=False)
+    cluster_version: Callable[[], int] = lambda: 1
+    _term: int = field(default=0, init=False)
+    """The term in which this node leads, or 0."""
     _now: float = field(default=0.0, init=False)
     """The seconds that this node has led."""
-    _known: dict[int, tuple[float, int]] = field(factory=dict, init=False)
-    """The deadline and the number of renewals of each lease."""
+    _known: dict[int, _Measured] = field(factory=dict, init=False)
     _due: list[tuple[float, int]] = field(factory=list, init=False)
     """A heap of (deadline, lease).  Entries with another deadline than in ``_known`` are void."""
     _read_to: int | None = field(default=None, init=False)
@@ -61,21 +71,29 @@ class LeaseExpiry:
     def seconds_left(self, lease: int) -> float | None:
         """Return the remaining time of a lease, None if it is not measured (yet)."""
         known = self._known.get(lease)
-        return None if known is None else max(0.0, known[0] - self.step - self._now)
+        return None if known is None else max(0.0, known.deadline - self.step - self._now)
 
     def on_applied(self, leases: Sequence[Lease]) -> None:
-        if self._is_leading:
+        if self._term:
             for lease in leases:
                 self._measure(lease)
 
-    def tick(self, is_leading: bool, elapsed: float) -> None:
-        """Advance the lease clock by ``elapsed`` seconds.  Only a leader expires leases."""
-        if is_leading != self._is_leading:
-            self._is_leading = is_leading
+    def renew(self, lease: int, term: int) -> int:
+        """As the leader of ``term``, renew a lease.  Return its length, or 0 if that is refused."""
+        known = self._known.get(lease)
+        if known is None or known.is_over or term != self._term:
+            return 0
+        self._measure(known.lease)
+        return known.lease.ttl_ms
+
+    def tick(self, term: int, elapsed: float) -> None:
+        """Advance the lease clock by ``elapsed`` seconds.  ``term`` is 0 unless this node leads."""
+        if term != self._term:
+            self._term = term
             self._known.clear()
             self._due.clear()
-            self._read_to = 0 if is_leading else None
-        if not is_leading:
+            self._read_to = 0 if term else None
+        if not term:
             return
         self._now += min(elapsed, self.step)
         self._read_more()
@@ -98,20 +116,20 @@ class LeaseExpiry:
         deadline = self._now + self.step + lease.ttl_ms / 1000
         if lease.is_ending:
             deadline = self._now
-        self._put(lease.id, deadline, lease.renewals)
+        self._put(lease, deadline, is_over=lease.is_ending)
         if len(self._due) > 2 * len(self._known) + 64:  # mostly void entries
-            self._due = [(deadline, each) for each, (deadline, _) in self._known.items()]
+            self._due = [(each.deadline, each.lease.id) for each in self._known.values()]
             heapify(self._due)
 
-    def _put(self, lease: int, deadline: float, renewals: int) -> None:
-        self._known[lease] = (deadline, renewals)
-        heappush(self._due, (deadline, lease))
+    def _put(self, lease: Lease, deadline: float, is_over: bool) -> None:
+        self._known[lease.id] = _Measured(lease, deadline, is_over)
+        heappush(self._due, (deadline, lease.id))
 
     def _expire(self) -> None:
         if self._now < self._paused_until or (self._now < self._room_until and not self.has_room()):
             return
         expired: list[Expire] = []
-        keys = 0
+        keys, term = 0, term_of_ends(self._term, self.cluster_version())
         for _ in range(VISITED_EACH_TICK):
             if not self._is_due():
                 break
@@ -119,11 +137,12 @@ class LeaseExpiry:
                 break
             deadline, lease = heappop(self._due)
             known = self._known.get(lease)
-            if known is None or known[0] != deadline:
+            if known is None or known.deadline != deadline:
                 continue
             # The lease is removed when the expiry is applied, and until then proposed again.
-            self._put(lease, self._now + REPEAT_SECONDS, known[1])
-            expired.append(Expire(lease, known[1]))
+            self._put(known.lease, self._now + REPEAT_SECONDS, is_over=True)
+            renewals = known.lease.renewals
+            expired.append(ExpireInTerm(lease, renewals, term) if term else Expire(lease, renewals))
             keys += self.count_keys(lease)
         if not expired:
             return

@@ -1,0 +1,155 @@
+"""Renewals that the leader confirms without the log, and those that go through it."""
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.node.bench_cluster import BenchClusterTestCase
+from tests.support.node import ELECTION, TICK
+from uring.errors import Forbidden, OutcomeUnknown
+from uring.keyspace.commands import Expire, ExpireInTerm, GetLease, Grant, KeepAlive, Lease, Put
+from uring.keyspace.keys import AUTH
+from uring.node.members import bootstrap
+from uring.node.members.cluster_version import ClusterVersion
+from uring.node.requests.renewals import Pacing
+from uring.peers.messages import RenewalRequest
+
+RENEWED = Lease(1, 2000, True)
+
+
+class RenewalTestCase(BenchClusterTestCase):
+    def begin(self, size):
+        self.leader = self.found(size)
+        self.pass_time(0.5)
+        self.leader.submit(Grant(2000))
+        self.pass_time(0.3)
+
+    def is_alive(self):
+        found = self.leader.query(GetLease(1), stale=True)
+        return found[0][0].alive
+
+
+class ClusterTests(RenewalTestCase):
+    def setUp(self):
+        self.begin(3)
+        self.follower = self.benches[2]
+
+    def test_no_entries(self):
+        """A lease outlives its length through any node, and ends when the renewals do."""
+        last = self.leader.node.raft.last_index
+        for bench in [*self.benches.values()] * 2:
+            answer = bench.submit(KeepAlive(1))
+            self.pass_time(1)
+            self.assertEqual(answer, [RENEWED])
+        self.assertEqual(self.leader.node.raft.last_index, last)
+        self.pass_time(1)
+        self.assertTrue(self.is_alive())
+        self.pass_time(0.7)
+        self.assertFalse(self.is_alive())
+
+    def test_remaining_time_on_a_follower(self):
+        self.pass_time(1)
+        self.benches[3].submit(KeepAlive(1))
+        self.pass_time(0.3)
+        left = self.follower.node.engine.lease_seconds_left(1)
+        self.pass_time(0.2)
+        self.assertGreater(self.successResultOf(left), 1.5)
+
+    def test_one_message(self):
+        answers = [self.follower.submit(KeepAlive(1)) for _ in range(5)]
+        self.follower.settle()
+        requests = [each for _, each in self.follower.mesh.sent if type(each) is RenewalRequest]
+        self.assertEqual([each.leases for each in requests], [(1,) * 5])
+        self.pass_time(0.3)
+        self.assertEqual(answers, [[RENEWED]] * 5)
+
+    def test_unknown_lease(self):
+        """The log decides about an unknown lease, after the earlier commands."""
+        self.follower.submit(Grant(5000, 7))
+        granted, missing = self.follower.submit(KeepAlive(7)), self.follower.submit(KeepAlive(8))
+        self.pass_time(0.6)
+        self.assertEqual([each.alive for each in granted + missing], [True, False])
+
+    def test_leader_without_majority(self):
+        del self.benches[2], self.benches[3]
+        answer = self.leader.submit(KeepAlive(1))
+        self.pass_time(7)
+        self.assertEqual(list(map(type, answer)), [OutcomeUnknown])
+
+    def test_proposed_end(self):
+        """A renewal waits while the end of its lease is in the log, and is not committed."""
+        self.pass_time(1.5)
+        last = self.leader.node.raft.last_index
+        while self.leader.node.raft.last_index == last:
+            self.pass_time(TICK)
+        answer = self.leader.submit(KeepAlive(1))
+        self.pass_time(0.5)
+        self.assertEqual([each.alive for each in answer], [False])
+
+    def test_end_of_another_term(self):
+        term = self.leader.node.raft.term
+        for end in (Expire(1, 0), ExpireInTerm(1, 0, term - 1), ExpireInTerm(1, 0, term)):
+            self.assertTrue(self.is_alive())
+            self.follower.submit(end)
+            self.pass_time(0.4)
+        self.assertFalse(self.is_alive())
+
+    def test_lost_request(self):
+        answer = self.follower.submit(KeepAlive(1))
+        self.follower.settle()
+        self.follower.mesh.sent.clear()
+        self.pass_time(ELECTION + 0.4)
+        self.assertEqual([each.alive for each in answer], [True])
+
+    def test_changed_tokens(self):
+        """A follower that does not know yet of a removed token renews nothing for it."""
+        del self.benches[2]
+        self.leader.submit(Put(AUTH, b"other tokens"))
+        self.pass_time(0.3)
+        self.benches[2], answer, refusal = self.follower, [], Forbidden("the token was removed")
+        self.follower.node.engine.submit([KeepAlive(1)], answer.extend, lambda asked: [refusal])
+        self.pass_time(0.8)
+        self.assertEqual(answer, [refusal])
+        self.assertLess(self.leader.node.leases.seconds_left(1), 1.0)
+        self.flushLoggedErrors()
+
+    def test_stop(self):
+        answer = self.follower.submit(KeepAlive(1))
+        self.follower.node.stop()
+        self.assertIsInstance(answer[0], Exception)
+
+
+class UpgradeTests(RenewalTestCase):
+    def test_earlier_cluster_version(self):
+        """Renewals go through the log, and leases end, until the cluster version is raised."""
+        self.patch(bootstrap, "VERSION", 3)
+        self.patch(ClusterVersion, "propose_increase", lambda *arguments: None)
+        self.begin(1)
+        answer = self.leader.submit(KeepAlive(1))
+        self.pass_time(1)
+        self.assertEqual(answer, [Lease(1, 2000, True, renewals=1)])
+        self.pass_time(1.5)
+        self.assertFalse(self.is_alive())
+
+
+class PacingTests(SynchronousTestCase):
+    def test_first_renewal(self):
+        pacing = Pacing(TICK)
+        self.assertFalse(pacing.must_wait(0.0))
+        pacing.sent_at_once(0.0)
+        self.assertEqual([pacing.must_wait(TICK / 2), pacing.must_wait(TICK)], [True, False])
+
+    def test_fleet(self):
+        pacing = Pacing(TICK)
+        for tick in range(10):
+            pacing.sent_with_tick(tick * TICK, spread=TICK / 2)
+            self.assertTrue(pacing.must_wait(tick * TICK + 0.001))
+
+    def test_one_after_the_other(self):
+        """A program that waits for each answer is hardly ever delayed."""
+        pacing, delays = Pacing(TICK), 0
+        for _ in range(5000):
+            if pacing.must_wait(0.0):
+                delays += 1
+                pacing.sent_with_tick(0.0, spread=0.0)
+            else:
+                pacing.sent_at_once(0.0)
+        self.assertLess(delays, 20)
