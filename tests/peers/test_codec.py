@@ -37,6 +37,7 @@ FIELDS: dict[Any, st.SearchStrategy[Any]] = {
     bytes: st.binary(max_size=20),
     str: st.text(max_size=20),
     tuple[Entry, ...]: st.lists(entries, max_size=3).map(tuple),
+    tuple[int, ...]: st.lists(st.integers(0, 2**64 - 1), max_size=3).map(tuple),
     Snapshot: snapshots,
 }
 
@@ -178,5 +179,6 @@ def message_value(kind: Any) -> Any:
         bytes: b"b",
         str: "s",
         tuple[Entry, ...]: (),
+        tuple[int, ...]: (7, 2**64 - 1),
         Snapshot: Snapshot(SnapshotMeta(5, 3, ConfState((1, 2), (3,))), b"d"),
     }[kind]
