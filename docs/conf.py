@@ -3,13 +3,8 @@
 Warnings are errors, so a link that leads nowhere ends the build.
 """
 
-import sys
-from pathlib import Path
-
 from pygments.lexers.special import TextLexer
 from sphinx.application import Sphinx
-
-sys.path.insert(0, str(Path(__file__).parent / "extensions"))
 
 import uring
 
@@ -17,9 +12,9 @@ project = "uring"
 version = release = uring.__version__
 copyright = "the authors of uring"  # noqa: A001  (Sphinx wants it so)
 
-extensions = ["myst_parser", "sphinx.ext.autodoc", "httpreference"]
+extensions = ["myst_parser", "sphinx.ext.autodoc"]
 source_suffix = {".md": "markdown"}
-exclude_patterns = ["extensions", "pictures/*.py"]
+exclude_patterns = ["pictures/*.py"]
 
 myst_heading_anchors = 4
 smartquotes = False  # --advertise is an option, not a dash

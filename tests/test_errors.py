@@ -1,4 +1,4 @@
-"""Errors: their codes are stable and documented, and nothing decides by their texts."""
+"""Errors: their codes are stable, and nothing decides by their texts."""
 
 from __future__ import annotations
 
@@ -21,8 +21,6 @@ from uring.errors import (
 )
 
 PACKAGE = Path(uring.__file__).parent
-PROTOCOL = Path(__file__).parent.parent / "docs/reference/protocol.md"
-_ROW = re.compile(r"\| `([a-z_]+)` \| ([0-9]{3}) \| `([A-Za-z]+)` \| (no|perhaps) \|")
 
 WITHOUT_CODES = {
     "api/schema/decode.py": "msgspec",
@@ -97,15 +95,6 @@ def decisions(source: str) -> Iterator[int]:
 
 
 class CodeTests(SynchronousTestCase):
-    def test_table(self) -> None:
-        """The table in docs/reference/protocol.md lists every error, and nothing else."""
-        listed = {row[0]: row[1:] for row in _ROW.findall(PROTOCOL.read_text("utf-8"))}
-        declared = {
-            code: (str(kind.status), kind.__name__, "no" if kind.definite else "perhaps")
-            for code, kind in ERRORS.items()
-        }
-        self.assertEqual(listed, declared)
-
     def test_one_code_each(self) -> None:
         """No two errors share a code: a class that forgot its own would hide its base class."""
         kinds = {UringError}

@@ -97,8 +97,10 @@ def broken_pointers(root, file):
     if ".md" not in content or "\0" in content:
         return
     text = _NEXT_LINE.sub(" ", _NEXT_LITERAL.sub("", content)).replace('\\"', '"')
-    # In a page, other names are those of links.  Tests put paths together, or make them up.
-    needs_folder = file.suffix == ".md" or file.is_relative_to(root / "tests")
+    # In pages and their generator, other names are links.  Tests put paths together.
+    needs_folder = file.suffix == ".md" or any(
+        file.is_relative_to(root / each) for each in ("docs/generate", "tests")
+    )
     for found in _POINTER.finditer(text):
         path = found["path"]
         if not path.startswith("docs/") and (needs_folder or _is_foreign(root, path)):

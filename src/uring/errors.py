@@ -1,7 +1,7 @@
 """All errors that nodes send to clients and to each other, each with a stable code.
 
 Programs must use the code or the class of an error, because its text may change at any time.
-docs/reference/protocol.md lists all codes.
+docs/reference/errors.md shows the codes with the docstrings of their classes.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ class NotFound(UringError):
 
 
 class MethodNotAllowed(BadRequest):
-    """The path exists, but does not support the method."""
+    """The path exists, but does not support the method.  The header Allow lists those it does."""
 
     code = "method_not_allowed"
     status = 405
@@ -89,14 +89,14 @@ class Compacted(UringError):
 
 
 class StampExpired(UringError):
-    """The request is so old that the cluster cannot tell whether a copy of it was carried out."""
+    """The stamp is too old, or from another cluster.  An earlier attempt may have taken effect."""
 
     code = "stamp_expired"
     status = 410
 
 
 class PreconditionFailed(UringError):
-    """A condition of the request does not hold, or something must be set up first."""
+    """A condition does not hold, the ring has no size yet, or a member is too old for a feature."""
 
     code = "precondition_failed"
     status = 412
@@ -124,7 +124,7 @@ class UnsupportedEncoding(BadRequest):
 
 
 class WrongHost(BadRequest):
-    """The Host header names none of the names of this node."""
+    """The Host header is none of the names of this node; see --advertise and --allow-host."""
 
     code = "wrong_host"
     status = 421
@@ -145,7 +145,7 @@ class UpgradeRequired(BadRequest):
 
 
 class TlsRequired(BadRequest):
-    """The port accepts only TLS, and the request came without it."""
+    """The port accepts only TLS, and the request came without it: use https://."""
 
     code = "tls_required"
 
@@ -172,14 +172,14 @@ class UnknownMethod(BadRequest):
 
 
 class NotSupported(BadRequest):
-    """The cluster that stores the data does not have this feature."""
+    """The data is stored in etcd, which does not have this feature."""
 
     code = "not_supported"
     status = 501
 
 
 class Unavailable(UringError):
-    """The node cannot serve the request at the moment; try again, or ask another node."""
+    """The node is stopping, installs a snapshot, or is not ready: try again, or ask another one."""
 
     code = "unavailable"
     status = 503
@@ -226,7 +226,7 @@ class OutcomeUnknown(UringError):
 
 
 class DiskFull(UringError):
-    """Writes are refused until there is space on the disk again."""
+    """The disk is down to its reserve, or the quota is used up.  Reads and deletes still work."""
 
     code = "disk_full"
     status = 507

@@ -78,7 +78,7 @@ class HistoryCompactionTests(SynchronousTestCase):
     def test_caps(self) -> None:
         """The cap and the free space win over the age, with one warning."""
         self.patch(history_compaction, "NEWEST_BYTES", 1000)
-        self.patch(history_compaction, "CAP_BYTES", 40_000)
+        self.patch(history_compaction, "HISTORY_CAP_BYTES", 40_000)
         for spare, kept, advice in ((10**9, 17, "--history-bytes"), (40_000, 8, "free space")):
             bench = self.start(disk_reserve=10**6, free_bytes=lambda n=spare: 10**6 + n)
             events: list[Any] = []

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 from twisted.python.usage import UsageError
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -159,10 +157,6 @@ class LimitTests(SynchronousTestCase):
             self.assertEqual(parse("--limit", f"{name}={value}").limits.listed()[name], value)
         self.assertIn("peer_clients_per_address", listed)
         self.assertIn("node_waiting_commands", listed)
-        guide = Path(__file__).parents[2] / "docs/reference/security.md"
-        if guide.exists():  # tests of an installed package may be elsewhere
-            text = guide.read_text("utf-8")
-            self.assertEqual([name for name in listed if f"`{name}`" not in text], [])
 
     def test_refused(self) -> None:
         """Unknown names and senseless values are refused, with what to write."""

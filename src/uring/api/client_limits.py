@@ -1,4 +1,4 @@
-"""The limits for clients, with their reasons."""
+"""The limits for clients.  Their docstrings are shown in docs/reference/limits.md."""
 
 from __future__ import annotations
 
@@ -11,33 +11,34 @@ from uring.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 class Limits:
     """Sizes are bytes, times are seconds."""
 
-    body_bytes: int = 2 * VALUE_BYTES_MAX
-    """A value of the largest size fits, even if JSON escapes a part of it."""
+    body_bytes: int = 2 * VALUE_BYTES_MAX  # the largest value fits, even if JSON escapes a part
+    """The body of an HTTP request.  A larger one gets 413."""
     message_bytes: int = 2 * VALUE_BYTES_MAX
-    """The same for a WebSocket message."""
-    uri_bytes: int = 3 * KEY_BYTES_MAX + 512
-    """The longest key with every byte percent-escaped."""
-    batch_commands: int = 1024
-    """Commands in a list; applying them takes some milliseconds."""
+    """A message of a WebSocket or of gRPC.  A larger one closes the WebSocket with 1009."""
+    uri_bytes: int = 3 * KEY_BYTES_MAX + 512  # the longest key with every byte percent-escaped
+    """The path of an HTTP request, with its query.  A longer one gets 414."""
+    batch_commands: int = 1024  # applying them takes some milliseconds
+    """The commands in a list.  A longer list gets 400."""
     batch_answer_bytes: int = 8 * 1024 * 1024
-    """All replies to a list of commands."""
+    """All replies to a list of commands.  Those that do not fit are replaced by errors."""
     in_flight: int = 4096
-    """Unanswered commands of a WebSocket; the node reads no more messages beyond this."""
-    subscriptions: int = 64
-    """Subscriptions of a WebSocket; each may have 128 KiB in a buffer."""
-    streams: int = 10_000
-    """Watches and locks of a WebSocket.  All threads and tasks of a process share one."""
-    fragments: int = 4096
-    """Frames of a WebSocket message; even empty frames take memory."""
+    """The unanswered commands of a WebSocket.  The node then reads no more until it has replied."""
+    subscriptions: int = 64  # each one has a buffer
+    """The subscriptions of a WebSocket.  A further one gets 400."""
+    streams: int = 10_000  # all threads and tasks of a process share one WebSocket
+    """The watches and locks of a WebSocket.  A further one gets 400."""
+    fragments: int = 4096  # even empty frames take memory
+    """The frames of a message.  More of them close the WebSocket with 1008."""
     turn_bytes: int = 256 * 1024
-    """Replies that are sent with one write."""
+    """The replies that are sent with one write.  Larger ones are sent in several pieces."""
     backlog_bytes: int = 16 * 1024 * 1024
-    """Unsent replies of a slow client; the connection is closed beyond this."""
+    """The unsent replies of a client that does not read.  Its connection is then closed."""
     connections: int = 20_000
-    """All connections of clients."""
+    """All connections of clients.  A further one gets 503, and is closed."""
     token_failures: int = 20
-    """Wrong tokens from one address within ``token_failure_seconds``; then the status is 429."""
+    """Wrong tokens from one address within ``token_failure_seconds``.  Further ones get 429."""
     token_failure_seconds: float = 60.0
+    """The period in which ``token_failures`` are counted."""
     header_seconds: float = 5.0
     """The time from the first byte of a request to the end of its headers."""
     body_seconds: float = 30.0

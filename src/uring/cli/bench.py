@@ -30,10 +30,14 @@ from uring.runtime import threaded
 from uring.runtime.base import Runtime
 
 PREFIX = "uring-bench/"
+SECONDS = 10.0
 
 
 @click.command()
-@click.option("--clients", type=click.IntRange(1, 1000), default=8, show_default=True)
+@click.option(
+    "--clients", type=click.IntRange(1, 1000), default=8, show_default=True,
+    help="Number of connections.",
+)  # fmt: skip
 @click.option(
     "--window", type=click.IntRange(1, 1024), default=16, show_default=True,
     help="Requests under way for each client.",
@@ -46,14 +50,20 @@ PREFIX = "uring-bench/"
     "--reads", type=click.IntRange(0, 100), default=50, show_default=True,
     help="Linearizable reads among the requests, in percent.",
 )  # fmt: skip
-@click.option("--keys", type=click.IntRange(1, 10**6), default=1000, show_default=True)
-@click.option("--count", type=click.IntRange(1, 10**9), help="End after so many requests,")
-@click.option("--seconds", type=Duration(0.1, 3600), help="or after so long.  [default: 10s]")
+@click.option(
+    "--keys", type=click.IntRange(1, 10**6), default=1000, show_default=True,
+    help="Number of different keys.",
+)  # fmt: skip
+@click.option("--count", type=click.IntRange(1, 10**9), help="End after so many requests.")
+@click.option(
+    "--seconds", type=Duration(0.1, 3600),
+    help=f"End after this time.  [default: {SECONDS:g}s, unless there is --count]",
+)  # fmt: skip
 @click.option(
     "--prefix", default=PREFIX, show_default=True,
     help="Keys begin with this and a name that nobody has used.",
 )  # fmt: skip
-@click.option("--clean", is_flag=True, help="Only remove what a run has left there.")
+@click.option("--clean", is_flag=True, help="Only remove the keys that a killed run has left.")
 @with_blocking_client
 def bench(
     client: Client,
@@ -72,6 +82,9 @@ def bench(
     """Put a load on the cluster, over WebSockets, and show how quick it is.
 
     Its keys are removed afterwards, also after Ctrl-C.  The clients share all endpoints.
+
+    The load can slow down other clients.  In a cluster that is in use, choose few clients and a
+    small window.
     """
     if not prefix:
         raise click.UsageError("--prefix is empty: that would be every key")
@@ -84,7 +97,7 @@ def bench(
         _requests(prefix, keys, "x" * size, reads / 100),
         window,
         count or math.inf,
-        seconds or (math.inf if count else 10.0),
+        seconds or (math.inf if count else SECONDS),
         settings.timeout,
     )
     nodes = settings.nodes

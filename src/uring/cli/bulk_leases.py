@@ -16,7 +16,7 @@ _REMEMBERED_MAX = 10_000
 
 @define
 class BulkLeases:
-    """Each call takes at most 1024 leases, which is the limit of a list of commands."""
+    """The leases of one call must fit into one list of commands."""
 
     _client: BaseClient
     _ttls: dict[int, float] = field(factory=dict, init=False)

@@ -13,8 +13,8 @@ from twisted.internet.defer import CancelledError
 from twisted.internet.threads import deferToThread
 
 from uring.cli import exit_codes
-from uring.cli.executable import BY_SIGNAL, NOT_EXECUTABLE, require_executable
-from uring.cli.exit_codes import Stop
+from uring.cli.executable import require_executable
+from uring.cli.exit_codes import BY_SIGNAL, NOT_EXECUTABLE, Stop
 from uring.cli.lock_command_guard import guarded
 from uring.cli.output import show
 from uring.cli.process_tree import ProcessTree

@@ -17,7 +17,8 @@ from twisted.logger import (
 )
 
 from uring.cli.command_under_lock import run_command
-from uring.cli.executable import BY_SIGNAL, reaping_orphans, require_executable
+from uring.cli.executable import reaping_orphans, require_executable
+from uring.cli.exit_codes import BY_SIGNAL
 from uring.cli.lock_and_elect import NAME, TTL
 from uring.cli.parameters import Duration
 from uring.cli.settings import Settings
@@ -47,7 +48,11 @@ class CommandFailed(Exception):
     help="Which of the times at which nobody could run are run later.",
 )
 @click.option(
-    "--retries", type=click.IntRange(0), default=0, help="How often a failed run is repeated."
+    "--retries",
+    type=click.IntRange(0),
+    default=0,
+    show_default=True,
+    help="How often a failed run is repeated.",
 )
 @click.option(
     "--max-attempts",

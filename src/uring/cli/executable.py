@@ -9,11 +9,8 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NoReturn
 
-from uring.cli.exit_codes import Stop
+from uring.cli.exit_codes import NO_COMMAND, NOT_EXECUTABLE, Stop
 from uring.client.witness import program as witness_program
-
-NOT_EXECUTABLE, NO_COMMAND, BY_SIGNAL = 126, 127, 128
-"""The exit codes of shells; the number of the signal is added to the last one."""
 
 
 def require_executable(program: str) -> None:

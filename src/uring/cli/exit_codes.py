@@ -21,19 +21,30 @@ UNKNOWN = 5
 FAILED = 6
 LOST = 7
 FINDINGS = 8
-INTERRUPTED = 130  # as shells have it for Ctrl-C
+# The others are those of shells.
+NOT_EXECUTABLE = 126
+NO_COMMAND = 127
+BY_SIGNAL = 128
+INTERRUPTED = 130
 
-TABLE = """\b
-Exit codes:
-  0  success
-  1  not found
-  2  wrong usage
-  3  conflict: a condition did not hold
-  4  unavailable: nothing was changed, try again later
-  5  unknown outcome: the change may or may not have happened
-  6  any other failure
-  7  a lock was lost while it was held
-  8  "uring doctor" has found a problem"""
+MEANINGS = {
+    OK: "success",
+    NOT_FOUND: "not found",
+    BAD_USE: "wrong usage",
+    CONFLICT: "conflict: a condition did not hold",
+    UNAVAILABLE: "unavailable: nothing was changed, try again later",
+    UNKNOWN: "unknown outcome: the change may or may not have happened",
+    FAILED: "any other failure",
+    LOST: "a lock was lost while it was held",
+    FINDINGS: '"uring doctor" has found a problem',
+    NOT_EXECUTABLE: "the program to run cannot be executed",
+    NO_COMMAND: "the program to run does not exist",
+    BY_SIGNAL: "plus the number of the signal that has ended the program",
+    INTERRUPTED: "interrupted by Ctrl-C",
+}
+TABLE = "\b\nExit codes:\n" + "\n".join(
+    f"  {code}  {meaning}" for code, meaning in MEANINGS.items() if code < NOT_EXECUTABLE
+)
 
 _CODES: dict[type[UringError], int] = {
     Unavailable: UNAVAILABLE,  # first, because the wait for a lock can also be a Conflict

@@ -23,11 +23,11 @@ from uring.recipes.schedules import state as schedule_state
 from uring.recipes.schedules.keys import CRASHES
 
 BATCH_BYTES_MAX = 256 * 1024
-"""As JSON, a text can be six times as long, and the limit of a request is 3 MiB."""
+"""As JSON, a text can be six times as long, and must still fit into a request."""
 GROUP_RECORDS_MAX = 1024
 GROUP_BYTES_MAX = 4 * BATCH_BYTES_MAX
 """The records of a group that have the same TTL share one lease.  A lease for each key would be
-slow, and a cluster allows only 100,000."""
+slow, and a cluster has at most LEASES_MAX."""
 
 
 @define

@@ -11,6 +11,7 @@ from uring.cli.parameters import Duration
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_blocking_client
 from uring.client.sync import Client
+from uring.keyspace.limits import LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN
 
 _lease_id = click.argument("lease_id", metavar="ID", type=click.IntRange(1, 2**63 - 1))
 
@@ -43,7 +44,9 @@ def list_(client: Client, settings: Settings) -> None:
 
 
 @lease.command()
-@click.argument("ttl", type=Duration(1, 30 * 24 * 3600), metavar="DURATION")
+@click.argument(
+    "ttl", type=Duration(LEASE_TTL_MS_MIN / 1000, LEASE_TTL_MS_MAX / 1000), metavar="DURATION"
+)
 @with_blocking_client
 def grant(client: Client, settings: Settings, ttl: float) -> None:
     """Create a lease that lasts DURATION, such as 30 (seconds) or 5m, and print its ID."""

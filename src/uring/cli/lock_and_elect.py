@@ -8,7 +8,7 @@ import click
 from twisted.internet.defer import CancelledError
 
 from uring.cli import exit_codes
-from uring.cli.command_under_lock import hold
+from uring.cli.command_under_lock import GRACE_SECONDS, hold
 from uring.cli.executable import reaping_orphans
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show
@@ -17,10 +17,11 @@ from uring.cli.settings import Settings
 from uring.cli.with_client import with_twisted_client
 from uring.client import Client, Leader
 from uring.client.locks.queue import check_name
+from uring.keyspace.limits import LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN
 
 TTL = click.option(
     "--ttl",
-    type=Duration(1, 30 * 24 * 3600),
+    type=Duration(LEASE_TTL_MS_MIN / 1000, LEASE_TTL_MS_MAX / 1000),
     default="10s",
     show_default=True,
     help="If this process dies or is cut off, release the lock after this time.",
@@ -33,9 +34,20 @@ _WAIT = click.option(
 
 
 NAME = click.argument("name", type=Parsed("name", check_name))
+_LOCK_HELP = f"""Run COMMAND while holding the lock NAME.
+
+For example: uring lock backup -- ./backup.sh
+
+Without --limit or --shared, only one process at a time can hold a lock.  The exit code is that of
+COMMAND.  If the lock is lost, COMMAND is stopped (SIGTERM, then SIGKILL after {GRACE_SECONDS:g}
+seconds), and the exit code is {exit_codes.LOST}.
+
+COMMAND gets the fencing token in the variable URING_LOCK_TOKEN, and the key of the lock in
+URING_LOCK_KEY.  Without COMMAND, both are printed, and the lock is held until Ctrl-C.
+"""
 
 
-@click.command()
+@click.command(help=_LOCK_HELP)
 @NAME
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 @TTL
@@ -56,17 +68,6 @@ async def lock(
     limit: int | None,
     shared: bool,
 ) -> None:
-    """Run COMMAND while holding the lock NAME.
-
-    For example: uring lock backup -- ./backup.sh
-
-    Without --limit or --shared, only one process at a time can hold a lock.  The exit code is that
-    of COMMAND.  If the lock is lost, COMMAND is stopped (SIGTERM, then SIGKILL after ten seconds),
-    and the exit code is 7.
-
-    COMMAND gets the fencing token in the variable URING_LOCK_TOKEN, and the key of the lock in
-    URING_LOCK_KEY.  Without COMMAND, both are printed, and the lock is held until Ctrl-C.
-    """
     await hold(client.lock(name, ttl, wait=wait, limit=limit, shared=shared), command, settings)
 
 

@@ -144,15 +144,17 @@ def _weight_of_node(text: str) -> tuple[str, int]:
     return name, _weight(value)
 
 
-def _repeated(*names: str, parse: Any = str, metavar: str) -> Any:
-    return click.option(*names, multiple=True, type=Parsed("node", parse), metavar=metavar)
+def _repeated(*names: str, parse: Any = str, **more: Any) -> Any:
+    return click.option(*names, multiple=True, type=Parsed("node", parse), **more)
 
 
 @ring.command()
-@_repeated("--add", parse=_new_node, metavar="NAME[:WEIGHT[:ZONE]]")
-@_repeated("--remove", metavar="NAME")
-@_repeated("--weight", "weights", parse=_weight_of_node, metavar="NAME=WEIGHT")
-@_repeated("--zone", "zones", parse=_pair, metavar="NAME=ZONE")
+@_repeated("--add", parse=_new_node, metavar="NAME[:WEIGHT[:ZONE]]", help="Add a node.")
+@_repeated("--remove", metavar="NAME", help="Remove a node.")
+@_repeated(
+    "--weight", "weights", parse=_weight_of_node, metavar="NAME=WEIGHT", help="Change a weight."
+)
+@_repeated("--zone", "zones", parse=_pair, metavar="NAME=ZONE", help="Change a zone.")
 @click.option("--out", type=UserFile("wb"), help='File for the plan, to be used by "commit".')
 @with_blocking_client
 def plan(

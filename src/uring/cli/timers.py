@@ -111,7 +111,11 @@ def _parse_data(text: str) -> Any:
 @_set
 @_name
 @click.option("--after", type=Duration(), help="Run once, after this time.")
-@click.option("--at", type=Parsed("time", _parse_time), help="Run once, at this time (ISO 8601).")
+@click.option(
+    "--at",
+    type=Parsed("time", _parse_time),
+    help="Run once, at this time: ISO 8601, with an offset or --zone.",
+)
 @click.option("--cron", metavar="EXPRESSION", help="Run at the times of this expression.")
 @click.option("--every", type=Duration(), help="Run at the multiples of this interval.")
 @click.option("--zone", help="The time zone of --cron and --at.  [default for --cron: UTC]")

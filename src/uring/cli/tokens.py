@@ -17,7 +17,12 @@ def token() -> None:
 
 @token.command()
 @click.argument("name")
-@click.option("--role", type=click.Choice(["read", "write", "admin"]), required=True)
+@click.option(
+    "--role",
+    type=click.Choice(["read", "write", "admin"]),
+    required=True,
+    help="What the token may do.",
+)
 @click.option(
     *("--prefix", "prefixes"),
     multiple=True,

@@ -27,7 +27,7 @@ class ClusterCalls:
     async def batch(
         self, commands: Sequence[tuple[str, Mapping[str, Any]]], *, stale: bool = False
     ) -> list[Reply]:
-        """Send up to 1024 commands of keys and values in one request.
+        """Send commands of keys and values in one request, up to the limit ``batch_commands``.
 
         ``commands`` are (name, fields), such as ("Put", {"key": "k", "store": "v"}); names are Get,
         Put, Delete, Cas.  Returns their replies in the same order; each may be a refusal.  They are

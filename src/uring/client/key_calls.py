@@ -142,9 +142,10 @@ class KeyCalls:
     async def page(
         self, prefix: str = "", cursor: str | None = None, limit: int = 100, revision: int = 0
     ) -> Page:
-        """Return up to ``limit`` (1 to 1000) keys that begin with ``prefix``, in order.
+        """Return up to ``limit`` keys that begin with ``prefix``, in order.
 
-        With ``revision``, they are those of that revision.
+        With ``revision``, they are those of that revision.  docs/reference/limits.md has the
+        largest size of a page.
         """
         from uring.client.results import Page, parse_item
 

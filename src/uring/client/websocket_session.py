@@ -132,7 +132,7 @@ class WebSocketSession:
         return (await self.request_as("KV", "Delete", key=key)).expect(200, 404).data
 
     def batch(self, commands: Sequence[tuple[str, Mapping[str, Any]]]) -> Future[list[Reply]]:
-        """Send up to 1024 commands of the selected protocol in one message.
+        """Send commands of the selected protocol in one message, up to ``BATCH_COMMANDS_MAX``.
 
         ``commands`` are (name, fields), such as ("Put", {"key": "k", "store": "v"}).  The future
         fires with their replies in the same order; each may be a refusal.  The commands are no

@@ -192,7 +192,7 @@ def _slowness(member: MemberView) -> list[str]:
     writes_ms = answer.writes_ms if answer is not None else ()
     if writes_ms and median(writes_ms) >= SLOW_MS:
         shown = ", ".join(f"{each:.0f}" for each in writes_ms)
-        evidence.append(f"synced writes of 4 KiB take {shown} ms")
+        evidence.append(f"small synced writes take {shown} ms")
     mean, count = float(entry.get("log_write_mean_ms", 0)), int(entry.get("log_writes", 0))
     if mean >= (SLOW_MEAN_MS if writes_ms else SLOW_MS):
         evidence.append(f"its last {count} writes of the log took {mean:.0f} ms in the mean")

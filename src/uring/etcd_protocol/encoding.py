@@ -22,8 +22,8 @@ _INT64_END = 1 << 63
 _UINT64_MASK = (1 << 64) - 1
 
 REQUEST_FIELDS_MAX = 65_536
-"""Fields in a request, at all levels.  Decoding them takes some 50 ms, and 2 MiB could have a
-million."""
+"""Fields in a request, at all levels.  Decoding them takes some 50 ms, and the largest request
+could have over a million."""
 _ENDLESS = repeat(None)
 
 M = TypeVar("M", bound="Message")

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from attrs import frozen
 
+HISTORY_CAP_BYTES = 2 << 30
+"""The size of the history at the most, unless the operator has given another one."""
+
 
 @frozen(kw_only=True)
 class NodeSettings:

@@ -19,24 +19,24 @@ class PeerLimits:
     """
 
     frame_bytes: int = 64 * 1024 * 1024
-    """The size of a frame.  All nodes must have the same limit, so that they accept each other's
-    frames."""
+    """A frame between nodes.  A larger one closes the connection before it is read, so all nodes
+    must have the same limit."""
     outbox_bytes: int = 32 * 1024 * 1024
-    """The size of the frames that wait for a slow peer; further messages are dropped."""
+    """The frames that wait for a slow node.  Further ones are dropped; Raft sends them again."""
     hello_seconds: float = 5.0
-    """The time from the start of a connection until both sides have accepted it."""
+    """The time from the start of a connection between nodes until both have accepted it."""
     frame_seconds: float = 10.0
     """The time from the first byte of a frame to the last."""
     strangers: int = 64
-    """The number of incoming connections whose hello is not accepted yet."""
+    """Incoming connections of nodes that are not authenticated yet.  Further ones are closed."""
     strangers_per_address: int = 16
-    """The number of such connections from one address."""
+    """The part of ``peer_strangers`` that may come from one address."""
     silence_seconds: float = 5.0
     """The time until an incoming connection must show its protocol."""
     undecided: int = 1024
-    """The number of connections whose protocol is unknown; the oldest one is closed."""
+    """Connections that have not shown their protocol yet.  The oldest one is then closed."""
     clients_per_address: int = 5000
-    """The number of client connections from one address."""
+    """The connections of clients from one address.  A further one gets 503, and is closed."""
 
 
 class FrameError(ValueError):

@@ -19,10 +19,12 @@ class NodeLimits:
     """Limits of the commands that wait for an answer."""
 
     waiting_commands: int = 100_000
+    """The commands of all clients that wait for an answer.  Further ones get 503."""
     waiting_bytes: int = 64 << 20
+    """The size of the commands that wait for an answer.  Further ones get 503."""
 
 
-_GROUPS: dict[str, Any] = {"": Limits, "peer_": PeerLimits, "node_": NodeLimits}
+GROUPS: dict[str, Any] = {"": Limits, "peer_": PeerLimits, "node_": NodeLimits}
 """The prefixes of the names, in the order of the fields of AllLimits."""
 VALUE_MAX = 1 << 40
 _WITHOUT_EFFECT = ("json_depth",)
@@ -49,7 +51,7 @@ class AllLimits:
             values[name] = _number(name, text, type(values[name]))
         groups = [
             group(**{each.name: values[prefix + each.name] for each in attrs.fields(group)})
-            for prefix, group in _GROUPS.items()
+            for prefix, group in GROUPS.items()
         ]
         return cls(*groups)
 
@@ -57,7 +59,7 @@ class AllLimits:
         groups: tuple[Any, ...] = (self.clients, self.peers, self.node)
         return {
             f"{prefix}{name}": value
-            for prefix, group in zip(_GROUPS, groups, strict=True)
+            for prefix, group in zip(GROUPS, groups, strict=True)
             for name, value in attrs.asdict(group).items()
         }
 

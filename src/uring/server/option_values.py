@@ -10,6 +10,7 @@ import unicodedata
 from collections.abc import Callable
 from contextlib import suppress
 
+from attrs import frozen
 from twisted.python.usage import UsageError
 
 from uring.inputs.addresses import without_scheme
@@ -34,30 +35,42 @@ _UNITS: dict[str, tuple[str, str, Callable[[str, str], float]]] = {
 """By the last word of an option's name: its unit, what else it takes, and the parser of that."""
 
 
-def integer(name: str, low: int, high: int) -> Callable[[str], int]:
-    """Return a converter of usage.Options for integers from ``low`` to ``high``.
+@frozen
+class Integer:
+    """A converter of usage.Options for integers from ``low`` to ``high``.
 
     If the name of the option ends with a unit, its value can have any other unit of this kind.
     """
-    unit, other, parse_amount = _UNITS.get(name.rpartition("-")[2], ("", "", None))
 
-    def convert(text: str) -> int:
+    name: str
+    low: int
+    high: int
+
+    @property
+    def _unit(self) -> tuple[str, str, Callable[[str, str], float] | None]:
+        return _UNITS.get(self.name.rpartition("-")[2], ("", "", None))
+
+    @property
+    def coerceDoc(self) -> str:
+        """The end of the option's help."""
+        unit, other, _ = self._unit
+        return f"Or {other}." if unit else ""
+
+    def __call__(self, text: str) -> int:
+        unit, other, parse_amount = self._unit
         amount: float | None = None
         if re.fullmatch(r"[0-9]{1,20}", text.strip()):
             amount = int(text)
         elif parse_amount is not None:
             with suppress(ValueError):
                 amount = round(parse_amount(text, unit), 6)  # 1.1s is 1100.0000000000002 ms
-        if amount is not None and low <= amount <= high and amount == int(amount):
+        if amount is not None and self.low <= amount <= self.high and amount == int(amount):
             return int(amount)
         more = f" {unit}, or {other}" if unit else ""
         raise UsageError(
-            f"--{name}={quoted(text)}: write --{name}=N with N from {low} to {high}{more}"
+            f"--{self.name}={quoted(text)}: "
+            f"write --{self.name}=N with N from {self.low} to {self.high}{more}"
         )
-
-    # The help of the option ends with this.
-    convert.coerceDoc = f"Or {other}." if unit else ""  # type: ignore[attr-defined]
-    return convert
 
 
 def listening_address(option: str, text: str, example: str) -> str:

@@ -14,9 +14,12 @@ import attrs
 from attrs import field, frozen
 from twisted.python import usage
 
+from uring.api.client_limits import Limits
 from uring.inputs.addresses import split_list
 from uring.inputs.files import InputError
 from uring.inputs.names import quoted, unknown_variables
+from uring.inputs.units import format_size
+from uring.node.settings import HISTORY_CAP_BYTES
 from uring.peers.address import canonical
 from uring.ring.model import SIZE_MAX
 from uring.server import option_values as values
@@ -65,7 +68,7 @@ class Settings:
     endpoint: str = _option(
         "127.0.0.1:8080", "Address of this node, for peers and clients alike", short="e"
     )
-    node_id: int = _number(1, 1, NODE_ID_MAX, "Id of this node", name="id", short="i")
+    node_id: int = _number(1, 1, NODE_ID_MAX, "ID of this node", name="id", short="i")
     bootstrap: bool = _option(
         False, "Found a new cluster with this node as its first member", short="b"
     )
@@ -73,7 +76,8 @@ class Settings:
         None, "Nodes that form a new cluster by themselves: 1=HOST:PORT,2=HOST:PORT,..."
     )
     initial_wait_for_all: bool = _option(
-        False, "Form that cluster only when all its nodes have answered that they are empty"
+        False,
+        "Form the --initial-cluster only when all its nodes have answered that they are empty",
     )
     initial_token: str | None = _option(None, "First admin token of a new cluster, as ID:SHA256")
     ring_size: int | None = _number(
@@ -94,13 +98,16 @@ class Settings:
     peer_cert: str | None = _option(
         None, "This node's certificate for other nodes: node-<id>.uring"
     )
-    peer_key: str | None = _option(None, "Its key")
+    peer_key: str | None = _option(None, "Private key of --peer-cert")
     peer_secret_file: str | None = _option(
         None, "Secret that all nodes share, where they have no TLS"
     )
     heartbeat_ms: int = _number(100, 1, MILLISECONDS_MAX, "Time between a leader's heartbeats")
     election_ms: int = _number(
-        1000, 3, MILLISECONDS_MAX, "Time without a leader before an election"
+        1000,
+        3,
+        MILLISECONDS_MAX,
+        "Time without a leader before an election; at least three heartbeats",
     )
     request_timeout_ms: int = _number(
         5000, 1, MILLISECONDS_MAX, "Time before a client is told that the outcome is unknown"
@@ -111,7 +118,7 @@ class Settings:
         100_000, 1, 2**40, "Flush the database and compact the log after this many entries"
     )
     snapshot_bytes: int | None = _number(
-        None, 4096, 2**50, "Do the same after this many bytes [default: half of the journal]"
+        None, 4096, 2**50, "Flush and compact after this many bytes [default: half of the journal]"
     )
     trailing_entries: int = _number(
         10_000, 0, 2**40, "Entries to keep for followers when compacting, at the most"
@@ -119,7 +126,10 @@ class Settings:
     history_age_s: int = _number(600, 0, 366 * 86400, "Time for which changes are kept, in seconds")
     history_entries: int | None = _number(None, 8, 2**40, "Revisions to keep at the most")
     history_bytes: int | None = _number(
-        None, 4096, 2**50, "Bytes of changes to keep at the most [default: 2 GiB]"
+        None,
+        4096,
+        2**50,
+        f"Bytes of changes to keep at the most [default: {format_size(HISTORY_CAP_BYTES)}]",
     )
     client_compacts: bool = _option(
         False, "Keep changes of any age until a client compacts them, or they reach a limit"
@@ -127,14 +137,14 @@ class Settings:
     etcd_progress_ms: int = _number(
         5000, 500, MILLISECONDS_MAX, "Time between progress notifications for etcd's clients"
     )
-    backup_dir: str | None = _option(None, "Directory, which exists, for backups from time to time")
+    backup_dir: str | None = _option(None, "Existing directory for periodic backups")
     backup_interval_s: int = _number(
         3600, 1, 366 * 86400, "Time from one backup to the next, in seconds"
     )
     backup_keep: int = _number(24, 1, 2**20, "Backups to keep in --backup-dir")
     cluster_name: str = _option("", "Name of the cluster, for the dashboard")
     disk_reserve_mb: int = _number(
-        128, 0, 2**30, "Take no new data when less is free on the disk, in MiB; 0 to watch nothing"
+        128, 0, 2**30, "Refuse new data when the disk has less free space, in MiB; 0 for no check"
     )
     quota_mb: int = _number(
         0, 0, 2**30, "Refuse new data when keys and values exceed this size, in MiB; 0 for no limit"
@@ -191,13 +201,13 @@ class Options(usage.Options):
             for name, short, default, text, _ in _OPTIONS.values()
             if default is False
         ),
-        ["no-json", "n", "Log text [default on a terminal]"],
-        ["json", None, "Log one JSON object on each line [default elsewhere]"],
+        ["no-json", "n", "Log text, as on a terminal"],
+        ["json", None, "Log one JSON object on each line, as in a pipe or a file"],
         ["check-config", None, "Show the configuration, check that a node would start, and end"],
     ]
     optParameters = [
         *(
-            [name, short, default, text, *([values.integer(name, **bounds)] if bounds else [])]
+            [name, short, default, text, *([values.Integer(name, **bounds)] if bounds else [])]
             for name, short, default, text, bounds in _OPTIONS.values()
             if default is not False
         ),
@@ -205,9 +215,9 @@ class Options(usage.Options):
         [
             "max-connections",
             None,
-            20_000,
-            "Connections of clients at the most",
-            values.integer("max-connections", 1, 2**20),
+            Limits().connections,
+            "Connections of clients at the most; the same as --limit connections=N",
+            values.Integer("max-connections", 1, 2**20),
         ],
     ]
     longdesc = (
@@ -257,7 +267,7 @@ class Options(usage.Options):
         return known
 
     def opt_allow_origin(self, origin: str) -> None:
-        """Origin whose web pages may speak to this node, for example https://admin.example."""
+        """Origin whose web pages may send requests, for example https://admin.example."""
         if not _ORIGIN.fullmatch(origin):
             raise usage.UsageError(
                 f"--allow-origin={origin!r} is no origin: write it as browsers do, for example "
@@ -266,7 +276,7 @@ class Options(usage.Options):
         self["allow-origins"].append(origin)
 
     def opt_limit(self, text: str) -> None:
-        """NAME=VALUE: set one bound; docs/reference/security.md lists them."""
+        """Set a limit, as NAME=VALUE; docs/reference/limits.md lists them."""
         name, separator, value = text.partition("=")
         if not separator:
             raise usage.UsageError(f"--limit={text!r}: write --limit NAME=VALUE")

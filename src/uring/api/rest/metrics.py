@@ -12,6 +12,7 @@ from prometheus_client.registry import Collector
 
 from uring.engine.interface import Engine
 from uring.engine.metrics import Histogram
+from uring.recipes.schedules.views import OVERDUE_SECONDS
 
 CONTENT_TYPE = b"text/plain; version=0.0.4; charset=utf-8"
 
@@ -27,7 +28,7 @@ _HISTOGRAMS = {
     "reactor_delay": ("reactor_delay_seconds", "How late the reactor was with its tick"),
 }
 _COUNTERS = {
-    "commands": ("commands_applied", "Commands applied, whoever sent them"),
+    "commands": ("commands_applied", "Commands applied, from the clients of all nodes"),
     "entries": ("entries_applied", "Log entries applied"),
     "leader_changes": ("leader_changes", "Times that this node saw another leader, or none"),
     "journal_waits": ("journal_waits", "Writes of the log that had to wait for a flush"),
@@ -44,10 +45,7 @@ _PARTITION_DETAILS = {
     "partition_imbalance": "The load of the fullest worker, relative to the best that is possible",
 }
 _SCHEDULES = {
-    "overdue": (
-        "schedule_overdue_seconds",
-        "How late a run is that has not started, or 0; only the leader has these metrics",
-    ),
+    "overdue": ("schedule_overdue_seconds", "How late a run is that has not started, or 0"),
     "failed": ("schedule_failed", "Whether the last run has failed"),
     "crashes": ("schedule_crashes", "Attempts in a row in which the process has ended"),
     "hanging": ("schedule_hanging", "Whether a run has passed its time limit, or blocks the next"),
@@ -55,11 +53,11 @@ _SCHEDULES = {
     "processes": ("schedule_processes", "Processes that run a schedule"),
 }
 _TIMERS = {
-    "waiting": ("timers_waiting", "Timers that wait, by set; only the leader has these metrics"),
-    "late": ("timers_late", "Timers that should have started at least 10 s ago"),
-    "overdue": ("timers_overdue_seconds", "How late the first of them is, or 0"),
+    "waiting": ("timers_waiting", "Timers that wait for their due time"),
+    "late": ("timers_late", f"Timers that should have started at least {OVERDUE_SECONDS} s ago"),
+    "overdue": ("timers_overdue_seconds", "How late the first late timer is, or 0"),
     "running": ("timers_running", "Timers whose job is running"),
-    "longest_run": ("timers_longest_run_seconds", "How long the oldest of these runs has lasted"),
+    "longest_run": ("timers_longest_run_seconds", "How long the oldest running job has lasted"),
     "failed": ("timers_failed", "Timers whose last attempt has failed"),
     "crashing": ("timers_crashing", "Timers whose process has ended in several attempts in a row"),
     "hanging": ("timers_hanging", "Timers that have passed their time limit, or block a next run"),
@@ -83,8 +81,8 @@ _GAUGES = {
     "feature_level": "The earlier name of uring_cluster_version",
     "feature_level_supported": "The earlier name of uring_cluster_version_supported",
     "backup_last_timestamp_seconds": "When the newest periodic backup was taken, or 0",
-    "backup_last_bytes": "Its size",
-    "backup_last_duration_seconds": "How long the last one took that this process made",
+    "backup_last_bytes": "The size of the newest periodic backup",
+    "backup_last_duration_seconds": "How long the last backup of this process has taken",
     "disk_free_bytes": "Bytes left where the data is; -1 if unknown",
     "uptime_seconds": "Seconds since the node started",
     "connections": "Connections of HTTP clients",
@@ -102,14 +100,16 @@ class NodeCollector(Collector):
     def collect(self) -> Iterator[core.Metric]:
         status, gauges = self.engine.status(), self.engine.gauges()
         gauges["connections"], gauges["websockets"] = self.counts()
-        yield core.InfoMetricFamily("uring", "The node", {"version": str(status["version"])})
+        yield core.InfoMetricFamily(
+            "uring", "The version of the node", {"version": str(status["version"])}
+        )
         for name, text in _GAUGES.items():
             yield _gauge(name, text, gauges.get(name, status.get(name, 0)))
         roles = {role: int(role == status["role"]) for role in ROLES}
         yield _labelled("role", "1 for the role that the node has", "role", roles)
         yield _gauge("has_leader", "Whether the node knows a leader", status["leader"] is not None)
         yield _gauge("faults", "Faults that /status lists", len(status["faults"]))
-        yield _labelled("limit", "Bounds, by name", "name", self.bounds)
+        yield _labelled("limit", "The limits that --limit sets", "name", self.bounds)
         text, ends = "When a file of certificates expires", self.engine.measures.certificates
         yield _labelled("certificate_expiry_timestamp_seconds", text, "file", ends)
         yield from self._measures()
@@ -118,12 +118,12 @@ class NodeCollector(Collector):
 
     def _partitions(self) -> Iterator[core.Metric]:
         vnodes = self.engine.measures.unserved_vnodes
-        yield _gauge("ring_vnodes_unserved", "Vnodes whose worker has ended; leader only", vnodes)
+        yield _gauge("ring_vnodes_unserved", "Vnodes of the ring whose worker has ended", vnodes)
         found = self.engine.measures.partitions
         texts = {
-            "partitions": "Partitions, by name; only the leader has these metrics",
+            "partitions": "The number of partitions",
             "partition_workers": "Workers that share partitions",
-            "partitions_unserved": "Partitions that nobody serves",
+            "partitions_unserved": "Partitions that nobody serves, for any reason",
         }
         for place, (name, text) in enumerate(texts.items()):
             yield _labelled(name, text, "name", {key: found[key][place] for key in sorted(found)})
@@ -150,7 +150,7 @@ class NodeCollector(Collector):
             str(code): measures.answers[code] for code in sorted({*CODES, *measures.answers})
         }
         kind = core.CounterMetricFamily
-        yield _labelled("http_answers", "HTTP answers", "code", answers, kind)
+        yield _labelled("http_answers", "HTTP responses, by status", "code", answers, kind)
 
     def _peers(self) -> Iterator[core.Metric]:
         peers = {str(peer["id"]): peer for peer in self.engine.cluster()[: 64 + 1]}
@@ -160,7 +160,7 @@ class NodeCollector(Collector):
             return _labelled(f"peer_{name}", text, "id", values)
 
         yield labelled("connected", "Whether a peer is connected", "connected")
-        text = "What a peer had applied when it last told"
+        text = "The last entry that a peer has reported as applied"
         yield labelled("applied_index", text, "applied_index")
         text = "The last round trip to a peer"
         yield labelled("round_trip_seconds", text, "round_trip_ms", 0.001)

@@ -1,7 +1,7 @@
 """The command Lock: the node joins the queue of a lock for a client, and waits on its behalf.
 
-The keys are those that clients create by hand (docs/reference/protocol.md), so both kinds exclude
-each other.  The node keeps nothing that matters: a client can resume at any node.
+The keys are those that clients create by hand (docs/reference/rest-recipes.md), so both kinds
+exclude each other.  The node keeps nothing that matters: a client can resume at any node.
 """
 
 from __future__ import annotations

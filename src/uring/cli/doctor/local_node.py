@@ -281,6 +281,6 @@ class LocalNode:
             return
         if median(writes_ms) >= SLOW_MS:
             shown = ", ".join(f"{each:.0f}" for each in writes_ms)
-            evidence = f"synced writes of 4 KiB to {place} take {shown} ms"
+            evidence = f"small synced writes to {place} take {shown} ms"
             text = "its disk is slow"
             yield Finding(Kind.SLOW_DISK, self.name, text, [evidence], ["iostat -x 1"])

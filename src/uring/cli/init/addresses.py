@@ -15,7 +15,8 @@ _HOST_AND_PORT = re.compile(r"(?:\[([^\]]*)\]|([^:]*))(?::([0-9]{1,5}))?")
 _LABEL = r"[a-z0-9_-]{1,63}"
 _DNS_NAME = re.compile(rf"(?!-)(?:{_LABEL}\.)*(?![0-9]+$){_LABEL}")
 _NAME_MAX = 253
-_CLIENT_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@:+-]{0,63}")
+_CLIENT_NAME_MAX = 64
+_CLIENT_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@:+-]*")
 _IMAGE = re.compile(r"[A-Za-z0-9]([A-Za-z0-9_.:/@-]*[A-Za-z0-9_])?")
 _PEER_NAME = re.compile(r"node-[0-9]+\.uring")
 
@@ -47,10 +48,10 @@ def host_name(text: str) -> str:
 
 def client_name(text: str) -> str:
     """Return the name of a client, for its certificate and its folder.  Raises ValueError."""
-    if not _CLIENT_NAME.fullmatch(text):
+    if len(text) > _CLIENT_NAME_MAX or not _CLIENT_NAME.fullmatch(text):
         raise ValueError(
-            f"{text!r} is no name for a client; use up to 64 letters, digits and _.@:+-, and begin "
-            "with a letter or a digit"
+            f"{text!r} is no name for a client; use up to {_CLIENT_NAME_MAX} letters, digits and "
+            "_.@:+-, and begin with a letter or a digit"
         )
     if _PEER_NAME.fullmatch(text.lower()):
         raise ValueError(f"{text} is reserved: it is the name of the certificate of a node")

@@ -96,7 +96,7 @@ class Schedule(Service):
     # -- from any process ------------------------------------------------------------------------
 
     async def history(self) -> list[PastRun]:
-        """Return the last 20 attempts that have ended, the newest first.  Raises NotFound."""
+        """Return the recent attempts that have ended, the newest first.  Raises NotFound."""
         return await self._steer(partial(control.history, self._context.calls, self.name))
 
     async def pause(self) -> None:

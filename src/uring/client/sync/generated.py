@@ -660,7 +660,7 @@ class Schedule(Facade, core="uring.client.schedules.schedule.Schedule"):
         return self._call(self._core.local_run, due, token)
 
     def history(self) -> list[PastRun]:
-        """Return the last 20 attempts that have ended, the newest first.  Raises NotFound."""
+        """Return the recent attempts that have ended, the newest first.  Raises NotFound."""
         return self._wait(self._core.history)
 
     def pause(self) -> None:
@@ -716,8 +716,8 @@ class Timers(Facade, core="uring.client.timers.timers.Timers"):
         """Set the timer ``name``, in place of any former one, and return it.
 
         It is due once, ``after`` some seconds or ``at`` a time, or again and again as a schedule
-        is.  The job gets ``data``, which is JSON of at most 64 KiB.  Raises ValueError or
-        TypeError for an invalid argument.
+        is.  The job gets ``data``, which is JSON of a limited size (docs/reference/limits.md).
+        Raises ValueError or TypeError for an invalid argument.
         """
         return self._wait(
             self._core.set,
@@ -888,7 +888,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def batch(
         self, commands: Sequence[tuple[str, Mapping[str, Any]]], *, stale: bool = False
     ) -> list[Reply]:
-        """Send up to 1024 commands of keys and values in one request.
+        """Send commands of keys and values in one request, up to the limit ``batch_commands``.
 
         ``commands`` are (name, fields), such as ("Put", {"key": "k", "store": "v"}); names are Get,
         Put, Delete, Cas.  Returns their replies in the same order; each may be a refusal.  They are
@@ -1125,9 +1125,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def page(
         self, prefix: str = "", cursor: str | None = None, limit: int = 100, revision: int = 0
     ) -> Page:
-        """Return up to ``limit`` (1 to 1000) keys that begin with ``prefix``, in order.
+        """Return up to ``limit`` keys that begin with ``prefix``, in order.
 
-        With ``revision``, they are those of that revision.
+        With ``revision``, they are those of that revision.  docs/reference/limits.md has the
+        largest size of a page.
         """
         return self._wait(self._core.page, prefix, cursor, limit, revision)
 

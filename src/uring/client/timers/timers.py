@@ -52,8 +52,8 @@ class Timers(Service):
         """Set the timer ``name``, in place of any former one, and return it.
 
         It is due once, ``after`` some seconds or ``at`` a time, or again and again as a schedule
-        is.  The job gets ``data``, which is JSON of at most 64 KiB.  Raises ValueError or
-        TypeError for an invalid argument.
+        is.  The job gets ``data``, which is JSON of a limited size (docs/reference/limits.md).
+        Raises ValueError or TypeError for an invalid argument.
         """
         now = self._runtime.wall_time()
         record = make_record(now, after, at, cron, every, zone, missed, data)

@@ -21,7 +21,7 @@ _LEASE_METHODS = {"KeepAlive": "POST", "Revoke": "DELETE", "Lease": "GET"}
 
 
 class Command:
-    """A command for keys, leases or locks; see "WebSocket" in docs/reference/protocol.md.
+    """A command for keys, leases or locks; see docs/reference/websocket.md.
 
     ``feed`` gets the messages that follow the reply.  A command that REST does not have is answered
     with the status of NotSupported where there is no WebSocket for it.

@@ -30,7 +30,7 @@ WAITING_MAX = 1000
 
 @frozen
 class Change:
-    """One change, as ``{"Put": {...}}``; docs/reference/protocol.md lists the events."""
+    """One change, as ``{"Put": {...}}``; docs/reference/watches.md lists the events."""
 
     channel: str
     revision: int

@@ -22,11 +22,10 @@ from uring.keyspace.commands import Compact
 from uring.keyspace.state import Readable
 from uring.node.context import Context
 from uring.node.requests.queries import QueryRunner
+from uring.node.settings import HISTORY_CAP_BYTES
 
 NEWEST_REVISIONS, NEWEST_BYTES = 100_000, 64 << 20
 """The changes that are kept at any age, unless the operator has given other numbers."""
-CAP_BYTES = 2 << 30
-"""The size of the history at the most, unless the operator has given another one."""
 DISK_SHARE = 0.5
 """The cap is at most this share of the free space above the reserve, on the fullest disk.  The
 space of compacted changes is released only later, and a snapshot needs space, too."""
@@ -120,7 +119,7 @@ class HistoryCompaction:
             share = min(maxsize, DISK_SHARE * self.spare_bytes())
             self._disk_cap, self._disk_checked = max(NEWEST_BYTES, int(share)), now
         revisions, size = settings.history_entries, settings.history_bytes
-        cap = min(size or CAP_BYTES, self._disk_cap)
+        cap = min(size or HISTORY_CAP_BYTES, self._disk_cap)
         return Retention(
             newest=(revisions or NEWEST_REVISIONS, min(size or NEWEST_BYTES, cap)),
             limits=(revisions or maxsize, cap),

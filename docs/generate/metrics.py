@@ -1,0 +1,41 @@
+"""The metrics, as the collectors describe them for a node that has done nothing."""
+
+from collections import defaultdict
+from types import SimpleNamespace
+
+from prometheus_client.core import Metric
+
+from docs.generate.markdown import prose, table
+from uring.api.rest.metrics import JobCollector, NodeCollector
+from uring.engine.metrics import Measures
+
+_SUFFIXES = {"counter": "_total", "info": "_info"}
+_SECTIONS = {
+    "Partitions and the ring": ("uring_partition", "uring_ring_"),
+    "Schedules and timers": ("uring_schedule_", "uring_timers_"),
+}
+
+
+def all_metrics() -> str:
+    status = {"version": "", "role": "", "leader": None, "faults": ()}
+    engine = SimpleNamespace(status=lambda: status, gauges=dict, cluster=list, measures=Measures())
+    collectors = NodeCollector(engine, lambda: (0, 0), {}), JobCollector([], [])
+    sections = defaultdict(list, {"Nodes": []})
+    for family in (family for each in collectors for family in each.collect()):
+        titles = (title for title, starts in _SECTIONS.items() if family.name.startswith(starts))
+        sections[next(titles, "Nodes")].append(_row(family))
+    return "\n\n".join(
+        f"## {title}\n\n{table(('metric', 'type', 'labels', 'meaning'), sorted(rows))}"
+        for title, rows in sections.items()
+    )
+
+
+def _row(family: Metric) -> tuple[str, str, str, str]:
+    # A family without samples has its labels only in a private attribute.
+    labels = {*family._labelnames, *(label for each in family.samples for label in each.labels)}
+    return (
+        f"`{family.name}{_SUFFIXES.get(family.type, '')}`",
+        family.type,
+        ", ".join(f"`{label}`" for label in sorted(labels - {"le"})),
+        prose(family.documentation),
+    )

@@ -1,0 +1,72 @@
+"""The environment variables."""
+
+from docs.generate.markdown import require_described, table
+from uring.cli.settings import OPTIONS
+from uring.inputs.names import VARIABLES
+from uring.server.config_file import variables
+from uring.server.options import Options
+
+_OF_CLIENTS = {
+    "URING_ENDPOINTS": "The nodes of the cluster, separated by commas",
+    "URING_TOKEN": "The access token",
+    "URING_TOKEN_FILE": "A file with the access token; it overrides `URING_TOKEN`",
+    "URING_CA": "A file with the certificate authorities to trust",
+    "URING_CERT": "A file with the client's certificate",
+    "URING_KEY": "A file with the private key of this certificate",
+    "URING_TIMEOUT": "The time limit of a call",
+    "URING_UP_DIR": "The directory in which `uring up` registers its cluster, in place of "
+    "`/tmp/uring-UID`",
+    "URING_OUTPUT": "Only for the command: `text` or `json`",
+    "URING_SETTINGS": "Only for the command: the [settings file](command-line.md#which-cluster)",
+    "URING_PATIENCE": "Only for the command, and deprecated: how long to try again, while "
+    "`URING_TIMEOUT` limits each attempt",
+}
+_OF_NODES = {
+    "URING_CONFIG": "The TOML file with options, as `--config`",
+    "URING_PEER_SECRET": "The secret that all nodes share, in place of `--peer-secret-file`",
+    "URING_HEALTH": "The address that the health check of the container image asks",
+}
+_FOR_PROGRAMS = {
+    "URING_LOCK_TOKEN": ("`uring lock`, `elect`, `cron`", "The fencing token"),
+    "URING_LOCK_KEY": ("`uring lock`, `elect`, `cron`", "The key of the lock"),
+    "URING_DUE": ("`uring cron`", "The due time of the run, in ISO 8601"),
+    "URING_ATTEMPT": ("`uring cron`", "The number of the attempt, from 1"),
+    "URING_RUN_ID": ("`uring cron`", "An ID that is the same for all attempts of a run"),
+    "URING_PARTITIONS": ("`uring run`", "The name of the partitions"),
+    "URING_WITNESS": ("`uring run`", "Internal: the connection to the witness"),
+    "URING_TESTING": (
+        "nodes for tests",
+        "Internal: `URING_ENDPOINTS` also replaces the endpoints in the program's settings",
+    ),
+}
+
+
+def of_clients() -> str:
+    options = {
+        each.envvar or f"URING_{each.name.upper()}": "" if each.hidden else f"`{_long(each.opts)}`"
+        for each in OPTIONS
+        if not each.is_flag
+    }
+    of_options = variables(Options().configurable())
+    require_described(
+        {*VARIABLES, *options} - {*of_options},
+        {*_OF_CLIENTS, *_OF_NODES, *_FOR_PROGRAMS},
+        "docs/generate/variables.py",
+    )
+    rows = [(f"`{name}`", options.get(name, ""), text) for name, text in _OF_CLIENTS.items()]
+    return table(("variable", "option of `uring`", "meaning"), rows)
+
+
+def _long(words: list[str]) -> str:
+    return next(word for word in words if word.startswith("--"))
+
+
+def of_nodes() -> str:
+    rows = [(f"`{name}`", text) for name, text in _OF_NODES.items()]
+    names = ", ".join(f"`{name}`" for name in sorted(variables(Options().configurable())))
+    return f"{table(('variable', 'meaning'), rows)}\n\nThe variables of options are {names}."
+
+
+def for_programs() -> str:
+    rows = [(f"`{name}`", *more) for name, more in _FOR_PROGRAMS.items()]
+    return table(("variable", "set by", "meaning"), rows)

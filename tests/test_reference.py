@@ -1,0 +1,129 @@
+"""The reference in docs/reference/ agrees with the code, and leaves nothing out."""
+
+import inspect
+import json
+import re
+from difflib import unified_diff
+from importlib import import_module
+from importlib.resources import files
+from pathlib import Path
+from pkgutil import resolve_name
+
+import msgspec
+import treq
+from twisted.trial.unittest import SynchronousTestCase, TestCase
+
+from docs.generate import REFERENCE, doctor, errors, limits, renewed_pages, variables
+from tests.compat import surface
+from uring.api.schema.messages import CONTROL, PROTOCOLS
+from uring.cli import exit_codes
+from uring.errors import UringError
+from uring.keyspace import limits as keyspace_limits
+from uring.testing import start_node
+
+MODULES = (
+    *("uring.client", "uring.client.asyncio", "uring.client.ring", "uring.client.sync"),
+    *("uring.integrations.celery", "uring.integrations.django"),
+    *("uring.integrations.django.testing", "uring.testing"),
+)
+
+
+def read(*patterns):
+    pages = [page for pattern in patterns for page in REFERENCE.glob(pattern)]
+    return "\n".join(page.read_text("utf-8") for page in pages)
+
+
+class GeneratedTests(SynchronousTestCase):
+    def test_up_to_date(self):
+        changes = [
+            line
+            for page, text in renewed_pages()
+            for line in unified_diff(
+                page.read_text("utf-8").splitlines(), text.splitlines(), page.name, n=0, lineterm=""
+            )
+        ]
+        if changes:
+            self.fail("\n".join(["run `python -m docs.generate` to renew these lines:", *changes]))
+
+    def assert_refused(self, generate, name):
+        self.assertIn(name, str(self.assertRaises(LookupError, generate)))
+
+    def test_new_finding(self):
+        self.patch(doctor, "Kind", [*doctor.Kind, "new trouble"])
+        self.assert_refused(doctor.findings, "new trouble")
+
+    def test_new_variable(self):
+        self.patch(variables, "VARIABLES", {*variables.VARIABLES, "URING_NEW"})
+        self.assert_refused(variables.of_clients, "URING_NEW")
+
+    def test_new_constants(self):
+        for module, generate, name in (
+            (exit_codes, errors.exit_codes_of_commands, "9"),
+            (keyspace_limits, limits.fixed, "NEW_MAX"),
+        ):
+            module.NEW_MAX = 9
+            self.addCleanup(delattr, module, "NEW_MAX")
+            self.assert_refused(generate, name)
+
+    def test_exit_codes_in_one_place(self):
+        """The generator would not find a code that a command defines itself."""
+        source = "".join(map(Path.read_text, Path(exit_codes.__file__).parent.rglob("*.py")))
+        used = set(re.findall(r"\b(?:Stop|SystemExit)\(\s*([A-Z_0-9]+)\b", source))
+        self.assertEqual(used - {*vars(exit_codes), *map(str, exit_codes.MEANINGS)}, set())
+
+
+class MetricsTests(TestCase):
+    async def test_metrics_of_a_node(self):
+        """The generator knows all collectors, and names the metrics as a node serves them."""
+        node = await start_node()
+        self.addCleanup(node.stop)
+        response = await treq.get(f"http://{node.endpoint}/metrics", persistent=False)
+        served = re.findall(r"^# TYPE (uring_\w+)", await response.text(), re.M)
+        self.assertEqual(set(served), set(re.findall(r"^\| `(\w+)`", read("metrics.md"), re.M)))
+
+
+class HandWrittenTests(SynchronousTestCase):
+    def test_routes(self):
+        description = json.loads(files("uring.api.rest").joinpath("openapi.json").read_bytes())
+        text = re.sub(r"\{\w+\}", "{}", read("rest*.md", "watches.md", "repeated-requests.md"))
+        shown = set(re.findall(r"\b(?:GET|PUT|POST|DELETE) /[\w/{}.-]*", text))
+        routes = {line.removeprefix("route ") for line in surface.routes(description)}
+        # The pages name these paths once for all methods; the last has the dashboard's files.
+        aliases = {each for each in routes if re.search(r" /(data|uring|dashboard)/\{\}$", each)}
+        self.assertEqual(sorted(routes - aliases - shown), [])
+
+    def test_commands_of_the_websocket(self):
+        text = read("websocket.md")
+        watches = set(re.findall(r"`(\w+)`", read("watches.md")))
+        missing = []
+        for shapes in PROTOCOLS.values():
+            for name, shape in {**CONTROL, **shapes}.items():
+                fields = {each.encode_name for each in msgspec.structs.fields(shape)}
+                fields -= {"rid", "idempotency_key", "stamp"}
+                shown = [
+                    watches if "channel" in fields else set(filter(None, each.split(",")))
+                    for each in re.findall(rf"`{name}(?: \{{(.*?)\}})?`", text)
+                ]
+                if not any(fields <= each for each in shown):
+                    missing.append(f"{name} {sorted(fields)}")
+        self.assertEqual(missing, [])
+
+    def test_python_api(self):
+        """Modules can export the same object, which is then described once."""
+        text = read("python-api.md")
+        named = re.findall(r"^\.\. (?:auto\w+|py:data):: (\S+)", text, re.M)
+        described = {id(resolve_name(name)) for name in named}
+        public = {
+            f"{module.__name__}.{name}": getattr(module, name)
+            for module in map(import_module, MODULES)
+            for name in module.__all__
+        }
+        public |= {
+            f"uring.client.errors.{name}": value
+            for name, value in vars(import_module("uring.client.errors")).items()
+            if inspect.isclass(value)
+            and issubclass(value, UringError)
+            and value.__module__ != "uring.errors"
+        }
+        self.assertEqual([name for name, value in public.items() if id(value) not in described], [])
+        self.assertIn("uring.errors", named)
