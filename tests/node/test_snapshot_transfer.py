@@ -19,7 +19,7 @@ from uring.node.members.cluster_version import VERSION
 from uring.peers.framing import PeerLimits
 from uring.peers.hello import Hello
 from uring.peers.messages import SnapshotAck, SnapshotChunk
-from uring.raft.messages import InstallSnapshot
+from uring.raft.messages import InstallSnapshot, ReadIndex
 
 RESERVE = 100 << 20
 
@@ -87,6 +87,19 @@ class TransferTests(TransferTestCase):
         self.complete()
         self.assertGreater(self.chunks, 10)
         self.assertGreater(self.newcomer.node.engine.status()["first_index"], 10)
+
+    def test_read_after_the_snapshot(self) -> None:
+        """A newcomer drops read indexes until it knows the members, and then asks again at once."""
+        asked = []
+
+        def note(message: Any) -> bool:
+            if type(message) is ReadIndex and self.newcomer.directory.state.applied_index:
+                asked.append(message)
+            return False
+
+        while not self.newcomer.directory.state.applied_index:
+            self.pass_time(0.1, note)
+        self.assertNotEqual(asked, [])
 
     def test_connection_of_another_disk_stayed(self) -> None:
         """Connections are looked at again once a snapshot says which disk a member has."""

@@ -67,8 +67,7 @@ def slow_end(stage: Stage, random: Random) -> Script:
     yield from wait(stage, 0.9 * SECONDS)
     stage.lose(lambda sender, receiver, message: sender is a and type(message) is Append)
     yield lambda: lease in stage.world.deadlines.rates, 1.0
-    life = stage.life(random.choice(stage.world.nodes()))
-    if life is not None:
+    for life in filter(None, map(stage.life, stage.world.nodes())):
         stage.world.deadlines.renew(life, lease)
     yield from wait(stage, 0.2)
 

@@ -55,7 +55,8 @@ class Deadlines:
             if type(result) is Lease and result.alive:
                 promise = asked, result.ttl_ms / 1000
                 self._promised[lease] = max(promise, self._promised.get(lease, promise))
-                self._check_promise(lease)
+                # A Deferred of the node would swallow the violation.
+                self.world.schedule(0.0, "", lambda: self._check_promise(lease))
             done(result)
 
         submit = life.node.engine.submit
