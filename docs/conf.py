@@ -3,6 +3,8 @@
 Warnings are errors, so a link that leads nowhere ends the build.
 """
 
+import re
+
 from pygments.lexers.special import TextLexer
 from sphinx.application import Sphinx
 
@@ -40,7 +42,16 @@ def qualify_settings(
     return None
 
 
+def add_navigation(app: Sphinx, name: str, source: list[str]) -> None:
+    """Make the sidebar from the lists in index.md.  A git host would show a toctree as code."""
+    if name == "index":
+        for caption, text in re.findall(r"^## (.*)\n\n((?:- .*\n)+)", source[0], re.MULTILINE):
+            pages = "\n".join(re.findall(r"\]\((.*)\.md\)", text))
+            source[0] += f"\n```{{toctree}}\n:caption: {caption}\n:hidden:\n\n{pages}\n```\n"
+
+
 def setup(app: Sphinx) -> None:
     # Pygments has no lexer for HAProxy.  The tests find its block in the manual by this name.
     app.add_lexer("haproxy", TextLexer)
+    app.connect("source-read", add_navigation)
     app.connect("autodoc-process-signature", qualify_settings)

@@ -5,29 +5,21 @@ from __future__ import annotations
 import os
 import re
 import shutil
-import subprocess
-import sys
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import click
 from twisted.internet import reactor as installed_reactor
-from twisted.internet.threads import deferToThread
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import SkipTest, SynchronousTestCase, TestCase
 from twisted.web.resource import Resource
 from twisted.web.server import Site
 
-from tests.integration import tutorial
-from tests.selection import slow
 from uring.cli.main import main
 from uring.server.options import Options
-from uring.testing import start_node
 
 ROOT = Path(__file__).parents[1]
 reactor: Any = installed_reactor
-_LINK = re.compile(r"(?<!\!)\[[^\]]*\]\(([^)\s]+)\)|!\[[^\]]*\]\(([^)\s]+)\)")
 _FENCE = re.compile(r"^( *)```.*?^\1```", re.MULTILINE | re.DOTALL)
 
 
@@ -41,24 +33,7 @@ def prose(path: Path) -> str:
     return _FENCE.sub("", path.read_text("utf-8"))
 
 
-def links(path: Path) -> Iterator[str]:
-    """Yield the targets of all links and pictures."""
-    for match in _LINK.finditer(prose(path)):
-        yield match[1] or match[2]
-
-
 class DocumentTests(SynchronousTestCase):
-    def test_read_on(self) -> None:
-        """The README leads to every document, directly or by the list of an operator's tasks."""
-        linked = {
-            (page.parent / target).resolve()
-            for page in (ROOT / "README.md", ROOT / "docs/operations/monitoring.md")
-            for target in links(page)
-        }
-        pages = set((ROOT / "docs").rglob("*.md")) - set((ROOT / "docs/reference").glob("*.md"))
-        missing = [path.name for path in pages if path.resolve() not in linked]
-        self.assertEqual(missing, [])
-
     def test_no_installation_by_name(self) -> None:
         """A package index could give users somebody else's package of this name."""
         by_name = re.compile(r"\b(install|add|uvx)\s+(-\S+\s+)*['\"]?uring(?![\w/-]|\.\w)")
@@ -98,31 +73,6 @@ class DocumentTests(SynchronousTestCase):
         self.assertEqual(wrong, [])
 
 
-class ReadmeTests(TestCase):
-    timeout = 90
-
-    @slow
-    async def test_program(self) -> None:
-        """The program in the README works on all partitions."""
-        node = await start_node()
-        self.addCleanup(node.stop)
-        text = re.search(r"```python\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)[1]
-        program = re.sub(r"127\.0\.0\.1:\d+", node.endpoint, text)
-        process = subprocess.Popen([sys.executable, "-uc", program], stdout=subprocess.PIPE)
-
-        def read_partitions() -> set[int]:
-            found: set[int] = set()
-            with process:
-                while len(found) < 64 and (line := process.stdout.readline()):
-                    found.update(map(int, re.findall(rb"partition (\d+)", line)))
-                process.terminate()
-                process.stdout.read()
-            return found
-
-        self.addCleanup(process.kill)
-        self.assertEqual(await deferToThread(read_partitions), set(range(64)))
-
-
 class BackupTests(TestCase):
     """The command that makes a backup with curl."""
 
@@ -143,19 +93,3 @@ class BackupTests(TestCase):
         )
         self.assertNotEqual(code, 0)
         self.assertEqual((path / "today.backup").read_text(), "good")
-
-
-class TutorialTests(SynchronousTestCase):
-    """The assumptions of ``tox -e tutorial``, which runs the commands."""
-
-    def test_blocks(self) -> None:
-        """Every block says in which terminal it runs, and what is expected is really asked for."""
-        found = tutorial.blocks((ROOT / tutorial.TUTORIAL).read_text("utf-8"))
-        commands = [command for block in found for command in block.commands]
-        self.assertEqual(set(tutorial.EXPECTED) - set(commands), set())
-        self.assertLessEqual(set(tutorial.AFTERWARDS), {block.terminal for block in found})
-
-    def test_block_without_a_terminal(self) -> None:
-        """A block that nobody would run is refused."""
-        with self.assertRaises(tutorial.WrongTutorial):
-            tutorial.blocks("text\n```bash\nuring status\n```\n")

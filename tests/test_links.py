@@ -28,7 +28,6 @@ _LINK = re.compile(
     """,
     re.M | re.X,
 )
-_TOCTREE = re.compile(r"^```\{toctree\}\n(.*?)^```", re.M | re.S)
 _POINTER = re.compile(
     r"""(?:"(?P<before>[A-Z][^"]*)"\ (?:in|of)\ `*)?
     (?<![\w./-])(?P<path>[\w./-]*\w\.md)\b
@@ -75,16 +74,10 @@ def exists(path, anchor):
     return path.exists() and (not anchor or path.suffix != ".md" or anchor in anchors(path))
 
 
-def toctree_entries(text):
-    for block in _TOCTREE.findall(text):
-        for entry in re.findall(r"^[^:\s].*", block, re.M):
-            yield entry.rpartition("<")[2].rstrip(">") + ".md"
-
-
 def broken_links(page):
     text = page.read_text("utf-8")
     prose = _CODE.sub("", _FENCE.sub("", text))
-    for target in [*map("".join, _LINK.findall(prose)), *toctree_entries(text)]:
+    for target in map("".join, _LINK.findall(prose)):
         name, _, anchor = unquote(target).partition("#")
         is_external = re.match(r"[a-z]+:", target)
         if not is_external and not exists(page.parent / name if name else page, anchor):
@@ -135,14 +128,15 @@ class ProjectTests(SynchronousTestCase):
             self.fail("\n".join(["these lead nowhere:", *found]))
 
     def test_table_of_contents(self):
-        docs = ROOT / "docs"
-        pages = sorted(docs.rglob("*.md"))
-        listed = {docs / "index.md"} | {
-            page.parent / entry
-            for page in pages
-            for entry in toctree_entries(page.read_text("utf-8"))
+        """The README leads to docs/index.md, which lists every page with its title."""
+        self.assertIn("](docs/index.md)", (ROOT / "README.md").read_text("utf-8"))
+        index = ROOT / "docs/index.md"
+        entries = {
+            f"- [{page.read_text('utf-8').splitlines()[0][2:]}]({page.relative_to(index.parent)})"
+            for page in index.parent.rglob("*.md")
+            if page != index
         }
-        self.assertEqual([str(page.relative_to(docs)) for page in pages if page not in listed], [])
+        self.assertEqual(entries - set(index.read_text("utf-8").splitlines()), set())
 
 
 class CheckerTests(SynchronousTestCase):
@@ -170,7 +164,6 @@ class CheckerTests(SynchronousTestCase):
             '![picture](gone.png "Title")': "gone.png",
             '<img src="gone.png">': "gone.png",
             "[name]: gone.md": "gone.md",
-            "```{toctree}\n:maxdepth: 1\n\nlocks\nTitle <gone>\n```": "gone.md",
             "See `docs/gone.md`.": "docs/gone.md",
         }.items():
             self.assertEqual(self.check("docs/page.md", text), [target])

@@ -1,4 +1,4 @@
-"""The fixture ``uring_node`` for pytest; see docs/guides/recipes.md.
+"""The fixture ``uring_node`` for pytest; see docs/guides/testing.md.
 
 pytest imports this module in every project that has uring installed, so it imports nothing else.
 """

@@ -9,12 +9,10 @@ from pathlib import Path
 from celery.beat import EmbeddedService
 
 from tests.celery_beat.support import BeatTestCase
+from tests.manual.pages import guide
 from tests.selection import slow
-from tests.test_docs import ROOT
 
-PROGRAM, LOCKED = re.findall(
-    r"```python\n(.*?)```", (ROOT / "docs/guides/celery.md").read_text(), re.S
-)
+PROGRAM = guide("celery.md")[0].text
 DJANGO_PROGRAM = """
 from celery import Celery
 
@@ -30,7 +28,7 @@ class ProgramTests(BeatTestCase):
         self.directory = Path(self.mktemp()).absolute()
         self.directory.mkdir()
         program = PROGRAM.replace("127.0.0.1:8081", self.node.endpoint)
-        (self.directory / "shop.py").write_text(program + LOCKED)
+        (self.directory / "shop.py").write_text(program)
 
     def python(self, *words, **variables):
         """Start a process that knows the node only from its settings and these variables."""
@@ -90,12 +88,6 @@ class ProgramTests(BeatTestCase):
         (self.directory / "settings.py").write_text("".join(lines))
         (self.directory / "shop.py").write_text(DJANGO_PROGRAM)
         self.check("beat", DJANGO_SETTINGS_MODULE="settings")
-
-    def test_locked_task(self):
-        call = "import shop; shop.charge.apply(['acme'], throw=True)"
-        process = self.python("-c", call, URING_ENDPOINTS=self.node.endpoint)
-        output = process.communicate(timeout=30)[0]
-        self.assertEqual(output, "only one worker at a time charges acme\n")
 
     def test_embedded_thread(self):
         app = self.world.app({"a": {"schedule": 10}})

@@ -1,7 +1,6 @@
-"""The programs of the section "An effect that happens once", as they are printed."""
+"""The programs of docs/guides/effect-once.md, as they are printed."""
 
 import os
-import re
 import runpy
 import sqlite3
 import subprocess
@@ -16,13 +15,12 @@ from attrs import evolve
 from twisted.trial.unittest import SkipTest
 
 from tests.cli.test_schedules import CommandTestCase
+from tests.manual.pages import guide
 from tests.selection import slow
 from tests.support.postgres import running_postgres
 from uring.recipes.schedules.state import State, encode
 
-DOCUMENT = (Path(__file__).parents[2] / "docs/guides/schedules.md").read_text("utf-8")
-SECTION = re.split(r"(?m)^#+ ", DOCUMENT.partition("# An effect that happens once")[2])[0]
-TABLES, SQLITE, PSYCOPG, URING = re.findall(r"(?ms)^```\w+\n(.*?)^```", SECTION)
+TABLES, PSYCOPG, SQLITE, URING = (block.text for block in guide("effect-once.md"))
 COUNT = "SELECT count(*) FROM invoices"
 
 

@@ -14,7 +14,8 @@ from pathlib import Path
 
 from contrib import SOURCE, sandbox
 from contrib.sandbox import run
-from tests.integration.tutorial import ROOT, Terminal, blocks
+from tests.manual.pages import ROOT, blocks
+from tests.manual.terminal import Terminal
 from tests.support.patience import WAIT_SECONDS
 
 PAGE = ROOT / "docs/operations/one-node.md"
@@ -78,9 +79,9 @@ class Machines:
     def follow(self, block):
         terminal = self.terminal(block.terminal)
         for command in block.commands[: -1 if block.stays else None]:
-            terminal.run(command)
+            terminal.run(command.line)
         if block.stays:
-            terminal.type(block.commands[-1])
+            terminal.type(block.commands[-1].line)
             terminal.until("serves at|wrote 1$", WAIT_SECONDS)
 
     def kill(self, name):

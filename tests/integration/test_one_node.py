@@ -6,7 +6,7 @@ import sys
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from contrib import sandbox
-from tests.integration.tutorial import ROOT
+from tests.manual.pages import ROOT
 from tests.selection import slow
 
 

@@ -1,19 +1,15 @@
-"""The statements in docs/guides/partitions.md that protect PostgreSQL by fencing tokens."""
+"""The statements in docs/guides/fencing.md that protect PostgreSQL by fencing tokens."""
 
 from __future__ import annotations
 
-import re
 from contextlib import ExitStack
-from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.manual.pages import guide
 from tests.support.postgres import running_postgres
 
-DOCUMENT = Path(__file__).parents[2] / "docs/guides/partitions.md"
-CREATE, RAISE, STILL_MINE = re.findall(
-    r"^```sql\n(.*?)^```", DOCUMENT.read_text("utf-8"), re.M | re.S
-)
+CREATE, RAISE, STILL_MINE = (each.text for each in guide("fencing.md") if each.language == "sql")
 
 
 class FenceTests(SynchronousTestCase):

@@ -1,4 +1,4 @@
-"""The client for asyncio, uvloop and anyio; see docs/guides/client.md.
+"""The client for asyncio, uvloop and anyio; see docs/reference/python-client.md.
 
 It imports no Twisted, and installs nothing global.  All names of :mod:`uring.client` can also be
 imported from here.

@@ -1,4 +1,4 @@
-"""Partitions of work: which worker owns which partition (docs/guides/partitions.md).
+"""Partitions of work: which worker owns which partition (docs/internals/partitions.md).
 
 Start with ``model.py``, which lists the keys.  ``targets.py`` decides who should have each
 partition, with the help of ``loads.py``, ``crashes.py`` and ``suspects.py``.  ``assignment.py``

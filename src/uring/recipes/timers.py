@@ -145,7 +145,7 @@ class Record(_Json, frozen=True):
 
 
 class Keys:
-    """The keys of one set of timers, which docs/guides/schedules.md describes."""
+    """The keys of one set of timers, which docs/reference/schedules.md describes."""
 
     def __init__(self, name: str) -> None:
         self.prefix = f"{PREFIX}{name}/"

@@ -1,4 +1,4 @@
-"""Rings: work is divided into vnodes, and each vnode belongs to one node (docs/guides/ring.md).
+"""Rings: work is divided into vnodes, and each vnode belongs to one node (docs/reference/ring.md).
 
 Start with ``model.py``, which lists the keys of a ring and reads them.  ``plans.py`` computes the
 assignment after a change of the nodes, and ``handoffs.py`` moves a vnode from one worker to

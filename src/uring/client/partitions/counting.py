@@ -18,7 +18,7 @@ def key_of(name: str, *parts: object) -> str:
 
 
 def partition_number(key: str, count: int) -> int:
-    """Return the number of the partition of ``key``; docs/guides/partitions.md has test vectors."""
+    """Return the number of the partition of ``key``; see docs/reference/partitions.md."""
     return int.from_bytes(hashlib.sha256(key.encode()).digest()[:8]) % count
 
 

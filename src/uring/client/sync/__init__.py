@@ -1,4 +1,4 @@
-"""The client for blocking code, also under gevent; see docs/guides/client.md::
+"""The client for blocking code, also under gevent; see docs/reference/python-client.md::
 
     client = Client("10.0.0.1:8081,10.0.0.2:8081")
     with client.lock("account-7", wait=5) as lock:

@@ -1398,7 +1398,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         get them after ``ttl`` seconds.  The share of a worker is in proportion to its ``weight``.
         With ``balance="load"``, this is its share of what :meth:`Partition.add_load` counts.
         :meth:`Partitions.owner` returns ``value`` and ``zone`` to other clients.  With
-        ``keep_on``, work continues while no node can be reached.  docs/guides/partitions.md
+        ``keep_on``, work continues while no node can be reached.  docs/reference/partitions.md
         describes ``silent_for`` and ``on_stuck``.  Raises ValueError or TypeError for an invalid
         argument.
         """

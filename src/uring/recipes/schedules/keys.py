@@ -1,4 +1,4 @@
-"""The names of the keys of schedules, which docs/guides/schedules.md describes."""
+"""The names of the keys of schedules, which docs/reference/schedules.md describes."""
 
 from __future__ import annotations
 

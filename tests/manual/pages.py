@@ -1,0 +1,70 @@
+"""The code blocks of a page, and the commands in them."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from attrs import frozen
+
+ROOT = Path(__file__).resolve().parents[2]
+_BLOCK = re.compile(r"^(?:<!-- ([^\n]*) -->\n)?( *)(```|~~~)([^\n]*)\n(.*?)^\2\3", re.M | re.S)
+_INDENTED = re.compile(r"\n\n {4}\S.*")
+
+
+class WrongPage(Exception):
+    """A page does not do what it says."""
+
+
+@frozen
+class Command:
+    line: str
+    output: list[str]
+
+
+@frozen
+class Block:
+    language: str
+    text: str
+    terminal: str = "first"
+    stays: bool = False
+    prints: str | None = None
+    retry: bool = False
+    test: str | None = None
+
+    @property
+    def file(self) -> str | None:
+        found = re.match(r"# (\S+\.py)\n", self.text)
+        return found[1] if found and self.language == "python" else None
+
+    @property
+    def commands(self) -> list[Command]:
+        lines = [line for line in self.text.splitlines() if line]
+        if self.language == "bash":
+            found = [Command(line, []) for line in lines if not line.startswith("#")]
+        elif self.language == "console" and self.text.startswith("$ "):
+            found = []
+            for line in lines:
+                if line.startswith("$ "):
+                    found.append(Command(line[2:], []))
+                else:
+                    found[-1].output.append(line)
+        else:
+            return []
+        if self.prints:
+            found[-1].output.append(self.prints)
+        return found
+
+
+def blocks(page: str) -> list[Block]:
+    if indented := _INDENTED.search(_BLOCK.sub("code", page)):
+        raise WrongPage(f"no test runs this block: {indented[0]}")
+    found = []
+    for comment, _, _, language, text in _BLOCK.findall(page):
+        options = (each.partition(": ") for each in comment.split("; ") if each)
+        found.append(Block(language, text, **{name: value or True for name, _, value in options}))
+    return found
+
+
+def guide(name: str) -> list[Block]:
+    return blocks((ROOT / "docs/guides" / name).read_text("utf-8"))

@@ -1,0 +1,97 @@
+"""A shell into which a test types commands."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import subprocess
+import tty
+from contextlib import suppress
+from pathlib import Path
+from threading import Condition, Thread
+
+from tests.manual.pages import WrongPage
+from tests.support.patience import WAIT_SECONDS
+
+_STYLE = re.compile(r"\x1b\[[\d;?]*[A-Za-z]")
+
+
+class Terminal:
+    """The shell has a process group of its own.
+
+    Its output is a pseudo-terminal, so that programs write whole lines, in the format for people.
+    """
+
+    def __init__(self, folder: Path, environment: dict[str, str]) -> None:
+        self.output = ""
+        self._position = 0
+        """Where the next search in the output begins."""
+        self._changed = Condition()
+        ours, theirs = os.openpty()
+        tty.setraw(theirs)
+        lifeline, self._lifeline = os.pipe()
+        self._shell = subprocess.Popen(
+            ["/bin/bash", "--noprofile", "--norc"],
+            cwd=folder,
+            env=environment,
+            stdin=subprocess.PIPE,
+            stdout=theirs,
+            stderr=theirs,
+            text=True,
+            bufsize=1,
+            start_new_session=True,
+            pass_fds=[lifeline],
+        )
+        os.close(theirs)
+        os.close(lifeline)
+        # The programs also end if the process of the tests is killed.
+        self._shell.stdin.write(f"( (read <&{lifeline}; kill 0) & )\n")
+        self._reader = Thread(target=self._read, args=[ours], daemon=True)
+        self._reader.start()
+
+    def _read(self, descriptor: int) -> None:
+        # Linux reports the end of the last writer as an error.
+        with open(descriptor, encoding="utf-8", errors="replace") as lines, suppress(OSError):
+            for line in lines:
+                with self._changed:
+                    self.output += _STYLE.sub("", line)
+                    self._changed.notify_all()
+
+    def _search(self, pattern: str, seconds: float) -> re.Match[str]:
+        search = re.compile(pattern, re.MULTILINE).search
+        with self._changed:
+            found = self._changed.wait_for(lambda: search(self.output, self._position), seconds)
+        if found is None:
+            raise WrongPage(f"no {pattern!r} at the end of:\n{self.output[-5000:]}")
+        return found
+
+    def type(self, line: str) -> None:
+        with self._changed:
+            self.output += f"$ {line}\n"
+            self._position = len(self.output)
+        self._shell.stdin.write(line + "\n")
+
+    def run(self, line: str) -> None:
+        """Type a command, and wait for its end.  Raises WrongPage if it fails."""
+        self.type(line)
+        self._shell.stdin.write("printf '\\n[exit code %s]\\n' $?\n")
+        if self._search(r"^\[exit code (\d+)\]$", WAIT_SECONDS)[1] != "0":
+            raise WrongPage(f"{line} has failed:\n{self.output[-5000:]}")
+
+    def until(self, pattern: str, seconds: float = WAIT_SECONDS) -> re.Match[str]:
+        """Wait for a match after the last command, and after the last match.  Raises WrongPage."""
+        found = self._search(pattern, seconds)
+        self._position = found.end()
+        return found
+
+    def close(self) -> None:
+        """End all programs, and wait for them."""
+        if self._shell.returncode is not None:
+            return
+        for number in (signal.SIGTERM, signal.SIGKILL):
+            with suppress(ProcessLookupError):
+                os.killpg(self._shell.pid, number)
+            self._reader.join(WAIT_SECONDS)
+        self._shell.communicate()
+        os.close(self._lifeline)

@@ -1,0 +1,154 @@
+"""Every example in the README, the tutorial and the guides for programmers does what it says."""
+
+import json
+import os
+import re
+import shlex
+import shutil
+import sys
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+from urllib.request import ProxyHandler, build_opener
+
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
+
+from contrib import SOURCE
+from contrib.cluster import free_ports
+from tests.manual.pages import ROOT, WrongPage, blocks
+from tests.manual.reader import Reader
+from tests.selection import slow
+from tests.support.patience import WAIT_SECONDS
+from uring.testbed.node import fresh_node
+
+NODE_PORTS, WEB_PORT = (8081, 8082, 8083), 8000
+GUIDES = sorted((ROOT / "docs/guides").rglob("*.md"))
+
+
+class ReaderTestCase(SynchronousTestCase):
+    def reader(self, has_node=True):
+        """Return a reader in a folder that stands for a checkout, with free ports."""
+        folder = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="page-")))
+        ports = dict(zip((*NODE_PORTS, WEB_PORT), free_ports(4), strict=True))
+        environment = {
+            "HOME": str(folder),
+            "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+            "PYTHONPATH": str(SOURCE),
+            "LANG": "C.UTF-8",
+            "URING_UP_DIR": str(folder / "running"),
+            "URING_TIMEOUT": str(WAIT_SECONDS),
+            "UVICORN_TIMEOUT_WORKER_HEALTHCHECK": str(int(WAIT_SECONDS)),
+            "CELERY_BROKER_URL": "memory://",
+            "UVICORN_PORT": str(ports[WEB_PORT]),
+        }
+        if has_node:
+            environment["URING_ENDPOINTS"] = endpoint = self.enterContext(fresh_node()).endpoint
+            ports |= dict.fromkeys(NODE_PORTS, int(endpoint.rpartition(":")[2]))
+        # The real bin/start would install packages; "tox -e tutorial" runs that one.
+        scripts = {
+            "start": ["uring", "up", f"--port={ports[8081]}", "--data-dir=data"],
+            "mring-node": [sys.executable, str(ROOT / "bin/mring-node")],
+        }
+        (folder / "bin").mkdir()
+        for name, words in scripts.items():
+            (folder / "bin" / name).write_text(f'#!/bin/sh\nexec {shlex.join(words)} "$@"\n')
+            (folder / "bin" / name).chmod(0o755)
+        return self.enterContext(closing(Reader(folder, environment, ports)))
+
+    def follow(self, reader, page):
+        for block in blocks(page):
+            reader.follow(block)
+        reader.finish()
+
+
+@slow
+class PageTests(ReaderTestCase):
+    """Each guide without a method of its own gets one below."""
+
+    def read(self, path, has_node=True):
+        page = (ROOT / path).read_text("utf-8")
+        if "$ curl" in page and shutil.which("curl") is None:
+            raise SkipTest("curl is not installed")
+        reader = self.reader(has_node)
+        self.follow(reader, page)
+        return reader
+
+    def assert_reported_once(self, reader):
+        reports = re.findall(r"report for \S+", reader.output)
+        self.assertGreater(len(reports), 0)
+        self.assertEqual(len(reports), len(set(reports)))
+
+    def test_readme(self):
+        self.assert_reported_once(self.read("README.md", has_node=False))
+
+    def test_tutorial(self):
+        self.read("docs/tutorial.md", has_node=False)
+
+    def test_fastapi(self):
+        """Orders at the same time take turns, and all workers end properly."""
+        reader = self.read("docs/guides/fastapi.md")
+        url = f"http://127.0.0.1:{reader.ports[WEB_PORT]}/orders/8"
+
+        def order(_):
+            with build_opener(ProxyHandler({})).open(url, b"", WAIT_SECONDS) as response:
+                return json.load(response)["orders"]
+
+        with ThreadPoolExecutor(3) as threads:
+            self.assertEqual(sorted(threads.map(order, range(9))), [*range(1, 10)])
+        reader.close()
+        reader.finish()
+        self.assert_reported_once(reader)
+        self.assertEqual(reader.output.count("Application shutdown complete"), 3, reader.output)
+
+
+def _add_test(path):
+    def test(self):
+        self.read(path)
+
+    name = f"test_{path.stem.replace('-', '_')}"
+    if not hasattr(PageTests, name):
+        setattr(PageTests, name, test)
+
+
+for each in GUIDES:
+    _add_test(each)
+
+
+class WrongPageTests(ReaderTestCase):
+    """The test of a page fails if an example is not run, or does something else."""
+
+    def refuse(self, page, reason):
+        reader = self.reader(has_node=False)
+        reader.seconds = 0
+        self.assertIn(reason, str(self.assertRaises(WrongPage, self.follow, reader, page)))
+
+    def test_blocks_that_nothing_runs(self):
+        for page in (
+            "```python\nprint(1)\n```",
+            "```pycon\nprint(1)\n```",
+            "```sql\nSELECT 1;\n```",
+            "```\nuring status\n```",
+            "```console\nuring status\n```",
+            "- item\n  ~~~python\n  print(1)\n  ~~~",
+            "text\n\n    uring status\n",
+        ):
+            self.refuse(page, "no test runs")
+
+    def test_file_that_no_command_runs(self):
+        self.refuse("```python\n# a.py\nprint(1)\n```\n```bash\ntest -f a.py\n```", "no command")
+
+    def test_module_without_the_block(self):
+        self.refuse(f"<!-- test: {__name__} -->\n```sql\nSELECT 1;\n```", "does not have")
+
+    def test_failed_command(self):
+        self.refuse("```bash\nfalse\n```", "false has failed")
+
+    def test_other_output(self):
+        self.refuse("```console\n$ echo 12\n1\n```", "at the end of")
+        self.refuse("```console\n$ echo 1\n$ true\n1\n```", "at the end of")
+        self.refuse("```console\n$ echo 7; echo 7\n4711\n4712\n```", "at the end of")
+        self.refuse("```pycon\n>>> 1 + 1\n3\n```", "Expected")
+
+    def test_traceback_of_a_command_that_succeeds(self):
+        self.refuse("```bash\npython -c 1/0 || true\n```", "a program has failed")
