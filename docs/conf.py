@@ -33,12 +33,12 @@ linkcheck_timeout = 20
 linkcheck_ignore = [r"https?://(127\.0\.0\.1|localhost)[:/].*"]
 
 
-def qualify_settings(
+def qualify_results(
     app: Sphinx, what: str, name: str, thing: object, options: object, arguments: str, result: str
 ) -> tuple[str, str] | None:
-    """Name the module of the client's Settings, because the server has such a class, too."""
-    if name.startswith("uring.client.") and result == "Settings":
-        return arguments, "~uring.client.Settings"
+    """Link the classes that the integrations return, whose names exist in several modules."""
+    if name.startswith("uring.integrations.") and result:
+        return arguments, re.sub(r"(?<![\w.])(Lock|Settings)\b", r"~uring.client.sync.\1", result)
     return None
 
 
@@ -54,4 +54,4 @@ def setup(app: Sphinx) -> None:
     # Pygments has no lexer for HAProxy.  The tests find its block in the manual by this name.
     app.add_lexer("haproxy", TextLexer)
     app.connect("source-read", add_navigation)
-    app.connect("autodoc-process-signature", qualify_settings)
+    app.connect("autodoc-process-signature", qualify_results)

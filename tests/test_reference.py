@@ -15,8 +15,10 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from docs.generate import REFERENCE, doctor, errors, limits, renewed_pages, variables
 from tests.compat import surface
+from uring.api.client_limits import Limits
 from uring.api.schema.messages import CONTROL, PROTOCOLS
 from uring.cli import exit_codes
+from uring.client.websocket_session import BATCH_COMMANDS_MAX
 from uring.errors import UringError
 from uring.keyspace import limits as keyspace_limits
 from uring.testing import start_node
@@ -70,6 +72,22 @@ class GeneratedTests(SynchronousTestCase):
         source = "".join(map(Path.read_text, Path(exit_codes.__file__).parent.rglob("*.py")))
         used = set(re.findall(r"\b(?:Stop|SystemExit)\(\s*([A-Z_0-9]+)\b", source))
         self.assertEqual(used - {*vars(exit_codes), *map(str, exit_codes.MEANINGS)}, set())
+
+
+class CopiedLimitsTests(SynchronousTestCase):
+    def test_copies(self):
+        """Packages that must not import a limit have a copy of it, which their messages show."""
+        for copy, original in {
+            "cli.ring:SIZE_MAX": "ring.model:SIZE_MAX",
+            "cli.ring:WEIGHT_MAX": "ring.plans:WEIGHT_MAX",
+            "client.arguments:KEY_BYTES_MAX": "keyspace.limits:KEY_BYTES_MAX",
+            "client.partitions.counting:COUNT_MAX": "partitions.model:COUNT_MAX",
+            "client.partitions.options:WEIGHT_MAX": "partitions.model:WEIGHT_MAX",
+            "client.schedules.writes:OPERATIONS_MAX": "keyspace.limits:TXN_OPERATIONS_MAX",
+            "diagnosis.unserved_work:COUNT_MAX": "partitions.model:COUNT_MAX",
+        }.items():
+            self.assertEqual(resolve_name(f"uring.{copy}"), resolve_name(f"uring.{original}"), copy)
+        self.assertEqual(BATCH_COMMANDS_MAX, Limits().batch_commands)
 
 
 class MetricsTests(TestCase):

@@ -7,6 +7,7 @@ from uring.diagnosis.certificates import WARNING_DAYS
 from uring.diagnosis.conclusions import CLOCK_SECONDS
 from uring.diagnosis.findings import Kind
 from uring.diagnosis.unserved_work import STOP_SECONDS
+from uring.partitions.views import BEGIN_BY_LOAD_SECONDS, BEGIN_SECONDS
 from uring.recipes.schedules.attempts import SUSPECT_CRASHES
 from uring.recipes.schedules.views import OVERDUE_SECONDS
 
@@ -94,8 +95,9 @@ _FINDINGS = {
     ),
     Kind.PAUSED: ("An operator has paused partitions.", "`uring partitions resume`"),
     Kind.IDLE: (
-        "A worker owns partitions and does not work on them: it has not begun, its work has failed "
-        f"{FAILURES_REPORTED} times in a row, or its key was imported.",
+        "A worker owns partitions and does not work on them: it has not begun within "
+        f"{BEGIN_SECONDS:g} s ({BEGIN_BY_LOAD_SECONDS:g} s with balancing by load), its work has "
+        f"failed {FAILURES_REPORTED} times in a row, or its key was imported.",
         "Read the log of the worker, and restart it.",
     ),
     Kind.SEVERAL_OWNERS: (

@@ -22,6 +22,7 @@ from uring.client.sync import Client
 from uring.errors import NotFound
 from uring.inputs.files import InputError
 
+SIZE_MAX = 1 << 20
 WEIGHT_MAX = 65535
 
 
@@ -49,7 +50,7 @@ def show_(client: Client, settings: Settings) -> None:
 
 
 @ring.command()
-@click.argument("vnodes", type=click.IntRange(1, 2**20), required=False)
+@click.argument("vnodes", type=click.IntRange(1, SIZE_MAX), required=False)
 @click.option(
     "--hold/--no-hold",
     default=None,
