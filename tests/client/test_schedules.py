@@ -113,6 +113,7 @@ class WriterTests(SchedulesTestCase):
                 started.append(self.client._context.runtime.start(write))
 
         self.done(begin())
+        self.pass_time(1)
         return started
 
     def test_failed_comparison(self):

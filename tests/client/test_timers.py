@@ -180,7 +180,7 @@ class RunningTests(TimersTestCase):
         self.assertEqual(sorted(each.name for each in self.starts), sorted(names))
         shares = Counter(each.process for each in self.starts)
         self.assertGreater(min(shares[each] for each in workers), 250)
-        self.assertLess(self.cluster.asked.count("Txn"), len(names) / 8)
+        self.assertLess(self.cluster.asked.count("Txn"), len(names) / 12)
         self.cluster.asked.clear()
         self.clock.run_for(60)
         self.assertEqual(set(self.cluster.asked), {"KeepAlive"})

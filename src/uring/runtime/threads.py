@@ -13,28 +13,35 @@ IDLE_SECONDS = 1.0
 class ReusedThreads:
     """Threads that wait a moment for more work: starting one takes longer than a short job.
 
-    Work never waits for a free thread.
+    Work never waits for a free thread.  The threads share one queue, so that one of them can do
+    several short jobs in a row, without a switch between threads for each.
     """
 
     def __init__(self, in_new_thread: InThread) -> None:
         self._in_new_thread = in_new_thread
-        self._idle: dict[SimpleQueue[Callable[[], None]], bool] = {}
+        self._queue: SimpleQueue[Callable[[], None]] = SimpleQueue()
+        self._idle: list[None] = []
+        """One element for each waiting thread for which no work is on its way."""
 
     def run(self, work: Callable[[], None]) -> None:
-        try:
-            inbox, _ = self._idle.popitem()  # the newest, so that surplus threads end
-        except KeyError:
-            inbox = SimpleQueue()
-            self._in_new_thread(lambda: self._serve(inbox))
-        inbox.put(work)
+        if not self._take_idle():
+            self._in_new_thread(self._serve)
+        self._queue.put(work)
 
-    def _serve(self, inbox: SimpleQueue[Callable[[], None]]) -> None:
+    def _take_idle(self) -> bool:
+        try:
+            self._idle.pop()
+        except IndexError:
+            return False
+        return True
+
+    def _serve(self) -> None:
         while True:
             try:
-                work = inbox.get(timeout=IDLE_SECONDS)
+                work = self._queue.get(timeout=IDLE_SECONDS)
             except Empty:
-                if self._idle.pop(inbox, False):  # otherwise, work is on its way
+                if self._take_idle():
                     return
             else:
                 work()
-                self._idle[inbox] = True
+                self._idle.append(None)

@@ -21,14 +21,16 @@ OPERATIONS_MAX = 128
 """The comparisons, and the changes, that a transaction can have at our nodes and in etcd."""
 CHARACTERS_MAX = 1 << 18
 """The length of all values, which is then within etcd's limit for a request."""
+LINGER_SECONDS = 0.005
+"""The longest wait for the writes that follow from a transaction."""
 _CLOSED = "the client was closed"
 
 
 class Outcome(NamedTuple):
     revision: int
-    """That of the changes; 0 if a comparison has failed."""
+    """The revision of the changes; 0 if a comparison has failed."""
     found: dict[str, Item]
-    """Those of the keys that exist, which were read, or after a failure were compared."""
+    """The existing keys among those that were read, or after a failure were compared."""
 
     def holds(self, comparisons: list[dict[str, Any]]) -> bool:
         """Tell after a failure whether these comparisons have held."""
@@ -64,6 +66,9 @@ class Writer:
         self._waiting: dict[_Write, None] = {}
         self._sending: Task[None] | None = None
         self._is_closed = False
+        self._expected = 0
+        """The number of writes that were waiting when the last transaction succeeded."""
+        self._filled = Condition(runtime)
 
     async def write(
         self,
@@ -83,6 +88,8 @@ class Writer:
         self._waiting[own] = None
         if self._sending is None:
             self._sending = self._runtime.start(self._send_all())
+        elif len(self._waiting) == self._expected:
+            self._filled.notify()
         try:
             while own.result is None:
                 await own.ended.wait()
@@ -101,13 +108,22 @@ class Writer:
     async def _send_all(self) -> None:
         await self._runtime.sleep(0)  # others that are ready add their writes
         while self._waiting:
+            self._expected = 0
             try:
                 await self._send(self._next_batch())
             except self._runtime.Cancelled:
                 raise
             except Exception as error:  # the other writes would only wait for the same time-out
                 self._end(self._waiting, error)
+            await self._linger()
         self._sending = None  # in asyncio, the task counts as done only later
+
+    async def _linger(self) -> None:
+        """Wait a moment for the results of the jobs that were just claimed.
+
+        Otherwise, short jobs form two groups that take turns, with twice as many transactions.
+        """
+        await self._filled.until(lambda: len(self._waiting) >= self._expected, LINGER_SECONDS)
 
     def _next_batch(self) -> list[_Write]:
         batch: dict[str, _Write] = {}  # a transaction cannot change a key twice
@@ -125,10 +141,9 @@ class Writer:
         distinct = {tuple(it.values()): it for write in batch for it in write.comparisons}
         comparisons = list(distinct.values())
         changes = [each for write in batch for each in write.changes]
-        reads = [get_op(each["key"]) for each in comparisons]
         calls = self._calls if any(each.once for each in batch) else self._repeatable_calls
         try:
-            done = await calls.txn(comparisons, changes, reads, repeatable=True)
+            outcome = await self._transact(calls, comparisons, changes)
         except UringError as error:
             if is_transient(error):
                 raise
@@ -138,13 +153,24 @@ class Writer:
             for write in batch:  # the refusal may concern only one of them
                 await self._send([write])
             return
-        asked = zip(changes if done.succeeded else reads, done.results, strict=False)
-        found = {item.key: item for each, item in asked if item is not None and "Get" in each}
-        if done.succeeded:
-            self._end(batch, Outcome(done.revision, found))
+        if outcome.revision:
+            self._expected = len(self._waiting)
         else:
-            failure = Outcome(0, found)
-            self._end([each for each in batch if not failure.holds(each.comparisons)], failure)
+            batch = [each for each in batch if not outcome.holds(each.comparisons)]
+        self._end(batch, outcome)
+
+    async def _transact(
+        self, calls: KeyCalls, comparisons: list[dict[str, Any]], changes: list[dict[str, Any]]
+    ) -> Outcome:
+        """Failures are rare, so the reads for them are not in a branch, which all nodes check."""
+        done = await calls.txn(comparisons, changes, repeatable=True)
+        if done.succeeded:
+            asked = zip(changes, done.results, strict=True)
+            found = {item.key: item for each, item in asked if item is not None and "Get" in each}
+            return Outcome(done.revision, found)
+        reads = [get_op(each["key"]) for each in comparisons]
+        read = await self._repeatable_calls.txn(then=reads, repeatable=True)
+        return Outcome(0, {item.key: item for item in read.results if item is not None})
 
     def _end(self, writes: Iterable[_Write], result: Outcome | BaseException) -> None:
         ended = list(writes)

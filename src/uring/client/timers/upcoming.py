@@ -45,7 +45,7 @@ class Upcoming:
         self._keys, self._on_news = keys, on_news
         self._known: dict[str, Due] = {}
         self._queue: list[Due] = []
-        """A heap of those that were not taken.  It can also have some that are no longer known."""
+        """A heap of the keys that were not taken.  It can also have some that are no longer known."""
         self._last: str | None = ""
         """All keys up to this one are known; None if all keys are."""
         self._cursor: str | None = None
@@ -185,9 +185,11 @@ class Upcoming:
             self._changed.notify()
 
     def _shrink(self) -> None:
-        if len(self._known) > 2 * PAGE and self._during_read is None:
+        has_too_many = len(self._known) > 2 * PAGE and self._during_read is None
+        if has_too_many:
             first = sorted(self._known)[:PAGE]
             self._known = {key: self._known[key] for key in first}
             self._last, self._cursor = first[-1], None  # the next read begins at the first key
-        if len(self._queue) > 3 * PAGE + len(self._known):
+        # A key that stayed in the queue would be there twice when it is read again.
+        if has_too_many or len(self._queue) > 3 * PAGE + len(self._known):
             self._queue = sorted(filter(self._is_known, self._queue))
