@@ -46,6 +46,8 @@ LEFT_OUT = {
 }
 HELD = {"is_held": False, "is_current": False, "now": ()}
 """The attributes that have another value in a forked child."""
+CONSTANT = {"Run": {"name", "id", "due", "attempt", "token", "timer", "data"}}
+"""The fields that never change, so that a job reads them without waiting for a busy loop."""
 LOADING = {
     "Partitions": {"count", "number"},
     "Settings": {"__getitem__", "__iter__", "__len__", "keys", "values", "items", "snapshot"}
@@ -138,9 +140,10 @@ def method(node, doc: str | None) -> str:
     return f"{head}\n{docstring(doc, ' ' * 8)}        {body}\n"
 
 
-def attribute(name: str, kind: str, doc: str | None) -> str:
+def attribute(name: str, kind: str, doc: str | None, is_constant: bool = False) -> str:
     read = f"lambda: self._core.{name}"
     call = f"_get_held({read}, in_child={HELD[name]})" if name in HELD else f"_get({read})"
+    call = f"_core.{name}" if is_constant else call
     return (
         f"    @property\n    def {name}(self) -> {kind}:\n"
         f"{docstring(doc, ' ' * 8)}        return self.{call}\n"
@@ -158,7 +161,11 @@ def members(owner, variables) -> Iterator[tuple[str, str]]:
             continue
         if isinstance(node, ast.AnnAssign):
             doc = following.value.value if isinstance(following, ast.Expr) else None
-            yield name, attribute(name, ast.unparse(node.annotation), doc and inspect.cleandoc(doc))
+            kind, is_constant = (
+                ast.unparse(node.annotation),
+                name in CONSTANT.get(owner.__name__, ()),
+            )
+            yield name, attribute(name, kind, doc and inspect.cleandoc(doc), is_constant)
         else:
             source = method(node, ast.get_docstring(node))
             if name in LOADING.get(owner.__name__, ()):

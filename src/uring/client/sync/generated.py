@@ -541,7 +541,7 @@ class Run(Facade, core="uring.client.schedules.run.Run"):
     @property
     def token(self) -> int:
         """The fencing token, greater than those of all previous attempts and runs with this key."""
-        return self._get(lambda: self._core.token)
+        return self._core.token
 
     @property
     def is_held(self) -> bool:
@@ -597,32 +597,32 @@ class Run(Facade, core="uring.client.schedules.run.Run"):
     @property
     def name(self) -> str:
         """The name of the schedule, or of the set of timers."""
-        return self._get(lambda: self._core.name)
+        return self._core.name
 
     @property
     def id(self) -> str:
         """The same for all attempts of a run, and different for any other run."""
-        return self._get(lambda: self._core.id)
+        return self._core.id
 
     @property
     def due(self) -> datetime:
         """The time for which the job runs; all attempts of a run have the same one."""
-        return self._get(lambda: self._core.due)
+        return self._core.due
 
     @property
     def attempt(self) -> int:
         """1 at first, and greater after each failure or interruption."""
-        return self._get(lambda: self._core.attempt)
+        return self._core.attempt
 
     @property
     def timer(self) -> str | None:
         """The name of the timer; None for a schedule."""
-        return self._get(lambda: self._core.timer)
+        return self._core.timer
 
     @property
     def data(self) -> Any:
         """The data of the timer."""
-        return self._get(lambda: self._core.data)
+        return self._core.data
 
 
 class Schedule(Facade, core="uring.client.schedules.schedule.Schedule"):
