@@ -11,10 +11,11 @@ from tests.support.fleet import ExactClock, Process
 from tests.support.nearby import Nearby
 from uring.client import Run, put_op
 from uring.client.schedules import job as job_module
+from uring.client.schedules import runner
 from uring.client.schedules.turns import STAND_INS_MAX
 from uring.client.schedules.writes import Writer
 from uring.recipes.schedules.attempts import GIVEN_UP, INTERRUPTED, TIMED_OUT
-from uring.recipes.schedules.keys import CRASHES, STATE
+from uring.recipes.schedules.keys import CRASHES, RUN, STATE
 from uring.recipes.schedules.state import Attempt, State, encode
 from uring.recipes.schedules.timetable import Timetable
 
@@ -281,7 +282,69 @@ class EndingTests(FleetTestCase):
 
 
 class EarlyClaimTests(FleetTestCase):
-    """Processes of 0.3 claim runs before their due time."""
+    """Processes with many schedules, and those of 0.3, claim runs before their due time."""
+
+    def setUp(self):
+        super().setUp()
+        self.patch(runner, "FEW_SCHEDULES", 1)
+
+    def start(self, names="ab", ttl=10):
+        process = self.process()
+        process.schedules = [process.client.schedule(it, every=10, ttl=ttl) for it in names]
+        for each in process.schedules:
+            each.start(self.job(process))
+        return process
+
+    def claimed(self, **options):
+        process = self.start(**options)
+        self.clock.run_for(6.5)
+        self.assertEqual(self.keys(RUN), [RUN + "a", RUN + "b"])
+        return process
+
+    def test_few_schedules(self):
+        self.start("a")
+        self.clock.run_for(9.9)
+        self.assertEqual(self.keys(RUN), [])
+
+    def test_no_node_is_needed(self):
+        self.claimed()
+        self.clock.run_for(3)
+        self.cluster.leave()
+        self.clock.run_for(0.6)
+        self.assertEqual(self.attempts("a"), [(1, 10)])
+
+    def test_stopped(self):
+        """No crash is left behind, also if the next process comes after the due time."""
+        for each in self.claimed().schedules:
+            each.stop()
+        self.clock.run_for(0.5)
+        self.assertEqual(self.keys(RUN), [])
+        self.clock.run_for(5)
+        self.start()
+        self.clock.run_for(1)
+        self.assertEqual(self.attempts("a"), [(1, 12)])
+
+    def test_killed(self):
+        self.claimed().kill()
+        self.start()
+        self.clock.run_for(4)
+        self.assertEqual((self.attempts("a"), self.keys(CRASHES)), ([(1, 10)], []))
+
+    def test_paused(self):
+        self.claimed()
+        self.done(self.admin.client.schedule("a").pause())
+        self.clock.run_for(5.5)
+        self.done(self.admin.client.schedule("a").resume())
+        self.clock.run_for(9)
+        self.assertEqual(self.attempts("a"), [(1, 20)])
+        self.assertEqual(self.attempts("b"), [(1, 10), (1, 20)])
+
+    def test_lease_has_ended(self):
+        """A process that continues after the end of its lease calls no job for its old claims."""
+        self.claimed(ttl=2).pause(6)
+        other = self.start()
+        self.clock.run_for(8)
+        self.assertEqual([each.process for each in self.starts], [other, other])
 
     def follow(self, current, **fields):
         state = State(Timetable(None, 10_000, "UTC"), 20_000, current=current, count=1, **fields)

@@ -14,6 +14,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from tests.client.test_bad_jobs import FleetTestCase, Unusual
 from tests.selection import slow
 from uring.client import compare, put_op
+from uring.client.schedules import runner
 from uring.errors import UringError
 
 SCHEDULES, EVERY, TTL, SKEW = ("a", "b", "c"), 2, 2, 0.4
@@ -25,6 +26,9 @@ class FaultTests(FleetTestCase):
 
     def check(self, seed):
         self.clock.run_for(1)  # no clock is before 1970
+        self.claims_early = seed % 2 == 1
+        if self.claims_early:
+            self.patch(runner, "FEW_SCHEDULES", 0)
         self.random, self.is_calm = Random(seed), False
         self.effects, self.faults = defaultdict(int), []
         self.timers = self.admin.client.timers("set")
@@ -141,14 +145,15 @@ class FaultTests(FleetTestCase):
 
     def check_start(self, run, process):
         earlier = [each for each in self.starts if each.run.key == run.key]
+        # By a clock that is behind, an early claim seems not to have started, and is taken back.
+        may_repeat = self.claims_early and run.timer is None and run.attempt == 1
         rules = {
             "too early": process.now() < run.due.timestamp() - (run.attempt > 1) * 2 * SKEW,
             "claimed after its end": run.token > self.ended.get(run.data, run.token),
             "lower token": any(each.run.token >= run.token for each in earlier),
             "held twice": any(it.run.is_held and not it.process.is_dead for it in earlier),
-            "same attempt": any(
-                (it.run.id, it.run.attempt) == (run.id, run.attempt) for it in earlier
-            ),
+            "same attempt": not may_repeat
+            and any((it.run.id, it.run.attempt) == (run.id, run.attempt) for it in earlier),
         }
         self.faults += [(rule, run.title) for rule, is_broken in rules.items() if is_broken]
 

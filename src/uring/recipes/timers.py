@@ -61,7 +61,7 @@ class Claim(_Json, frozen=True):
     """An attempt that a worker has begun."""
 
     id: str
-    """That of the timer, which may have been set again since."""
+    """The ID of the timer, which may have been set again since."""
     lease: int
     process: str
     started: int
@@ -90,7 +90,7 @@ class Record(_Json, frozen=True):
     crashes: int = 0
     """The number of crashes in a row, also for earlier due times."""
     error: str | None = None
-    """That of the last attempt."""
+    """The error of the last attempt."""
     failed: bool = False
     """Whether a timer for one time is given up."""
 

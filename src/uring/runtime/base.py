@@ -187,6 +187,8 @@ class Runtime(ABC):
     """Whether ``threadsafe`` itself can be called in any thread."""
     has_processes = True
     """False if time is only simulated, so that there can be no witness."""
+    has_blocking_work = False
+    """Whether :meth:`call_work` needs a thread."""
 
     @abstractmethod
     def call_later(self, seconds: float, function: Callable[[], object]) -> Cancellable: ...

@@ -141,6 +141,7 @@ class ThreadedRuntime(Runtime):
 
     Cancelled = _Cancelled
     log = StandardLog()
+    has_blocking_work = True
 
     def __init__(self, present: Callable[[Any], Any] = lambda each: each) -> None:
         self._present = present

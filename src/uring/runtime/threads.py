@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from queue import Empty, SimpleQueue
 from typing import TypeAlias
 
@@ -28,6 +30,12 @@ class ReusedThreads:
             self._in_new_thread(self._serve)
         self._queue.put(work)
 
+    def prepare(self, seconds: float) -> None:
+        """Start a thread for work that will come within ``seconds``."""
+        with suppress(RuntimeError):  # there are too many threads, which the work will report
+            self._in_new_thread(partial(self._serve, seconds + IDLE_SECONDS))
+            self._idle.append(None)
+
     def _take_idle(self) -> bool:
         try:
             self._idle.pop()
@@ -35,13 +43,14 @@ class ReusedThreads:
             return False
         return True
 
-    def _serve(self) -> None:
+    def _serve(self, wait: float = IDLE_SECONDS) -> None:
         while True:
             try:
-                work = self._queue.get(timeout=IDLE_SECONDS)
+                work = self._queue.get(timeout=wait)
             except Empty:
                 if self._take_idle():
                     return
             else:
                 work()
+                wait = IDLE_SECONDS
                 self._idle.append(None)

@@ -33,7 +33,7 @@ STUCK_MAX = 8
 
 @frozen
 class Options:
-    """What happens to a job that fails, hangs or ends its process."""
+    """The options for a job that fails, hangs or ends its process."""
 
     rules: Rules
     time_limit: float | None
@@ -93,7 +93,7 @@ class Job:
         context.runtime.check_work(function)
         self.options, self.company = options, Company.of(context)
         self.runs: dict[Run, None] = {}
-        """Those for which the job is being called."""
+        """The runs for which the job is being called."""
         self.stuck = 0
         self.is_stopping = self._is_interrupted = False
         self._runtime, self._function = context.runtime, function

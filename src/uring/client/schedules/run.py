@@ -14,7 +14,7 @@ from uring.client.key_calls import KeyCalls
 from uring.client.leases import HeldLease
 from uring.client.results import TxnResult
 from uring.runtime.base import Condition, Runtime
-from uring.runtime.threads import InThread
+from uring.runtime.threads import InThread, ReusedThreads
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -89,6 +89,13 @@ class Run(FencedKey):
         if self._runtime.seconds() >= self._deadline:  # its key may still exist for a moment
             self._raise_loss()
         return await super().txn(compare, then)
+
+    def _prepare_thread(self, seconds: float) -> None:
+        """Starting a thread waits until it runs, which adds up if many jobs are due together."""
+        if self._runtime.has_blocking_work:
+            threads = ReusedThreads(self._runtime._run_in_thread)
+            threads.prepare(seconds)
+            self._threads = threads.run
 
     def _start_thread(self, work: Callable[[], None]) -> None:
         (self._threads or super()._start_thread)(work)

@@ -31,6 +31,10 @@ from uring.runtime.base import Condition
 if TYPE_CHECKING:
     from uring.client.context import Context
 
+FEW_SCHEDULES, EARLY_MS = 200, 4000
+"""A client with more schedules claims each run so long before it is due.  Many runs are due at the
+full minute, and every process has to read the claims of all others, which would delay the jobs."""
+
 
 class Runner:
     def __init__(
@@ -131,6 +135,11 @@ class Runner:
             return LOOK_SECONDS
         if (start := state.pending) is None:
             return LOOK_SECONDS
+        if not rank and now < start and noted is None and (lead := self._lead(state)):
+            if now < start - lead:
+                return (start - lead - now) / 1000
+            await self._attempt(item, state.begin_early(process_name()), crashes)
+            return LOOK_SECONDS
         if wait := scheduler.wait_for_turn(rank, now - max(start, crashes.not_before)):
             return wait
         begun = state.begin(now, process_name(), self._missed, order.since)
@@ -144,6 +153,13 @@ class Runner:
             finally:
                 self._job.company.dismiss_suspect()
         return LOOK_SECONDS
+
+    def _lead(self, state: State) -> int:
+        """Return the milliseconds by which the next run is claimed early."""
+        if self._scheduler.count <= FEW_SCHEDULES or state.current is not None or state.former:
+            return 0
+        # A frequent schedule would otherwise be claimed all the time.
+        return max(0, min(EARLY_MS, (state.next - state.begun) // 2))
 
     async def _record_crash(
         self, item: Item | None, state: State, crashed: Attempt, before: Crashes
@@ -182,9 +198,12 @@ class Runner:
             return
         identity = run_id(name, attempt.due)
         run = Run(self._context, lease, self._run_key, name, identity, due, attempt.attempt, token)
-        self._check(run)
-        attempt = evolve(attempt, started=now_ms(self._runtime))
         try:
+            if state.is_early and not await self._until_due(run, attempt.due):
+                await self._take_back(run, state)
+                return
+            self._check(run)
+            attempt = evolve(attempt, started=now_ms(self._runtime))
             await self._job.attempt(
                 run,
                 partial(self._mark, run, crashes),
@@ -214,6 +233,34 @@ class Runner:
         # An earlier request, whose answer was lost, may have created the key.
         found = done.found.get(key)
         return found.created if found is not None and found.value == claim else 0
+
+    async def _until_due(self, run: Run, due: int) -> bool:
+        """Wait after an early claim; return whether the job should start."""
+        run._prepare_thread(EARLY_MS / 1000)
+        while (left := due - now_ms(self._runtime)) > 0:
+            if self._job.is_stopping or left > EARLY_MS:  # the clock was set back
+                return False
+            await self._changed.wait(left / 1000)
+        self._check(run)
+        run._check()
+        item = self._scheduler.keys.get(self._state_key)
+        is_paused = item and item.revision > run.token and State.decode(item.value).paused
+        return not (self._job.is_stopping or is_paused or run._loss)
+
+    async def _take_back(self, run: Run, state: State) -> None:
+        """Undo an early claim.  If it is lost, the next process does that."""
+        revision, own = run.token, (state.count, state.current)
+        while (state.count, state.current) == own:
+            is_same = compare(self._state_key, "revision", revision)
+            changes = [delete_op(run.key), put_op(self._state_key, encode(state.take_back()))]
+            done = await self._insist([run.fence, is_same], changes, run._lease)
+            if done is None or done.revision or not done.holds([run.fence]):
+                return
+            found = done.found.get(self._state_key)  # it was paused, for example
+            if found is None:
+                break
+            state, revision = State.decode(found.value), found.revision
+        await self._insist([run.fence], [delete_op(run.key)], run._lease)
 
     def _check_run(self) -> None:
         for run in list(self._job.runs):

@@ -64,6 +64,11 @@ class Scheduler(Presence):
         if not self._tasks:
             self._open(self._follow(), self._reorder())
 
+    @property
+    def count(self) -> int:
+        """The number of schedules."""
+        return len(self._participants)
+
     def offer(self, participant: Participant, is_offered: bool) -> None:
         """Say whether this process wants the next runs of a schedule."""
         named = self._participants.get(participant.name, {})

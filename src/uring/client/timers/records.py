@@ -28,7 +28,7 @@ class Timer:
     """The time of its present or next run."""
     data: Any
     error: str | None
-    """That of the last attempt."""
+    """The error of the last attempt."""
     cron: str | None
     every: float | None
     zone: str

@@ -55,7 +55,7 @@ class Worker(Presence):
         self._idle = Condition(self._runtime)
         self._upcoming = Upcoming(context, self._keys, self._dispatch)
         self._suspects: list[Due] = []
-        """Those that are due, and wait for the end of another suspect."""
+        """The suspects that are due, and wait for the end of another suspect."""
         self._alarm: Cancellable | None = None
         self._alarm_at = 0
         self._is_dispatching = False

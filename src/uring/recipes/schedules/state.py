@@ -52,7 +52,7 @@ class State:
     current: Attempt | None = None
     """The latest attempt of a run that is not over: it runs, was interrupted, or is retried."""
     is_early: bool = False
-    """Whether a process of 0.3 has claimed that attempt before its due time."""
+    """Whether that attempt was claimed before its due time, which is then its start."""
     failures: int = 0
     """The number of failed attempts of that run."""
     last: Attempt | None = None
@@ -133,6 +133,10 @@ class State:
         current = Attempt(due, attempt, process, now)
         return evolve(state, current=current, is_early=False, count=self.count + 1)
 
+    def begin_early(self, process: str) -> Self:
+        """Claim the next due time before it has come."""
+        return evolve(self.begin(self.next, process, "all", 0), is_early=True)
+
     def take_back(self) -> Self:
         """Undo an early claim whose job has not started."""
         assert self.current is not None
@@ -159,14 +163,14 @@ class State:
 
 
 class Crashes(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What is known about the crashes of a schedule.
+    """The crashes of a schedule.
 
     It has a key of its own, because processes of 0.3 erase the fields of the state that they do not
     know.  The key exists from a crash until an attempt has returned or raised.
     """
 
     count: int
-    """That of the state.  With another one, a process of 0.3 has run the schedule since."""
+    """The count of the state.  With another one, a process of 0.3 has run the schedule since."""
     crashes: int = 0
     """The number of crashes in a row."""
     not_before: int = 0
