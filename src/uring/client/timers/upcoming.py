@@ -45,7 +45,7 @@ class Upcoming:
         self._keys, self._on_news = keys, on_news
         self._known: dict[str, Due] = {}
         self._queue: list[Due] = []
-        """A heap of the keys that were not taken.  It can also have some that are no longer known."""
+        """A heap of the keys that were not taken.  Some may no longer be known."""
         self._last: str | None = ""
         """All keys up to this one are known; None if all keys are."""
         self._cursor: str | None = None
