@@ -50,6 +50,21 @@ class SharingTests(SynchronousTestCase):
         self.assertEqual({tuple(sink.revisions) for sink in sinks}, {tuple(range(2, 302))})
         self.assertLessEqual(self.reads, 2 * once)
 
+    def test_unused_pieces_expire(self):
+        """Also if other watches keep using the cache, as on a node whose clients come and go."""
+        cache, counts = self.replica.hub._pieces, []
+        for number in range(4 * int(hub.CACHE_SECONDS)):
+            self.replica.do(put(f"key/{number}", ""))
+            sink = Recorder()
+            subscription = self.replica.subscribe(sink, CLIENT, start=2 + number)
+            self.replica.settle()
+            self.assertEqual(sink.changes, [(2 + number, f"key/{number}")])
+            subscription.close()
+            self.replica.clock.advance(1)
+            self.replica.hub.sweep()
+            counts.append(len(cache._pieces))
+        self.assertEqual((counts[-1], max(counts)), (hub.CACHE_SECONDS, hub.CACHE_SECONDS))
+
     def test_random_watches(self):
         """Each gets exactly its changes, whichever pieces the others have left in the cache."""
         self.patch(pieces, "NAMES_BYTES", 3000)

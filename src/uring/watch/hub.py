@@ -52,7 +52,7 @@ measured as the size of the pieces that they get, and takes some milliseconds.""
 VISIT_BYTES, SEARCH_BYTES = 1000, 100
 """The same measure for the turn of a subscription, and for a piece that is searched."""
 CACHE_SECONDS = 10.0
-"""The time for which pieces of the history are kept after the last use."""
+"""The time for which a piece of the history is kept after its last use."""
 
 
 def _weight_of(batch: Sequence[Notification]) -> int:
@@ -90,7 +90,6 @@ class Hub:
     """Those that wait for the end of a read of the history, which may have their next piece."""
     _is_reading: bool = field(default=False, init=False)
     _pieces: PieceCache = field(factory=PieceCache, init=False)
-    _pieces_used: float = field(default=0.0, init=False)
     _work_done: float = field(default=0.0, init=False)
     _working: Any = field(default=None, init=False)
     _snapshots: int = field(default=0, init=False)
@@ -156,8 +155,7 @@ class Hub:
         if now - self._swept < SWEEP_SECONDS:
             return
         self._swept = now
-        if now - self._pieces_used > CACHE_SECONDS:
-            self._pieces = PieceCache()
+        self._pieces.expire(now - CACHE_SECONDS)
         self._may_send()
         for subscription in list(self._all):
             idle = now - subscription.last_event_at
@@ -336,8 +334,8 @@ class Hub:
 
     def _catch_up(self, subscription: Subscription) -> None:
         """Skip the pieces without changes for a subscription, and send or read the next one."""
-        self._pieces_used = self.clock.seconds()
-        wanted, piece, searched = self._pieces.skip(subscription.next, subscription.watch.prefix)
+        now, prefix = self.clock.seconds(), subscription.watch.prefix
+        wanted, piece, searched = self._pieces.skip(subscription.next, prefix, now)
         self._work_done += searched * SEARCH_BYTES
         subscription.next = wanted
         if wanted == self.history.next:
@@ -349,7 +347,7 @@ class Hub:
             if piece is None:
                 self._read_piece(subscription, first)
                 return
-            self._pieces.add(piece)
+            self._pieces.add(piece, now)
             self._work_done += piece.size
         self._send_piece(subscription, piece)
         self._enqueue(subscription)
@@ -376,7 +374,7 @@ class Hub:
         if isinstance(result, Failure):
             self.log.warn("a watch has ended: {why}", why=result.getErrorMessage())
         elif result and result.first <= wanted:
-            self._pieces.add(result)
+            self._pieces.add(result, self.clock.seconds())
             self._send_piece(subscription, result)
         elif wanted <= floor:
             # It was compacted meanwhile, or the floor is a revision that a recovery has skipped.

@@ -41,6 +41,8 @@ class Piece:
     changes: Sequence[Change]
     """Empty if they must be read again."""
     size: int
+    used: float = field(default=0.0, init=False)
+    """When it was added to the cache, or last searched."""
     _index: list[tuple[bytes, int]] = field(factory=list, init=False)
     """The name and the place of each change, in ascending order; empty until it is needed."""
     _selections: dict[bytes, list[Notification]] = field(factory=dict, init=False)
@@ -96,7 +98,7 @@ class PieceCache:
     """The pieces with changes; the one that was used last is at the end."""
     _changes_size: int = field(default=0, init=False)
 
-    def skip(self, revision: int, prefix: bytes) -> tuple[int, Piece | None, int]:
+    def skip(self, revision: int, prefix: bytes, now: float) -> tuple[int, Piece | None, int]:
         """Skip the pieces from ``revision`` on that have no key with ``prefix``.
 
         Return the next revision, its piece if that is known, and the number of searched pieces.
@@ -107,7 +109,7 @@ class PieceCache:
             if piece.first > revision:
                 break
             if piece.last >= revision:
-                searched += 1
+                searched, piece.used = searched + 1, now
                 if piece.may_have(prefix):
                     if piece in self._loaded:
                         self._loaded[piece] = self._loaded.pop(piece)
@@ -115,8 +117,9 @@ class PieceCache:
                 revision = piece.last + 1
         return revision, None, searched
 
-    def add(self, piece: Piece) -> None:
+    def add(self, piece: Piece, now: float) -> None:
         """Add a piece that was just read.  It is cut off where the next known one begins."""
+        piece.used = now
         while self._pieces and self._names_size > NAMES_BYTES:
             self._remove(0)
         pieces = self._pieces
@@ -133,6 +136,12 @@ class PieceCache:
             self._unload(next(iter(self._loaded)))
         self._loaded[piece] = None
         self._changes_size += piece.size
+
+    def expire(self, before: float) -> None:
+        """Remove the pieces that were last used before this time."""
+        for place in reversed(range(len(self._pieces))):
+            if self._pieces[place].used < before:
+                self._remove(place)
 
     def _remove(self, place: int) -> None:
         piece = self._pieces.pop(place)
