@@ -19,7 +19,7 @@ class MemoryReleaserTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.clock, self.used, self.costs, self.released = Clock(), 0.0, 0.0, 0
-        self.cost = 0.0
+        self.cost, self.live, self.garbage = 0.0, 1000, 0
         self.dropped: list[float] = []
         self.releaser = MemoryReleaser(
             self.clock,
@@ -27,10 +27,11 @@ class MemoryReleaserTests(SynchronousTestCase):
             lambda: self.used,
             lambda: self.costs,
             drop_caches=lambda: self.dropped.append(self.clock.seconds()),
+            allocated=lambda: self.live + self.garbage,
         )
 
     def release(self) -> None:
-        self.released += 1
+        self.released, self.garbage = self.released + 1, 0
         self.costs += self.cost
 
     def spend(self, share: float, looks: int = 1) -> int:
@@ -60,6 +61,35 @@ class MemoryReleaserTests(SynchronousTestCase):
     def test_load_that_goes_on(self) -> None:
         """While the load goes up and down, nothing is released."""
         self.assertEqual(sum(self.spend(share) for share in (0.9, 0.6, 0.8, 0.5) * 20), 0)
+
+    def test_garbage_under_a_steady_load(self):
+        """Closed connections are collected, however light or heavy the load is; caches stay."""
+        self.spend(0.1)
+        for share in (0.1, 0.9):
+            for _ in range(100):
+                self.garbage += 10
+                self.spend(share)
+                self.assertLessEqual(self.garbage, 30)
+        self.assertLess(self.released, 55)
+        self.assertEqual(self.dropped, [])
+
+    def test_growth_without_garbage(self):
+        """Objects in use cause one release.  After their end, the lower number counts."""
+        self.spend(0.1)
+        self.live = 5000
+        self.assertEqual(self.spend(0.1, 10), 1)
+        self.live = 1000
+        self.spend(0.1)
+        self.garbage = 100
+        self.assertEqual(self.spend(0.1, 10), 1)
+
+    def test_dear_growth(self):
+        self.cost = 0.1
+        self.spend(0.1)
+        for _ in range(int(200 / CHECK_SECONDS)):
+            self.garbage += 100
+            self.spend(0.1)
+        self.assertEqual(self.released, 2)
 
     def test_caches(self) -> None:
         """Caches are kept during short pauses, and dropped on time even if releases are rare."""

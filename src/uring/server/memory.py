@@ -1,7 +1,8 @@
-"""Returning memory to the operating system after a load.
+"""Returning memory to the operating system after a load, and when garbage has accumulated.
 
 malloc keeps freed memory that lies below memory in use.  Reference cycles wait for the garbage
-collector, which runs rarely (``uring.server.process.GC_THRESHOLDS``).
+collector, which runs rarely (``uring.server.process.GC_THRESHOLDS``).  Each closed connection
+leaves such a cycle.
 """
 
 from __future__ import annotations
@@ -25,6 +26,9 @@ RELEASES = 24
 """Releases after a load, one for each check.  Idle connections end within these two minutes."""
 CACHE_SECONDS = 60.0
 """The time for which caches are kept after a load, because the next load often follows soon."""
+GROWTH = 1.03
+"""Memory is also released when Python's allocations have grown by this factor.  A load may never
+end, and the garbage collector would let a million objects accumulate."""
 COST_SHARE = 0.001
 """The share of the time for releases: after one that took 0.1 s, there is none for 100 s."""
 
@@ -39,7 +43,7 @@ each copy of a large batch would need new pages from the kernel."""
 
 @define
 class MemoryReleaser:
-    """Calls ``release`` several times after a load.  All times are in seconds."""
+    """Calls ``release`` several times after a load, and after growth.  All times are in seconds."""
 
     _clock: Any
     _release: Callable[[], None]
@@ -49,6 +53,10 @@ class MemoryReleaser:
     """Measures the duration of a release."""
     _drop_caches: Callable[[], None] = field(default=lambda: None, kw_only=True)
     """Is called CACHE_SECONDS after a load, and before each later release."""
+    _allocated: Callable[[], int] = field(default=lambda: 0, kw_only=True)
+    """Returns the number of Python's allocations."""
+    _fewest: float = field(default=math.inf, init=False)
+    """The lowest such number since the last release."""
     _drop_at: float = field(default=math.inf, init=False)
     _peak: float = field(default=0.0, init=False)
     _left: int = field(default=0, init=False)
@@ -60,7 +68,7 @@ class MemoryReleaser:
         self._last = (self._clock.seconds(), self._used())
 
     def check(self) -> None:
-        """Release memory if a load is over.  To be called every CHECK_SECONDS."""
+        """Release memory if a load is over, or after growth.  To be called every CHECK_SECONDS."""
         (before, used_before), self._last = self._last, (self._clock.seconds(), self._used())
         now, used = self._last
         share = (used - used_before) / max(now - before, CHECK_SECONDS)
@@ -71,14 +79,24 @@ class MemoryReleaser:
             self._drop_caches()
             # Another thread frees some of this memory, so release it at the next check.
             self._drop_at, self._not_before = math.inf, now
+            return
         elif self._left and now >= self._not_before:
-            began = self._cost()
-            if self._drop_at == math.inf:  # the remaining clients have filled the caches again
-                self._drop_caches()
-            self._release()
-            self._not_before = now + (self._cost() - began) / COST_SHARE
+            # After the first drop, the remaining clients have filled the caches again.
+            self._release_now(now, with_caches=self._drop_at == math.inf)
             self._left -= 1
             self._peak = self._peak if self._left else 0.0
+        allocated = self._allocated()
+        self._fewest = min(self._fewest, allocated)
+        if allocated > GROWTH * self._fewest and now >= self._not_before:
+            self._release_now(now, with_caches=False)
+
+    def _release_now(self, now: float, with_caches: bool) -> None:
+        began = self._cost()
+        if with_caches:
+            self._drop_caches()
+        self._release()
+        self._not_before = now + (self._cost() - began) / COST_SHARE
+        self._fewest = self._allocated()
 
 
 def configure_malloc() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import os
 import signal
+import sys
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -92,7 +93,10 @@ class Process(ApiService):
     def _create(self) -> None:
         super()._create()
         releaser = memory.MemoryReleaser(
-            self.reactor, memory.release, drop_caches=self.release_caches
+            self.reactor,
+            memory.release,
+            drop_caches=self.release_caches,
+            allocated=sys.getallocatedblocks,
         )
         timer = TimerService(memory.CHECK_SECONDS, releaser.check)
         timer.clock = self.reactor
