@@ -2,6 +2,7 @@
 
 import contextlib
 import gc
+import weakref
 from typing import Any, NamedTuple
 
 from twisted.internet.defer import CancelledError, Deferred
@@ -254,6 +255,21 @@ class EndingTests(FleetTestCase):
         self.clock.run_for(1)
         self.assertEqual(self.failureResultOf(waiting, SystemExit).value.code, 3)
         self.assertEqual([each.error for each in self.history("long")], [None])
+
+    def test_stopped_schedules_are_freed(self):
+        """run_schedules() does not keep them while it waits for an older one."""
+        process = self.process()
+        process.client.schedule("lasting", "@yearly").start(self.job(process))
+        waiting = Deferred.fromCoroutine(process.client.run_schedules())
+        schedule = process.client.schedule("brief", "@yearly")
+        schedule.start(self.job(process))
+        self.clock.run_for(1)
+        schedule.stop()
+        self.clock.run_for(1)
+        schedule = weakref.ref(schedule)
+        gc.collect()
+        self.assertIsNone(schedule())
+        self.assertNoResult(waiting)
 
     def test_cancelled_during_an_outage(self):
         """The run does not stay under the lease that another schedule renews."""

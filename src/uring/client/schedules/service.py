@@ -72,11 +72,11 @@ class Service:
 
     def _ended(self) -> None:
         serving = self._serving
-        if serving is None or serving.error is None:
+        if serving is None or not serving.is_done:
             return
         if self._waiter is not None:
-            self._waiter.exit(serving.error)
-        elif not serving.is_cancelled:
+            self._waiter.remove(self, serving.error)
+        elif serving.error is not None and not serving.is_cancelled:
             self._runtime.log_error("the work for {name} ends", serving.error, name=self.name)
 
     def _exit(self, error: BaseException) -> None:
@@ -112,6 +112,12 @@ class Waiter:
         if self._is_stopping:
             service.stop()
 
+    def remove(self, service: Service, error: BaseException | None) -> None:
+        """Forget a service that has ended, because the others may run for months."""
+        self._services.pop(service, None)
+        if error is not None:
+            self.exit(error)
+
     def stop(self) -> None:
         self._is_stopping = True
         for each in list(self._services):
@@ -131,7 +137,7 @@ class Waiter:
             while self._services:
                 each = next(iter(self._services))
                 await each._until_stopped()
-                del self._services[each]
+                self._services.pop(each, None)
                 each._ended()  # in Twisted, this task is told first
         except self._runtime.Cancelled:
             self.stop()
