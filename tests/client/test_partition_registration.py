@@ -58,6 +58,16 @@ class RegistrationTests(RegistrationTestCase):
         self.pass_time(1.0)
         self.assertEqual(self.loads(), {"a": 16})
 
+    def test_metrics_of_deleted_partitions(self):
+        """Programs that use ever new names would otherwise fill the leader's metrics."""
+        measures = self.cluster.engine.measures
+        self.begin("a")
+        self.assertTrue(measures.partition_moves and measures.partition_crashes)
+        self.stop("a")
+        self.delete(self.stored())
+        self.pass_time(1.0)
+        self.assertEqual([*measures.partition_moves, *measures.partition_crashes], [])
+
     def test_key_with_another_lease(self):
         """An import of an earlier release attached the key to a lease that nobody renews."""
         self.begin("a")

@@ -122,6 +122,14 @@ class Keeper:
         measured = self._engine.measures.partitions, self._engine.measures.partition_details
         return self._settled, self._joining, self._rounds, *measured
 
+    def _forget(self, name: str) -> None:
+        """Remove all traces of deleted partitions, also the counters, which outlast a term."""
+        measures = self._engine.measures
+        for each in (*self._by_name(), measures.partition_crashes):
+            each.pop(name, None)
+        for labels in [labels for labels in measures.partition_moves if labels[0] == name]:
+            del measures.partition_moves[labels]
+
     async def _find_all(self) -> None:
         level = Range(PREFIX, after(PREFIX), delimiter=b"/", prefix=len(PREFIX))
         (found,) = await read(self._engine, level, stale=True)
@@ -169,8 +177,7 @@ class Keeper:
         is_large = len(keys.items) > LARGE_KEYS
         found = await compute(self._engine, lambda: load(name, keys.items), is_large)
         if not found.count:  # they were deleted, or never existed
-            for each in self._by_name():
-                each.pop(name, None)
+            self._forget(name)
             return
         too_new, now = self._too_new(found), self._wall_time()
         next_ = await compute(self._engine, lambda: assign(found, too_new, now, is_round), is_large)
