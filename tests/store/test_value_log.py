@@ -54,6 +54,20 @@ class ValueLogTests(DirectoryTestCase):
         self.directory.close()
         self.assertEqual(self.indexes(self.open().state), list(range(1, 15)))
 
+    def test_short_log(self) -> None:
+        """A log that is shorter than one large file also releases its old values."""
+        self.patch(value_log, "FILE_BYTES", 100_000)
+        self.patch(value_log, "SMALL_FILE_BYTES", 1000)
+        for index in range(1, 81):
+            append(self.state, index)
+            if index % 2 == 0:
+                self.state.delete_range(b"c", b"c%03d" % max(0, index - 24)).write()
+                sync(self.state)
+        files = self.state.database.values.files
+        self.assertLessEqual(sum(file.size for file in files), 30_000)
+        self.assertLessEqual(len(files), value_log.SMALL_FILES + 1)
+        self.assertEqual(self.indexes(self.state), list(range(56, 81)))
+
     def test_undone_by_a_crash(self) -> None:
         """Files that LevelDB does not refer to are removed at the start, and begun again."""
         append(self.state, *range(1, 7))

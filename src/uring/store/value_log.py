@@ -28,6 +28,9 @@ from uring.store.values import Value, pieces_of
 
 FILE_BYTES = 16 << 20
 """After a flush, a new file is begun if the last one has at least this size."""
+SMALL_FILE_BYTES, SMALL_FILES = 1 << 20, 8
+"""A short log has smaller files, from this size on, and about so many.  Space is released only in
+whole files, so a single one would let the log grow to several times its needed size."""
 UNFLUSHED_BYTES = WRITE_BUFFER // 2
 """The size of the changes since the last flush above which LevelDB should be flushed."""
 INLINE_BYTES = 4 << 20
@@ -128,7 +131,8 @@ class ValueLog:
 
     def _append(self, values: Mapping[bytes, Value]) -> list[tuple[bytes, bytes]]:
         last = self.files[-1]
-        if last.synced == last.size >= FILE_BYTES:
+        share = sum(file.size for file in self.files) // SMALL_FILES
+        if last.synced == last.size >= min(FILE_BYTES, max(SMALL_FILE_BYTES, share)):
             last = ValueFile(self._path / f"{next(iter(values)).hex()}{SUFFIX}")
             self.files = (*self.files, last)
         pointers, joined, offset = [], list[bytes](), last.size
