@@ -498,7 +498,8 @@ class Hub:
             reason = f"this node has not reached revision {subscription.next} yet; try another one"
             self._end(subscription, Unavailable(reason), subscription.next)
         elif subscription.sink.full and idle > STALL_SECONDS:
-            self._end(subscription, Overloaded("the client has read nothing for a minute"), resume)
+            reason = f"the client has read nothing for {STALL_SECONDS:g} seconds"
+            self._end(subscription, Overloaded(reason), resume)
         elif snapshot is not None and now - snapshot.began > SNAPSHOT_SECONDS:
             reason = "the client reads the snapshot too slowly"
             self._end(subscription, Overloaded(reason), subscription.watch.start)
