@@ -8,7 +8,7 @@ import threading
 
 from uring.client.sync import Client, Partition, Run
 
-ORDERS, SHIPPING = 128, 32
+ORDERS, SHIPPING, REMINDERS = 128, 32, 37
 TTL = 120
 """Long enough for a busy machine, and for the time without a quorum."""
 RANKS = random.Random(3).sample(range(ORDERS), ORDERS)
@@ -38,6 +38,10 @@ def main(endpoints: str, role: str, name: str) -> None:
         client.schedule("update-stock", every=20),
     ):
         threading.Thread(target=schedule.run, args=(report,), daemon=True).start()
+    reminders = client.timers("reminders", ttl=TTL)
+    for order in range(REMINDERS):
+        reminders.set(f"order/{order}", after=1800 + 60 * order)
+    reminders.start(report)
     client.partitions("shipping", SHIPPING, name=name, ttl=TTL, grace=3600).run(ship)
 
 
