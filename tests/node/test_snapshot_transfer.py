@@ -20,6 +20,7 @@ from uring.peers.framing import PeerLimits
 from uring.peers.hello import Hello
 from uring.peers.messages import SnapshotAck, SnapshotChunk
 from uring.raft.messages import InstallSnapshot, ReadIndex
+from uring.store.snapshots import SnapshotReader
 
 RESERVE = 100 << 20
 
@@ -100,6 +101,45 @@ class TransferTests(TransferTestCase):
         while not self.newcomer.directory.state.applied_index:
             self.pass_time(0.1, note)
         self.assertNotEqual(asked, [])
+
+    def chunk_sizes(self, delay):
+        """Return the sizes of the middle chunks, if each is acknowledged after ``delay``."""
+        chunks = []
+
+        def note(message):
+            if isinstance(message, SnapshotChunk):
+                chunks.append(message)
+
+        while not chunks:
+            self.pass_time(0.1, note)
+        while not chunks[-1].last:
+            self.leader.clock.advance(delay)
+            self.exchange(note)
+        self.pass_time(5)
+        self.complete()
+        return [len(each.data) for each in chunks[3:-1]]
+
+    def test_fast_link_gets_large_chunks(self):
+        self.assertGreater(min(self.chunk_sizes(0.001)), 1500)
+
+    def test_slow_link_gets_small_chunks(self):
+        self.assertLessEqual(max(self.chunk_sizes(0.1)), 500)
+
+    def test_next_chunk_is_read_before_the_acknowledgement(self):
+        while not self.chunks:
+            self.pass_time(0.1)
+        (sent,) = [each for _, each in self.leader.mesh.sent if isinstance(each, SnapshotChunk)]
+        read, positions = SnapshotReader.read, []
+
+        def noting(reader, position, size):
+            positions.append(position)
+            return read(reader, position, size)
+
+        self.patch(SnapshotReader, "read", noting)
+        self.exchange()
+        (chunk,) = [each for _, each in self.leader.mesh.sent if isinstance(each, SnapshotChunk)]
+        (ahead,) = positions
+        self.assertTrue(sent.position < chunk.position < ahead)
 
     def test_connection_of_another_disk_stayed(self) -> None:
         """Connections are looked at again once a snapshot says which disk a member has."""

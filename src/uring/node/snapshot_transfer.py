@@ -2,7 +2,8 @@
 
 When the core decides that a follower needs a snapshot, a LevelDB snapshot of the present state is
 opened for reading, while writing continues.  Each follower is sent one chunk at a time, and its
-acknowledgement requests the next.  So a slow follower costs the memory of one chunk.
+acknowledgement requests the next, which is read meanwhile.  So a slow follower costs the memory of
+one chunk.
 
 A chunk has whole records, so it can be larger than a message.  It is then sent in parts.
 """
@@ -28,6 +29,9 @@ from uring.store.snapshots import SnapshotReader, SnapshotSummary, SnapshotWrite
 
 CHUNK_BYTES = 256 * 1024
 PART_BYTES = 1 << 20
+FAST_SECONDS, FAST_FACTOR = 0.05, 4
+"""After an acknowledgement within this time, a chunk is so many times as large.  Under load, each
+chunk waits for several iterations of the reactor.  On a slow link, it delays heartbeats."""
 PATIENCE_SECONDS = 30.0
 """A transfer without progress for this time is cancelled; the core then begins another."""
 HOLD_SECONDS = 30.0
@@ -55,6 +59,8 @@ class Outgoing:
     offset: int = 0
     """Where the last part begins in this chunk."""
     accepts_parts: bool = False
+    is_fast: bool = False
+    """Whether the last acknowledgement came within FAST_SECONDS."""
     reading: bool = False
     acknowledged: float = 0.0
     """When the follower last requested a chunk."""
@@ -66,13 +72,24 @@ class Outgoing:
         """Return the part at the present position and offset.  Runs in a thread."""
         if self._chunk is None and self.limits_history:
             self.reader.select(*snapshot_part(self.reader))
-        if self._chunk is None or self._chunk[0] != self.position:
-            self._chunk = self.position, *self.reader.read(self.position, CHUNK_BYTES)
-        _, data, following = self._chunk
+        data, following = self._load(self.position)
         end = self.offset + PART_BYTES if self.accepts_parts else len(data)
         more = end < len(data)
         summary = self.reader.summary() if following is None and not more else None
         return Part(data[self.offset : end], more, summary)
+
+    def read_ahead(self) -> None:
+        """Read the chunk after the last one.  Runs in the same thread."""
+        if self._chunk is not None and self._chunk[2] is not None:
+            self._load(self._chunk[2])
+
+    def _load(self, position: bytes) -> tuple[bytes, bytes | None]:
+        if self._chunk is None or self._chunk[0] != position:
+            # Only a single record may need parts.  Otherwise, a chunk that is read again with
+            # another size could end before the parts that the follower has.
+            size = min(CHUNK_BYTES * (FAST_FACTOR if self.is_fast else 1), PART_BYTES)
+            self._chunk = position, *self.reader.read(position, size)
+        return self._chunk[1:]
 
 
 @define
@@ -167,6 +184,8 @@ class SnapshotTransfers:
             digest=summary.digest if summary else b"",
         )
         self.context.mesh.send(message.to, [chunk])
+        if not part.more:  # An error is reported when the follower asks for that chunk.
+            self.context.background.submit(outgoing.read_ahead, lambda result: None)
 
     def on_ack(self, ack: SnapshotAck) -> None:
         outgoing = self._outgoing.get(ack.from_)
@@ -186,6 +205,7 @@ class SnapshotTransfers:
             self.context.schedule_turn()
         else:
             outgoing.accepts_parts = ack.accepts_parts
+            outgoing.is_fast = 0 <= outgoing.acknowledged - outgoing.sent < FAST_SECONDS
             self._read(outgoing, ack.position, ack.offset)
 
     def _cancel(self, outgoing: Outgoing) -> None:
