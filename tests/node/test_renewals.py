@@ -61,6 +61,36 @@ class ClusterTests(RenewalTestCase):
         self.pass_time(0.3)
         self.assertEqual(answers, [[RENEWED]] * 5)
 
+    def request(self, node_id, can_wait):
+        """Let the leader get a round of a follower, and return whether it sends anything."""
+        self.leader.mesh.sent.clear()
+        tokens = self.leader.node.proposals.tokens
+        request = RenewalRequest(
+            to=1, from_=node_id, round=b"r", tokens=tokens, leases=(1,), can_wait=can_wait
+        )
+        self.leader.node.peers.receive(node_id, [request])
+        self.leader.settle()
+        return bool(self.leader.mesh.sent)
+
+    def test_rounds_of_a_fleet_wait_for_the_tick(self):
+        self.pass_time(1)
+        self.assertEqual([self.request(2, True), self.request(3, True)], [False, False])
+        self.pass_time(0.3)
+        self.assertGreater(self.leader.node.leases.seconds_left(1), 1.5)
+
+    def test_only_rounds_of_a_fleet_can_wait(self):
+        sent = []
+        for pause in (0, TICK / 2):
+            self.follower.node.renewals.pacing = pacing = Pacing(TICK)
+            pacing.sent_at_once(self.follower.clock.seconds())
+            for _ in range(2):
+                self.follower.submit(KeepAlive(1))
+                self.follower.clock.advance(pause)
+            self.follower.pass_time(TICK)
+            sent += [each for _, each in self.follower.mesh.sent if type(each) is RenewalRequest]
+            self.follower.mesh.sent.clear()
+        self.assertEqual([each.can_wait for each in sent], [False, True])
+
     def test_unknown_lease(self):
         """The log decides about an unknown lease, after the earlier commands."""
         self.follower.submit(Grant(5000, 7))

@@ -162,12 +162,14 @@ class LeaseTimeReply(_Addressed, frozen=True, kw_only=True):
 class RenewalRequest(_Addressed, frozen=True, kw_only=True):
     """Leases for the leader to renew.  Cluster version 4.
 
-    ``tokens`` is the revision of the tokens that the renewals were checked against.
+    ``tokens`` is the revision of the tokens that the renewals were checked against.  If they
+    ``can_wait``, the leader confirms them at its next tick, together with those of other nodes.
     """
 
     round: bytes
     tokens: int
     leases: tuple[int, ...]
+    can_wait: bool = False
 
 
 class RenewalReply(_Addressed, frozen=True, kw_only=True):

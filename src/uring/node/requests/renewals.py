@@ -61,10 +61,14 @@ class Pacing:
     def sent_at_once(self, now: float) -> None:
         self._sent_at, self._undelayed = now, max(0, self._undelayed - 1)
 
+    def is_fleet(self, spread: float) -> bool:
+        """Tell whether renewals that arrive within ``spread`` seconds come from many programs."""
+        return spread >= self.tick / 4
+
     def sent_with_tick(self, now: float, spread: float) -> None:
         """Record a delayed round, whose renewals have arrived within ``spread`` seconds."""
         self._sent_at = now
-        if spread >= self.tick / 4:
+        if self.is_fleet(spread):
             self._back_off = 1
         else:
             self._undelayed = self._back_off
@@ -85,6 +89,8 @@ class Renewals:
     _rounds: dict[bytes, list[_Request]] = field(factory=dict, init=False)
     """The rounds without an answer by their names, the oldest first."""
     _count: int = field(default=0, init=False)
+    _gathered: list[RenewalRequest] = field(factory=list, init=False)
+    """The rounds that this leader confirms together, with the heartbeats of its next tick."""
 
     # -- for the clients of this node ------------------------------------------------------------
 
@@ -106,17 +112,21 @@ class Renewals:
     def send_if_due(self) -> None:
         if self._is_due:
             self.pacing.sent_at_once(self.context.clock.seconds())
-            self._send()
+            self._send(can_wait=False)
 
     def tick(self, now: float) -> None:
         oldest = next(iter(self._rounds.values()), None)
         if oldest and now - oldest[0].arrived >= self.context.settings.election:
             self.propose_all()
         elif self._queue and not self._is_due:
-            self.pacing.sent_with_tick(now, self._queue[-1].arrived - self._queue[0].arrived)
-            self._send()
+            spread = self._queue[-1].arrived - self._queue[0].arrived
+            self.pacing.sent_with_tick(now, spread)
+            self._send(can_wait=self.pacing.is_fleet(spread))
+        gathered, self._gathered = self._gathered, []
+        for request in gathered:
+            self._confirm(request)
 
-    def _send(self) -> None:
+    def _send(self, can_wait: bool) -> None:
         context, leader = self.context, self.context.raft.leader_id
         self._count += 1
         name = b"%d.%d" % (self.proposals.incarnation, self._count)
@@ -127,6 +137,7 @@ class Renewals:
             round=name,
             tokens=self.proposals.tokens,
             leases=tuple([each.lease for one in self._rounds[name] for each in one.commands]),
+            can_wait=can_wait,
         )
         if context.raft.is_leader:
             self.on_request(request)
@@ -160,6 +171,12 @@ class Renewals:
     # -- as the leader ---------------------------------------------------------------------------
 
     def on_request(self, request: RenewalRequest) -> None:
+        if request.can_wait:
+            self._gathered.append(request)
+        else:
+            self._confirm(request)
+
+    def _confirm(self, request: RenewalRequest) -> None:
         if not self.context.raft.is_leader:
             self._reply(request, ())
         elif not self.serving.refuses(request):
