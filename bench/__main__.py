@@ -26,6 +26,7 @@ from typing import Any
 from bench.clients.workloads import CLIENT_WORKLOADS, OWN_CLIENTS, PEERS, Client, warm_up
 from bench.cluster import ClusterFailed
 from bench.etcd import Etcd, program
+from bench.fleet import FLEET_WORKLOADS
 from bench.go_workloads import GO_WORKLOADS, has_go
 from bench.report import Results, number, report
 from bench.timers.stores import Store, UringStore
@@ -37,7 +38,7 @@ from contrib import disks, sandbox
 from tests.support.postgres import find_programs, running_postgres
 
 System = Uring | Etcd | ZooKeeper
-NODE_WORKLOADS = WORKLOADS | GO_WORKLOADS
+NODE_WORKLOADS = WORKLOADS | GO_WORKLOADS | FLEET_WORKLOADS
 NAMES = (*NODE_WORKLOADS, *CLIENT_WORKLOADS, *TIMER_WORKLOADS)
 
 
@@ -76,17 +77,21 @@ def parser() -> argparse.ArgumentParser:
 def parse_options() -> argparse.Namespace:
     """Return the options, with the workloads in ``of_nodes``, ``of_clients`` and ``of_timers``."""
     options = parser().parse_args()
-    left_out = {"snapshot", *(() if has_go() else GO_WORKLOADS)}
+    with_go = {*GO_WORKLOADS, *FLEET_WORKLOADS}
+    if options.no_etcd:
+        with_go = {name for name in with_go if not name.startswith("fleet-own")}
+    left_out = {"snapshot", *(() if has_go() else with_go)}
     if options.baseline:  # which may have no timers
         left_out.update(TIMER_WORKLOADS)
     names = options.workload or [name for name in NAMES if name not in left_out]
-    if not has_go() and GO_WORKLOADS.keys() & set(names):
+    if not has_go() and with_go & set(names):
         parser().error("etcd's client is missing (Debian: golang-go golang-etcd-server-dev)")
     if unknown := set(names) - {*NAMES, "clients", "timers"}:
         parser().error(f"unknown: {', '.join(unknown)}. There are {', '.join(NAMES)}.")
     options.of_nodes = [name for name in names if name in NODE_WORKLOADS]
     options.of_clients = [name for name in CLIENT_WORKLOADS if {name, "clients"} & set(names)]
     options.of_timers = [name for name in TIMER_WORKLOADS if {name, "timers"} & set(names)]
+    options.uses_go = bool(with_go & set(names))
     options.no_etcd |= not (options.of_nodes or options.of_clients)
     options.no_zookeeper |= not options.of_clients
     options.no_apscheduler |= not options.of_timers
@@ -114,7 +119,7 @@ def clusters(options: argparse.Namespace, disk: type[disks.Folder]) -> list[Syst
         found.append(Uring(place / "baseline", disk, options.baseline.absolute()))
     for cluster in found:
         if isinstance(cluster, Uring):
-            cluster.serves_etcd = bool(GO_WORKLOADS.keys() & set(options.of_nodes))
+            cluster.serves_etcd = options.uses_go
     if not options.no_etcd:
         found.append(Etcd(place / "etcd", disk, options.etcd))
     if not options.no_zookeeper:

@@ -207,6 +207,13 @@ class Cluster:
         stat = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text()
         return int(stat.split()[6]) * 512
 
+    def file_writes(self) -> dict[int, int]:
+        """Return the bytes that the process of each node has written to files, in whole pages."""
+        return {
+            node: int(re.findall(r"write_bytes: (\d+)", Path(f"/proc/{it.pid}/io").read_text())[0])
+            for node, it in self.processes.items()
+        }
+
     def metric(self, node: int, name: str, **labels: str) -> float:
         """Return one value of /metrics, or 0 if it does not exist.  Raises OSError."""
         text = fetch(self.ports[node], "GET", "/metrics").decode()
@@ -235,6 +242,6 @@ class Cluster:
         """Return the results of a load as soon as it has ended.  Raises :exc:`ClusterFailed`."""
         output, errors = load.communicate()
         if load.returncode:
-            raise ClusterFailed(f"{self.name}: {errors.strip()[-500:]}")
+            raise ClusterFailed(f"{self.name}: {(errors or 'a load has failed').strip()[-500:]}")
         results: dict[str, Any] = json.loads(output)
         return results

@@ -7,16 +7,21 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"io"
 	"log"
 	"math/rand"
+	"net"
 	"os"
+	"runtime/debug"
 	"sort"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gorilla/websocket"
 	"go.etcd.io/etcd/clientv3"
+	"google.golang.org/grpc"
 )
 
 var (
@@ -28,6 +33,7 @@ var (
 	size        = flag.Int("size", 256, "bytes of a value")
 	prefix      = flag.String("prefix", "00256-", "")
 	revision    = flag.Int64("revision", 0, "where watches resume")
+	ttl         = flag.Int64("ttl", 10, "seconds of a lease")
 	duration    = flag.Duration("duration", 4*time.Second, "")
 	ctx         = context.Background()
 )
@@ -204,10 +210,67 @@ func pages() figures {
 	return figures{}
 }
 
+// connectToAny returns a client with one connection, to the given node or else to any other one.
+// With several endpoints, a client would connect to all of them.
+func connectToAny(node int) *clientv3.Client {
+	addresses := strings.Split(*endpoints, ",")
+	first := addresses[node%len(addresses)]
+	dial := grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) {
+		connection, err := net.Dial("tcp", first)
+		for _, other := range rand.Perm(len(addresses)) {
+			if err != nil {
+				connection, err = net.Dial("tcp", addresses[other])
+			}
+		}
+		return connection, err
+	})
+	options := []grpc.DialOption{dial, grpc.WithReadBufferSize(1024), grpc.WithWriteBufferSize(1024)}
+	return must(clientv3.New(clientv3.Config{Endpoints: []string{first}, DialOptions: options}))
+}
+
+// fleet lets each caller hold a connection, a lease and a watch until the end of the input.
+func fleet() figures {
+	debug.SetGCPercent(-1) // a collection would delay all clients at once, unlike those of a real fleet
+	clients, leases := make([]*clientv3.Client, *callers), make([]clientv3.LeaseID, *callers)
+	turn, interval := make(chan bool, 32), time.Duration(*ttl)*time.Second/3
+	var isOver atomic.Bool
+	inParallel(*callers, func(i int) {
+		time.Sleep(interval * time.Duration(i) / time.Duration(*callers)) // spreads the renewals evenly
+		turn <- true
+		clients[i] = connectToAny(i)
+		leases[i] = must(clients[i].Grant(ctx, *ttl)).ID
+		renewals := must(clients[i].KeepAlive(ctx, leases[i]))
+		go func() {
+			for range renewals {
+			}
+			if !isOver.Load() {
+				log.Print("client ", i, " has lost its lease")
+			}
+		}()
+		<-clients[i].Watch(ctx, fmt.Sprint("fleet/", i), clientv3.WithCreatedNotify())
+		<-turn
+	})
+	fmt.Println("ready")
+	must(io.ReadAll(os.Stdin))
+	isOver.Store(true)
+	var kept atomic.Int64
+	inParallel(*callers, func(i int) {
+		turn <- true
+		if _, err := clients[i].Revoke(ctx, leases[i]); err == nil {
+			kept.Add(1)
+		} else {
+			log.Print("client ", i, " cannot revoke its lease: ", err)
+		}
+		<-turn
+	})
+	return figures{"kept_leases": float64(kept.Load())}
+}
+
 func main() {
 	flag.Parse()
 	loads := map[string]func() figures{
 		"put": put, "get": get, "watch": watch, "fill": fill, "resume": resume, "pages": pages,
+		"fleet": fleet,
 	}
 	must(0, json.NewEncoder(os.Stdout).Encode(loads[flag.Arg(0)]()))
 }

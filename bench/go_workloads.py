@@ -35,12 +35,17 @@ def _program(directory: Path) -> Path:
     return program
 
 
-def _run(cluster: Cluster, load: str, nodes: int = NODES, **options: object) -> Figures:
-    """Run a load at the leader and at further nodes, and add the processor time of the cluster."""
+def go_command(cluster: Cluster, load: str, nodes: int = NODES, **options: object) -> list[str]:
+    """Return the command for a load at the leader and at further nodes."""
     leader, program = cluster.leader(), _program(cluster.directory.parent)
     ports = [cluster.etcd_port((leader + each) % NODES) for each in range(nodes)]
     options["endpoints"] = ",".join(f"127.0.0.1:{port}" for port in ports)
-    command = [str(program), *(f"--{name}={value}" for name, value in options.items()), load]
+    return [str(program), *(f"--{name}={value}" for name, value in options.items()), load]
+
+
+def _run(cluster: Cluster, load: str, **options: object) -> Figures:
+    """Run a load, and add the processor time of the cluster."""
+    command = go_command(cluster, load, **options)
     before = cluster.cpu_seconds()
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     figures = cluster.results(process)
