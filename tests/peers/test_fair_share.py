@@ -82,6 +82,16 @@ class FairShareTests(SynchronousTestCase):
         left = [client.left for client in crowd[1:]]
         self.assertLess(max(left) - min(left), 3 * SLICE_SECONDS)
 
+    def test_stream_of_newcomers(self) -> None:
+        """A client that needs another slice gets it, although new clients never stop coming."""
+        client = Busy(self, "a", ITERATION_SECONDS + 3 * SLICE_SECONDS)
+        client.come()
+        for _ in range(5):
+            for _ in range(30):
+                Busy(self, "new", SLICE_SECONDS / 2).come()
+            self.iterate()
+        self.assertLessEqual(client.left, 0)
+
     def test_newcomer(self) -> None:
         """A new client does not wait for all busy clients."""
         for n in range(100):

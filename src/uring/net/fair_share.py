@@ -87,9 +87,9 @@ class FairShare:
         try:
             for queue in (self._new, self._waiting):
                 for _ in range(len(queue)):  # clients that need more time are appended again
+                    queue.popleft()()  # at least one, or new clients could starve the others
                     if self._spent >= WAITING_SECONDS:
                         break
-                    queue.popleft()()
         finally:  # after an error in the work for one client, the others continue
             if self._new or self._waiting:
                 self._schedule()
