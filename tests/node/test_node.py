@@ -212,6 +212,12 @@ class DiskTests(NodeTestCase):
         reason = f"the store has failed: no space left on device; {DISK_REMEDY}"
         self.assertEqual((answers, bench.stopped), ([], [reason]))
 
+    def test_stamp_of_a_failed_store(self) -> None:
+        """Until it stops with its next tick, the node sends clients to another one."""
+        bench = self.leader()
+        bench.directory.state.health.fail(OSError("no space left on device"))
+        self.assertRaises(Unavailable, bench.node.engine.stamp)
+
     def test_store_that_failed_under_a_list_went_unnoticed(self) -> None:
         """A list writes what gathered; when that fails, an idle node stops as well."""
         bench = self.leader()

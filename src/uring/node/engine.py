@@ -220,6 +220,8 @@ class NodeEngine:
 
     def _own_state(self) -> Readable:
         self._check_running()
+        if self.context.directory.failed:  # the next tick stops the node
+            raise self._stopped()
         if self.context.installing:
             raise self.node.serving.unavailable()
         return self.context.directory.state
