@@ -6,7 +6,7 @@ from tests.support.node import ELECTION, TICK
 from uring.errors import NoLeader, OutcomeUnknown
 from uring.keyspace.commands import Once
 from uring.peers.messages import Forward
-from uring.raft.messages import Heartbeat
+from uring.raft.messages import Heartbeat, ReadIndex
 
 
 class CutOffTests(NodeTestCase):
@@ -33,6 +33,20 @@ class CutOffTests(NodeTestCase):
         for seconds in (0.4 * ELECTION, 5.0):
             self.wait(seconds)
             self.assertEqual(list(map(type, write + read)), [OutcomeUnknown, NoLeader])
+
+    def test_later_requests(self):
+        """A client that comes from another cut-off node must not wait a second time."""
+        self.wait(1.2 * ELECTION)
+        write, read = self.follower.submit(put("a", "b")), self.follower.query(get("a"))
+        self.assertEqual(list(map(type, write + read)), [NoLeader, NoLeader])
+        self.failureResultOf(self.follower.node.engine.catch_up(), NoLeader)
+
+    def test_leader_answers_again(self):
+        """One confirmation is enough, also if it takes several ticks."""
+        self.wait(1.4 * ELECTION)
+        *_, asked = (each for _, each in self.follower.mesh.sent if type(each) is ReadIndex)
+        self.follower.node.reads.confirm(asked.context, 0)
+        self.assertEqual(self.follower.submit(put("a", "b")), [])
 
     def test_other_writes(self):
         """A write that its client cannot repeat waits for the next leader."""

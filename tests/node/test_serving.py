@@ -262,7 +262,7 @@ class CurrentTests(ServingTestCase):
         for _ in range(5):
             follower.receive(Heartbeat(to=3, from_=1, term=1, commit=3))
             follower.bench.pass_time(0.5)
-        self.assertIn("not caught up", str(self.failureResultOf(caught_up, Unavailable).value))
+        self.assertIn("reaches no leader", str(self.failureResultOf(caught_up, Unavailable).value))
 
     def test_just_started(self) -> None:
         """A member that has just started waits for its leader to find it; others do not wait."""

@@ -119,7 +119,7 @@ class NodeEngine:
         problems: Sequence[UringError | None] = ()
         if self.is_stopping or not self.context.runner.is_running:
             problems = [self._stopped()] * len(commands)
-        elif not leader:
+        elif not self.node.serving.has_leader:
             problems = [self.node.serving.unavailable()] * len(commands)
         elif self.node.space.low:
             problems = [self.node.space.refusal(each, leader) for each in commands]
@@ -180,7 +180,7 @@ class NodeEngine:
             done([self._stopped()] * len(queries))
         elif stale and self.node.serving.is_current():
             self.node.queries.run(queries, done, check)
-        elif not context.raft.leader_id:
+        elif not self.node.serving.has_leader:
             done([self.node.serving.unavailable()] * len(queries))
         else:
             self.node.reads.add(queries, done, context.clock.seconds(), check)

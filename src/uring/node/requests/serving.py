@@ -5,7 +5,8 @@ one for longer than that, its state may be old, such as after its process was su
 answers nothing from its state until it has caught up; a removed token would still be valid there.
 
 If no leader confirms a read index for an election time-out, the other members can have elected one
-without this node.  It then answers the requests that their clients can repeat elsewhere.
+without this node.  It then answers the requests that their clients can repeat elsewhere, and
+refuses new ones.
 
 A removed node may be disconnected before it can apply its own removal, so the members notify it.
 """
@@ -29,6 +30,7 @@ from uring.raft.types import Role
 
 ASKS_PER_ELECTION = 4
 """How often a node requests a read index per election time-out, if no client's read does."""
+CUT_OFF = "this node reaches no leader with a majority of the members"
 
 
 @define(eq=False)
@@ -44,6 +46,8 @@ class ServingStatus:
     _confirmations: int = field(default=0, init=False)
     _unconfirmed_ticks: int = field(default=0, init=False)
     """Ticks in which this node has waited for a leader.  A pause of the process is only one."""
+    _given_up_at: int | None = field(default=None, init=False)
+    """The number of confirmations when this node last sent its clients on."""
     _was_removed: bool = field(default=False, init=False)
     """Whether a member has said that this node was removed, and no leader has sent to it since."""
     _was_member: bool = field(default=False, init=False)
@@ -62,6 +66,11 @@ class ServingStatus:
         if context.raft.leader_id:
             return True
         return context.id in context.members and not self._was_removed
+
+    @property
+    def has_leader(self) -> bool:
+        """Tell whether this node knows a leader that it has not waited for in vain."""
+        return bool(self.context.raft.leader_id) and self._given_up_at != self.reads.confirmations
 
     def role(self) -> str:
         raft = self.context.raft
@@ -92,8 +101,10 @@ class ServingStatus:
         """Return the error that tells clients to ask another node, and why."""
         context = self.context
         if self.is_member:
-            if context.raft.leader_id:
+            if self.has_leader:
                 return Unavailable("this node has not caught up with the cluster yet; try again")
+            if context.raft.leader_id:
+                return NoLeader(f"{CUT_OFF}; ask another node")
             return NoLeader(
                 "the cluster has no leader: an election is under way, or most members are missing"
             )
@@ -111,7 +122,7 @@ class ServingStatus:
         """See Engine.  Only a node that has just started waits for a leader."""
         context, now = self.context, self.context.clock.seconds()
         is_new = self.is_member and now - self._started < context.settings.election
-        if not (context.raft.leader_id or is_new):
+        if not (self.has_leader or is_new):
             return fail(self.unavailable())
         caught_up: Deferred[None] = Deferred()
 
@@ -148,10 +159,9 @@ class ServingStatus:
         is_unconfirmed = is_waiting and confirmed == reads.confirmations
         self._unconfirmed_ticks = self._unconfirmed_ticks + 1 if is_unconfirmed else 0
         if self._unconfirmed_ticks * context.settings.tick >= context.settings.election:
-            self._unconfirmed_ticks = 0
-            reason = "this node reaches no leader with a majority of the members"
-            reads.fail(NoLeader(f"{reason}; ask another node"))
-            self.proposals.answer_repeatable(reason)
+            self._unconfirmed_ticks, self._given_up_at = 0, reads.confirmations
+            reads.fail(NoLeader(f"{CUT_OFF}; ask another node"))
+            self.proposals.answer_repeatable(CUT_OFF)
 
     def _ask(self) -> None:
         context = self.context
@@ -175,7 +185,7 @@ class ServingStatus:
 
     def leader_changed(self) -> None:
         if self.context.raft.leader_id:
-            self._was_removed, self._unconfirmed_ticks = False, 0
+            self._was_removed, self._unconfirmed_ticks, self._given_up_at = False, 0, None
             self._ask()
         self.update()
 
