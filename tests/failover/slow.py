@@ -1,9 +1,13 @@
 """Slow is not dead: on a slow link and under full load, no client leaves its node."""
 
 import asyncio
+import json
+import logging
 import multiprocessing
+import sys
 import time
 from concurrent.futures import ProcessPoolExecutor
+from contextlib import contextmanager, suppress
 from functools import partial
 
 from tests.failover.links import Link
@@ -50,11 +54,47 @@ def full_load(stage, report, asked):
     for user in users.values():
         user.watch("quiet/")
     orders = [addresses[first:] + addresses[:first] for first in range(stage.size)]
-    with ProcessPoolExecutor(stage.size, multiprocessing.get_context("spawn")) as pool:
+    pool = ProcessPoolExecutor(stage.size, multiprocessing.get_context("spawn"))
+    with pool, _printing_node_log(stage), _printing_client_log():
         results = list(pool.map(partial(_load, 60 * asked.minutes), orders))
     print(f"  {sum(calls for calls, _ in results) / (60 * asked.minutes):.0f} calls a second")
     report.row("moves of the load", {"asyncio": sum(moves for _, moves in results)}, 0)
     _report_stability(report, users, locks, moves)
+
+
+@contextmanager
+def _printing_node_log(stage):
+    """Afterwards, print what the nodes have logged meanwhile, such as stalls and elections."""
+    before = [len(server.output()) for server in stage.servers]
+    yield
+    for server, start in zip(stage.servers, before, strict=True):
+        for line in server.output()[start:].splitlines():
+            with suppress(ValueError):
+                event = json.loads(line)
+                line = f"{event['time']} {event['message']}"
+            print(f"  node {server.node_id} at {server.address}: {line}")
+
+
+@contextmanager
+def _printing_client_log():
+    """Print when and why the clients of this process leave a node, each reason once."""
+    reasons = set()
+
+    def is_new(record):
+        count = len(reasons)
+        reasons.add(record.getMessage())
+        return len(reasons) > count
+
+    handler, logger = logging.StreamHandler(sys.stdout), logging.getLogger("uring.client")
+    handler.setFormatter(logging.Formatter("  client %(process)d: %(asctime)s %(message)s"))
+    handler.addFilter(is_new)
+    logger.addHandler(handler)
+    logger.setLevel(logging.DEBUG)
+    try:
+        yield
+    finally:
+        logger.setLevel(logging.NOTSET)
+        logger.removeHandler(handler)
 
 
 def _report_stability(report, users, locks, moves):
@@ -84,4 +124,5 @@ def _load(seconds, endpoints):
             tasks = [work(client, f"{endpoints[0]}-{each}", deadline) for each in range(TASKS)]
             return sum(await asyncio.gather(*tasks)), transport.moves - before
 
-    return asyncio.run(run())
+    with _printing_client_log():
+        return asyncio.run(run())

@@ -227,6 +227,7 @@ class Transport(ABC):
                 failures.pop(endpoint, None)
                 failures[endpoint] = error
                 is_in_doubt = is_in_doubt or not (request.is_read or error.definite)
+                self._runtime.log.debug("{node} has failed: {error}", node=endpoint, error=error)
                 self.move_on_after(moves)
                 left = began + limits.timeout - self._seconds()
                 if left <= 0:
