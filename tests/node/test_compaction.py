@@ -14,6 +14,7 @@ from uring.node import applier
 from uring.node.upkeep import log_compaction
 from uring.node.upkeep.log_compaction import THROTTLE_SECONDS
 from uring.raft.messages import Vote, VoteResponse
+from uring.store.writer import DatabaseWriter
 
 VALUE = "v" * (JOURNAL_BYTES // 64)
 
@@ -45,6 +46,18 @@ class WriteTests(SynchronousTestCase):
             bench.settle()
             state = bench.directory.state
             self.assertEqual(state.synced_index == state.applied_index, is_flushed)
+
+    def test_files_are_freed_after_a_flush(self):
+        """LevelDB may merge tables for some seconds, but an idle node does not look forever."""
+        self.patch(log_compaction, "MERGE_CHECKS", 2)
+        bench, freed = make_bench(self.mktemp()), []
+        self.addCleanup(bench.close)
+        self.patch(DatabaseWriter, "free_files", lambda writer: freed.append(writer))
+        bench.node.compaction.flush()
+        for _ in range(5):
+            bench.settle()
+            bench.pass_time(log_compaction.PAUSE_SECONDS)
+        self.assertEqual(len(freed), 2)
 
     def test_end_of_a_load(self):
         """Much work is flushed when the load has ended, but neither before, nor little work."""

@@ -13,13 +13,14 @@ from functools import partial
 from itertools import filterfalse
 from pathlib import Path
 
-from attrs import Factory, define, field
+from attrs import define, field
 
 from uring.raft.types import ConfState, SnapshotMeta
 from uring.store.cache import RecordCache
 from uring.store.database import Database, iterate_state, range_of
 from uring.store.disk import Job
 from uring.store.failures import Health, StoreDamaged, StoreFailed
+from uring.store.held_files import HeldFiles
 from uring.store.identity import Identity
 from uring.store.leveldb import LevelDB, read
 from uring.store.log import STORED_BYTES, LogStore
@@ -71,9 +72,10 @@ class StateStore:
     """The size of the pending changes above which they are written."""
     _pending: Pending = field(factory=Pending, init=False)
     cache: RecordCache = field(factory=RecordCache, init=False)
-    _writer: DatabaseWriter = field(
-        default=Factory(lambda self: DatabaseWriter(self.database), takes_self=True), init=False
-    )
+    _writer: DatabaseWriter = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._writer = DatabaseWriter(self.database, HeldFiles(self._directory / DATABASE))
 
     @property
     def db(self) -> LevelDB:
@@ -271,6 +273,10 @@ class StateStore:
 
         while start < DATA_END:
             yield Job(write)
+
+    def free_files(self) -> Job:
+        """Return the job that frees the space of the files that LevelDB's merges have replaced."""
+        return Job(self._writer.free_files)
 
     def _forget_written(self) -> None:
         with self.database.gate:  # an installation clears the pending changes in another thread

@@ -13,6 +13,7 @@ from attrs import define, field
 from uring.store.cache import RECORD_OVERHEAD, size_of
 from uring.store.database import Database
 from uring.store.gaps import Gaps
+from uring.store.held_files import HeldFiles
 from uring.store.leveldb import LevelDB, end_of_part, flush, open_cursor, open_database
 from uring.store.pending import Generation
 from uring.store.records import COVERED, DATA, DATA_END, encode
@@ -27,6 +28,7 @@ class DatabaseWriter:
     """
 
     _database: Database
+    _held: HeldFiles
     _deleted: bytes = field(default=b"", init=False)
     """The key up to which :meth:`delete` has deleted all appended keys."""
     _flushing: threading.Lock = field(factory=threading.Lock, init=False)
@@ -96,6 +98,7 @@ class DatabaseWriter:
         # Most values are synced first, so that the next sync is short.  While it runs, new values
         # are stored in LevelDB itself, where they cost more.
         values.sync()
+        self._held.update()
 
         # LevelDB may begin a flush by itself during this write.
         self._prepare_values()
@@ -110,6 +113,12 @@ class DatabaseWriter:
             removed = values.end_flush(self._deleted)
         for file in removed:
             file.path.unlink()
+        self._held.update()
+
+    def free_files(self) -> None:
+        """Free the space of the files that LevelDB has deleted since the last flush."""
+        with self._flushing, self._database.health:
+            self._held.update()
 
     def _prepare_values(self) -> None:
         """Sync the value log, and add no unsynced values to it until LevelDB has begun a flush."""
@@ -122,9 +131,11 @@ class DatabaseWriter:
         """Close LevelDB when no other thread uses it, and keep them waiting during the block."""
         database = self._database
         database.wait_for_seek()
-        with self._flushing, self._writing, database.view_gate, database.gate:
-            database.db.close()
-            yield
+        with self._flushing:
+            self._held.close()
+            with self._writing, database.view_gate, database.gate:
+                database.db.close()
+                yield
 
     def reopen(self, path: Path) -> None:
         """Continue with the database at ``path``; only in a block of :meth:`closed`."""

@@ -30,6 +30,8 @@ PAUSE_SECONDS, PAUSE_STEPS = 1.0, 100
 RESTED_STEPS = 40_000
 """The work from which the database is flushed at the end of a load.  Applying it again takes about
 a second.  Less is not worth a flush, after which LevelDB merges tables."""
+MERGE_CHECKS = 30
+"""How often the files that LevelDB has merged are freed after a flush, once in PAUSE_SECONDS."""
 CLIENTS_FIRST_SECONDS = 0.05
 """The changes of a heavy entry are written this much later.  The thread takes the interpreter from
 the reactor, which should first answer the clients that have waited."""
@@ -49,6 +51,7 @@ class Compaction:
     """The work of the state machine when the last flush began."""
     _checked: tuple[float, int] = field(default=(0.0, 0), init=False)
     """The time and the work of the state machine when the load was last checked."""
+    _merge_checks: int = field(default=0, init=False)
     _waiting: list[Callable[[], None]] = field(factory=list, init=False)
     """Callbacks for the end of the next flush."""
     _released: tuple[int, int] | None = field(default=None, init=False)
@@ -83,6 +86,14 @@ class Compaction:
             self._checked = now, steps
             if steps - before < PAUSE_STEPS and before - self._flushed_steps >= RESTED_STEPS:
                 self.flush()
+            if self._merge_checks and not (self._is_busy or self.context.installing):
+                self._merge_checks -= 1
+                self._free_files()
+
+    def _free_files(self) -> None:
+        context, failed = self.context, "the files of the database could not be listed"
+        job = context.directory.state.free_files()
+        context.runner.run_in_thread(context.background, job, failed, job.done)
 
     def _write_if_needed(self, is_heavy: bool = False) -> None:
         """Write the pending changes, not in the background thread, where a flush takes seconds."""
@@ -145,7 +156,7 @@ class Compaction:
 
         def done() -> None:
             job.done()
-            self._is_busy = False
+            self._is_busy, self._merge_checks = False, MERGE_CHECKS
             if self._waiting:
                 self.flush()  # before other long jobs, as the log may wait for it
             self._delete_old_changes()
