@@ -6,6 +6,7 @@ import itertools
 from bisect import bisect_left, insort
 from contextlib import nullcontext
 from random import Random
+from unittest.mock import Mock
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -272,6 +273,17 @@ class TombstoneWorkTests(SynchronousTestCase):
             for key in order:
                 self.assertEqual(self.first(key), b"z")
             self.assertLess(self.db.work, 50 * COUNT, name)
+
+    def test_one_seek(self):
+        """A seek reads a block of each level, so only a write makes an iteration seek again."""
+        self.fill()
+        self.db.seek = Mock(wraps=self.db.seek)
+        items = iterate_state(self.database.reading, b"", b"zz", with_values=False)
+        self.assertEqual([key for key, _ in itertools.islice(items, 300)], NAMES[:300])
+        self.assertEqual(self.db.seek.call_count, 1)
+        self.database.write({b"y": b""})
+        self.assertEqual([key for key, _ in items], [*NAMES[300:], b"y", b"z"])
+        self.assertEqual(self.db.seek.call_count, 2)
 
     def test_queue(self):
         """Keys are added at the end, and deleted at the front."""

@@ -6,7 +6,7 @@ import math
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from itertools import chain, islice
 from time import monotonic, thread_time
 from typing import NamedTuple
@@ -30,8 +30,7 @@ READ_BYTES = 8 * MIB
 UNLIMITED = b"\xff" * 8192
 """Greater than all keys of the replicated state, which have little more than 4096 bytes."""
 _CHUNK, _CHUNK_BYTES = 256, 4 * MIB
-"""The limits for the items that are read at once, while a gate is held.  Each chunk begins with a
-seek, which reads one block of each level, however large the value in it is."""
+"""The limits for the items that are read at once, while a gate is held."""
 _LONG_CHUNKS = 8
 """The chunks of a long iteration grow to this many times :data:`_CHUNK`, which saves seeks."""
 _FIRST_CHUNK, _FIRST_CHUNK_BYTES = 4, 4096
@@ -194,20 +193,28 @@ def _chunks(
     reading: Reading, start: bytes, stop: bytes, cached: Callable[[bytes], bytes | None] | None
 ) -> Iterator[list[tuple[bytes, bytes]]]:
     count_max, bytes_max, count = _FIRST_CHUNK, _FIRST_CHUNK_BYTES, 0
-    while start < stop:
-        with reading() as source, open_cursor(source.db) as cursor:
-            names = islice(source.gaps.walk(cursor, DATA + start, DATA + stop), count_max)
-            if cached is None:
-                items, size = [(name[_DATA_BYTES:], b"") for name in names], 0
-            else:
-                items, size = _with_values(names, cursor, source.files, cached, bytes_max)
-        yield items
-        if len(items) < count_max and size <= bytes_max:
-            return
-        start = items[-1][0] + b"\x00"
-        count += len(items)
-        count_max = min(8 * count_max, max(_CHUNK, count // 2), _LONG_CHUNKS * _CHUNK)
-        bytes_max = min(8 * bytes_max, _CHUNK_BYTES)
+    gaps = None
+    with ExitStack() as opened:
+        while start < stop:
+            with reading() as source:
+                # A seek reads a block of each level, however large the value in it is.  So the
+                # cursor is kept until the database is written or replaced, which gives it new gaps.
+                if source.gaps is not gaps:
+                    opened.close()
+                    cursor, gaps = opened.enter_context(open_cursor(source.db)), source.gaps
+                    rest = gaps.walk(cursor, DATA + start, DATA + stop)
+                names = islice(rest, count_max)
+                if cached is None:
+                    items, size = [(name[_DATA_BYTES:], b"") for name in names], 0
+                else:
+                    items, size = _with_values(names, cursor, source.files, cached, bytes_max)
+            yield items
+            if len(items) < count_max and size <= bytes_max:
+                return
+            start = items[-1][0] + b"\x00"
+            count += len(items)
+            count_max = min(8 * count_max, max(_CHUNK, count // 2), _LONG_CHUNKS * _CHUNK)
+            bytes_max = min(8 * bytes_max, _CHUNK_BYTES)
 
 
 def _with_values(
