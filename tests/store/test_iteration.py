@@ -179,6 +179,7 @@ class Tombstones:
 
     def __init__(self):
         self.keys, self.present, self.place, self.work = [], set(), 0, 0
+        self.value_bytes = 0
 
     def seconds(self):
         return self.work * gaps.SLOW_SECONDS / 50
@@ -208,7 +209,7 @@ class Tombstones:
 
     def _move(self, place, step):
         self.place = place
-        self.work += 1
+        self.work += 1 + self.value_bytes // 4096
         while self.valid() and self.key() not in self.present:
             self.place += step
             self.work += 1
@@ -218,6 +219,9 @@ class Tombstones:
 
     def key(self):
         return self.keys[self.place]
+
+    def value(self):
+        return bytes(self.value_bytes)
 
     def seek(self, key):
         self._move(bisect_left(self.keys, key), 1)
@@ -283,6 +287,14 @@ class TombstoneWorkTests(SynchronousTestCase):
         self.assertEqual(self.db.seek.call_count, 1)
         self.database.write({b"y": b""})
         self.assertEqual([key for key, _ in items], [*NAMES[300:], b"y", b"z"])
+        self.assertEqual(self.db.seek.call_count, 2)
+
+    def test_large_values_are_no_gaps(self):
+        """A step to a large value is slow, but a seek would be slower."""
+        self.fill()
+        self.db.value_bytes, self.db.seek = 1 << 20, Mock(wraps=self.db.seek)
+        for _ in range(2):
+            list(iterate_state(self.database.reading, b"", NAMES[20], with_values=False))
         self.assertEqual(self.db.seek.call_count, 2)
 
     def test_queue(self):

@@ -29,6 +29,8 @@ SLOW_SECONDS = 0.0002
 """The duration of one step of an iterator from which it has probably crossed a gap."""
 ENTRY_SECONDS = 0.2e-6
 """The time in which LevelDB skips one entry."""
+BYTE_SECONDS = 5e-9
+"""The time in which LevelDB reads and checks one byte of a value, at the most."""
 BACKWARD_COST = 16
 """How much slower an iterator skips entries backward than forward."""
 
@@ -83,7 +85,7 @@ class Gaps:
                 cursor.next()
                 key = cursor.key() if cursor.valid() else END  # key_at, without the call
                 if perf_counter() - began > SLOW_SECONDS:
-                    self._add_if_slow(previous + b"\x00", key, began, used)
+                    self._add_if_slow(cursor, previous + b"\x00", began, used)
                     used = thread_time()
                 if key >= gap.stop:
                     gap = self._from(key)
@@ -103,18 +105,21 @@ class Gaps:
                 # Many seeks have begun before the known part of this gap, and have crossed it.
                 start = step_back(cursor) + b"\x00"
                 cursor.seek(key)
-            self._add_if_slow(start, key, began, used)
+            self._add_if_slow(cursor, start, began, used)
         return key
 
-    def _add_if_slow(self, start: bytes, stop: bytes, began: float, used: float) -> None:
-        """Add a gap unless the time has passed in other threads.
+    def _add_if_slow(self, cursor: Cursor, start: bytes, began: float, used: float) -> None:
+        """Add a gap up to ``cursor``, unless other threads or a large value have taken the time.
 
         ``began`` is a value of ``perf_counter``, and ``used`` an earlier one of ``thread_time``,
         which is too slow to be called at each step.
         """
         seconds = min(perf_counter() - began, thread_time() - used)
+        if seconds > SLOW_SECONDS and cursor.valid():
+            # With a gap before each large value, iterators would seek at each key.
+            seconds -= len(cursor.value()) * BYTE_SECONDS
         if seconds > SLOW_SECONDS:
-            self._add(Gap(start, stop, seconds / ENTRY_SECONDS))
+            self._add(Gap(start, key_at(cursor), seconds / ENTRY_SECONDS))
 
     def _from(self, key: bytes) -> Gap:
         """Return the first gap that ends after ``key``, or one beyond all keys."""
