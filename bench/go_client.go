@@ -12,7 +12,6 @@ import (
 	"math/rand"
 	"net"
 	"os"
-	"runtime/debug"
 	"sort"
 	"strings"
 	"sync"
@@ -224,13 +223,12 @@ func connectToAny(node int) *clientv3.Client {
 		}
 		return connection, err
 	})
-	options := []grpc.DialOption{dial, grpc.WithReadBufferSize(1024), grpc.WithWriteBufferSize(1024)}
-	return must(clientv3.New(clientv3.Config{Endpoints: []string{first}, DialOptions: options}))
+	config := clientv3.Config{Endpoints: []string{first}, DialOptions: []grpc.DialOption{dial}}
+	return must(clientv3.New(config))
 }
 
 // fleet lets each caller hold a connection, a lease and a watch until the end of the input.
 func fleet() figures {
-	debug.SetGCPercent(-1) // a collection would delay all clients at once, unlike those of a real fleet
 	clients, leases := make([]*clientv3.Client, *callers), make([]clientv3.LeaseID, *callers)
 	turn, interval := make(chan bool, 32), time.Duration(*ttl)*time.Second/3
 	var isOver atomic.Bool
