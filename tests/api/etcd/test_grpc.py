@@ -141,6 +141,25 @@ class CallTests(EtcdTestCase):
         self.assertEqual((await client.ended(stream))[0], 0)
         self.assertEqual(len(client.messages(stream, m.LeaseKeepAliveResponse)), 3)
 
+    async def test_repeated_renewals(self) -> None:
+        """Requests that arrive during a renewal share the next one, and each gets a response."""
+        client = await self.grpc()
+        await client.call("Lease/LeaseGrant", m.LeaseGrantRequest(20, 7), m.LeaseGrantResponse)
+        submit, held = self.engine.submit, []
+        with patch.object(type(self.engine), "submit", lambda _, *given: held.append(given)):
+            stream = client.open("Lease/LeaseKeepAlive")
+            for flags in (0, 0, 0, END_STREAM):
+                client.send(stream, m.LeaseRequest(7), flags)
+            await client.call("KV/Range", m.RangeRequest(b"a"), m.RangeResponse)
+            self.assertEqual(len(held), 1)
+            submit(*held.pop())
+            await client.receive(stream, m.LeaseKeepAliveResponse, 1)
+            self.assertEqual(len(client.messages(stream, m.LeaseKeepAliveResponse)), 1)
+            submit(*held.pop())
+            self.assertEqual((await client.ended(stream))[0], 0)
+        found = client.messages(stream, m.LeaseKeepAliveResponse)
+        self.assertEqual(([(each.ID, each.TTL) for each in found], held), ([(7, 20)] * 4, []))
+
     async def test_token(self) -> None:
         """The token is in the metadata."""
         client = await self.grpc()

@@ -40,6 +40,9 @@ from uring.keyspace.commands import Range, RangeResult, Refused
 from uring.keyspace.limits import RANGE_BYTES_MAX
 
 _RANGE = BY_NAME[b"/etcdserverpb.KV/Range"]
+_KEEP_ALIVE = BY_NAME[b"/etcdserverpb.Lease/LeaseKeepAlive"]
+REPEATS_MAX = 64
+"""The renewals of one lease that share a response."""
 
 
 @frozen
@@ -94,6 +97,8 @@ class GrpcCall(Stream):
         self._method = BY_NAME.get(headers.get(b":path", b""))
         self._buffer = bytearray()
         """The received part of an incomplete message."""
+        self._repeats: dict[int, int] = {}
+        """For each lease that is being renewed, the number of requests that have come since."""
         self._is_opening = self._method is not None and self._method.open is not None
         """Whether requests must wait for the receiver."""
         if not headers.get(b"content-type", b"").startswith(b"application/grpc"):
@@ -174,6 +179,10 @@ class GrpcCall(Stream):
             self._submit(call, request)
         elif self._method is _RANGE and _is_plain_get(request) and is_current():
             self._get(request)
+        elif self._method is _KEEP_ALIVE and request.ID not in self._repeats:
+            self._start(self._keep_alive(request))
+        elif self._method is _KEEP_ALIVE and self._repeats[request.ID] < REPEATS_MAX:
+            self._repeats[request.ID] += 1
         else:
             self._start(self._respond(request))
 
@@ -256,7 +265,19 @@ class GrpcCall(Stream):
         if self.is_received and not (self.is_ended or self._running or self._receiver):
             self.end()
 
-    async def _respond(self, request: Any) -> None:
+    async def _keep_alive(self, request: Any) -> None:
+        """Renew a lease, and then once more for all requests that have come meanwhile.
+
+        etcd's client repeats a renewal twice a second until it is answered.  After a fail-over,
+        the repetitions of a large fleet would delay the answers further and further.
+        """
+        copies = 1
+        while copies and not self.is_ended:
+            self._repeats[request.ID] = 0
+            await self._respond(request, copies)
+            copies = self._repeats.pop(request.ID)
+
+    async def _respond(self, request: Any, copies: int = 1) -> None:
         assert self._method is not None
         try:
             response = await respond(
@@ -271,6 +292,8 @@ class GrpcCall(Stream):
         except EtcdError as error:
             self.end(error)
         else:
+            for _ in range(copies - 1):
+                self.send_encoded(b"".join(pieces))
             await self._send_pieces(pieces, b"" if self._method.is_stream else OK)
 
     async def _send_range(self, large: LargeRange) -> None:
