@@ -5,6 +5,7 @@ from unittest.mock import Mock
 import msgspec
 
 from tests.api.test_session import SessionTestCase
+from uring.keyspace.commands import KeepAlive, Revoke
 
 
 def ring(name, rid, **fields):
@@ -64,6 +65,15 @@ class OrderTests(SessionTestCase):
         self.assertEqual(len(self.engine.held), 1)
         self.assertEqual(self.pipeline(put(3)), [1, 2, 3])
         self.assertEqual(self.session.order._leases, {})
+
+    def test_later_renewals_delay_nothing(self):
+        """A process with many leases has an unanswered renewal at any time."""
+        engine, order = Mock(), self.session.order
+        for command in (KeepAlive(1), Revoke(1), KeepAlive(2)):
+            order.submit(engine, [command], lambda results: None)
+        engine.submit.call_args_list[0].args[1]([None])
+        submitted = [each.args[0] for each in engine.submit.call_args_list]
+        self.assertEqual(submitted, [[KeepAlive(1)], [KeepAlive(2)], [Revoke(1)]])
 
     def test_many_tasks_that_end_at_once(self):
         failing = [ring("FinishHandoff", rid, vnode=0, lease=1) for rid in range(2, 1500)]
