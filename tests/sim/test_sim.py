@@ -19,8 +19,8 @@ from uring.node.engine import NodeEngine
 QUICK_BUGS = {
     "acknowledged before the sync": 0,
     "two votes in a term": 7,
-    "applied twice": 11,
-    "a lease that is a tick too short": 183,
+    "applied twice": 12,
+    "a lease is renewed after its end was proposed": 6,
     "a late put is applied again": 47,
 }
 """Planted bugs, and the first seeds to try: those before them do not find the bug."""
