@@ -396,8 +396,8 @@ class ReadmeTests(SynchronousTestCase):
         (place / "README.md").write_text(
             f"## Start\n```\nfalse\n```\n## Test\n```bash\n{command}\n```\n```\nfalse\n```\n"
         )
-        for proxy in ("nginx", "haproxy"):  # otherwise the script installs them
-            (place / "bin" / proxy).touch(0o755)
+        for program in ("curl", "haproxy", "initdb", "nginx"):  # otherwise the script installs them
+            (place / "bin" / program).touch(0o755)
         return subprocess.run(
             [place / ".ci" / "run"],
             env={**os.environ, "PATH": f"{place.absolute() / 'bin'}:{os.environ['PATH']}"},
