@@ -61,7 +61,7 @@ _FIXED = {
             RESPONSE_BYTES_MAX
         ),
         "a call Range that need not wait for the earlier ones of its connection": size(SMALL_BYTES),
-        "what several ranges visit; a single one can count any number of keys": (
+        "the data that several ranges visit; a single one can count any number of keys": (
             f"{number(keyspace.QUERY_KEYS_MAX)} keys, or {size(keyspace.QUERY_BYTES_MAX)}"
         ),
     },
@@ -148,7 +148,7 @@ def adjustable() -> str:
         (f"`{name}`", formats.get(name.rpartition("_")[2], number)(value), prose(meanings[name]))
         for name, value in defaults.items()
     ]
-    return table(("name", "default", "what it limits"), rows)
+    return table(("name", "default", "meaning"), rows)
 
 
 def _docstrings_of_fields(kind: type) -> dict[str, str]:

@@ -50,10 +50,10 @@ def _file_errors(path: Path) -> Iterator[None]:
 
 @click.command()
 @click.argument("file", type=UserPath(dir_okay=False, path_type=Path))
-@click.option("--force", is_flag=True, help="Replace FILE whatever it holds.")
+@click.option("--force", is_flag=True, help="Replace FILE regardless of its content.")
 @with_twisted_client
 async def backup(client: Client, settings: Settings, file: Path, force: bool) -> None:
-    """Write everything the cluster knows to FILE, while it goes on.
+    """Write the whole state of the cluster to FILE, while the cluster keeps running.
 
     The members are asked one after the other, the most up-to-date first, until one gives a whole
     backup.  An existing FILE is replaced only by a backup of the same cluster that is at least as

@@ -79,7 +79,7 @@ def bench(
     prefix: str,
     clean: bool,
 ) -> None:
-    """Put a load on the cluster, over WebSockets, and show how quick it is.
+    """Put a load on the cluster, over WebSockets, and show its speed.
 
     Its keys are removed afterwards, also after Ctrl-C.  The clients share all endpoints.
 

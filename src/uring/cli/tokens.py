@@ -21,7 +21,7 @@ def token() -> None:
     "--role",
     type=click.Choice(["read", "write", "admin"]),
     required=True,
-    help="What the token may do.",
+    help="The permissions of the token.",
 )
 @click.option(
     *("--prefix", "prefixes"),

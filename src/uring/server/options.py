@@ -88,10 +88,10 @@ class Settings:
     engine: str | None = _option(
         None, "Keep all data in this etcd cluster: etcd://HOST:PORT,HOST:PORT"
     )
-    data_dir: str = _option(None, "Where data is kept [default: ./raft-leveldb-<id>]", short="d")
+    data_dir: str = _option(None, "The data directory [default: ./raft-leveldb-<id>]", short="d")
     advertise: str | None = _option(None, "HOST:PORT by which other nodes reach this one")
     insecure: bool = _option(
-        False, "Listen for other machines even without TLS or proof of who peers are"
+        False, "Listen for other machines even without TLS or authentication of peers"
     )
     client_ca: str | None = _option(None, "Authority whose certificates clients must show")
     peer_ca: str | None = _option(None, "Authority whose certificates other nodes must show")
@@ -121,15 +121,15 @@ class Settings:
         None, 4096, 2**50, "Flush and compact after this many bytes [default: half of the journal]"
     )
     trailing_entries: int = _number(
-        10_000, 0, 2**40, "Entries to keep for followers when compacting, at the most"
+        10_000, 0, 2**40, "Maximum number of entries that a compaction keeps for followers"
     )
     history_age_s: int = _number(600, 0, 366 * 86400, "Time for which changes are kept, in seconds")
-    history_entries: int | None = _number(None, 8, 2**40, "Revisions to keep at the most")
+    history_entries: int | None = _number(None, 8, 2**40, "Maximum number of revisions to keep")
     history_bytes: int | None = _number(
         None,
         4096,
         2**50,
-        f"Bytes of changes to keep at the most [default: {format_size(HISTORY_CAP_BYTES)}]",
+        f"Maximum size of the changes that are kept [default: {format_size(HISTORY_CAP_BYTES)}]",
     )
     client_compacts: bool = _option(
         False, "Keep changes of any age until a client compacts them, or they reach a limit"
@@ -216,7 +216,7 @@ class Options(usage.Options):
             "max-connections",
             None,
             Limits().connections,
-            "Connections of clients at the most; the same as --limit connections=N",
+            "Maximum number of clients' connections; the same as --limit connections=N",
             values.Integer("max-connections", 1, 2**20),
         ],
     ]

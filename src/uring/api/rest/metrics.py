@@ -24,7 +24,7 @@ _HISTOGRAMS = {
     "log_write": ("log_write_seconds", "Writing and syncing one batch of the log"),
     "batch_entries": ("log_batch_entries", "Entries in one synced batch of the log"),
     "commit": ("commit_seconds", "From proposing a batch of this node's clients to applying it"),
-    "apply": ("apply_seconds", "Applying what was committed, in one reactor turn"),
+    "apply": ("apply_seconds", "Applying committed entries, in one reactor turn"),
     "reactor_delay": ("reactor_delay_seconds", "How late the reactor was with its tick"),
 }
 _COUNTERS = {
