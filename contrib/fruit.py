@@ -30,7 +30,7 @@ class Refused(Exception):
 
 
 class Commands:
-    """The commands.  What a ``do_`` method says of itself is its help."""
+    """The commands.  The docstring of a ``do_`` method is its help."""
 
     def __init__(
         self, reactor: Any, cluster: Cluster, network: Network, say: Callable[[str], None]
@@ -230,7 +230,7 @@ class Commands:
             raise Refused(usage(Commands.do_wait))
 
     async def _converge(self, seconds: float) -> None:
-        # What is written all the time lets no two nodes show the same index for long.
+        # Under a constant load, no two nodes show the same index for long.
         load, self._load = self._load, None
         if load is not None:
             load.stop()

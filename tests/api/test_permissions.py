@@ -274,7 +274,7 @@ class CommandTests(AccessTestCase):
         while reply is None:
             texts = await socket.receive(count + 1)
             told = texts[count:]
-            # What was subscribed to before tells its changes in between.
+            # Events of earlier subscriptions arrive between the replies.
             replies = [each for each in told if not ("Msg" in each or "Selected" in each)]
             reply = replies[0] if replies else None
             count = len(texts)

@@ -1,4 +1,4 @@
-"""What must hold for the nodes of both tools."""
+"""The checks of the nodes, for both Compose and Kubernetes."""
 
 import signal
 import socket

@@ -63,7 +63,7 @@ async def copy(faults: Injector) -> None:
         await cluster.kill(slot)
         cluster.wipe(slot)
         beside.rename(slot.data)
-        # What the node had synced must not be lost to a later power cut because we copied it.
+        # The copy must not expose the node's synced data to a later power cut.
         run("sync", "--file-system", str(slot.data))
         await faults.pause(0.0, 1.0)
         cluster.start(slot)

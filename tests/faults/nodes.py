@@ -284,7 +284,7 @@ class Cluster:
         if slot is None:
             return False
         if (node_id in await slot.admin.members()) == there:
-            # What one node knows may be old: ask one that has to know.
+            # A node's list of members may be old, so ask one that must be up to date.
             return await slot.admin.is_member(node_id) == there
         if there:
             await slot.admin.add_member(node_id, address)

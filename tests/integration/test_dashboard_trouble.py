@@ -58,7 +58,7 @@ class TroubleTests(BrowserTestCase):
         self.assertIn(f"uring -e {cluster.servers[0].address} -i 1", told)
         banner = "document.querySelector('.finding.urgent').getBoundingClientRect().width"
         self.assertEqual(await page.evaluate(banner), DESKTOP[0])
-        # What was read before is still there, and said to be old.
+        # The earlier value is still shown, and is marked as old.
         await self.until_in(page, "#key-card", "boop", "Out of date: no leader")
         cluster.servers[0].start()
         await page.until_text("2 of 3", "Member down: node 3")

@@ -193,7 +193,7 @@ class ServingTests(ProcessTestCase):
         self.check(answers)
         self.assertIn(b"event: ended", answers["events"])
         self.assertIn(b'{"Ended":{"rid":1,', answers["socket"])
-        # Who may watch goes on elsewhere, and misses nothing.
+        # A client with the permission continues its watch elsewhere, and misses nothing.
         self.assertEqual(self.value(await watch.__anext__()), SECRET)
         await watch.close()
         self.assertEqual(await client.get("k"), SECRET)

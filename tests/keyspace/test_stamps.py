@@ -95,7 +95,7 @@ class LeaseTests(StampTestCase):
         self.assertEqual(self.one(late), idempotency.STAMP_EXPIRED)
 
     def test_earlier_version(self):
-        """What an entry does never changes: before version 4, an end leaves no record."""
+        """The effect of an entry never changes: before version 4, an end leaves no record."""
         self.version = 3
         self.apply(Grant(5000, 7), Revoke(7))
         self.assertEqual(idempotency.stamp(self.state), self.stamp)

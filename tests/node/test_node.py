@@ -142,7 +142,7 @@ class AnswerTests(NodeTestCase):
         self.assertEqual(kinds, [[Unavailable] * count for count in (2, 1, 3)])
 
     def test_stopping_answers_everything(self) -> None:
-        """Whoever waits when the node stops is told so."""
+        """Waiting requests get an answer when the node stops."""
         bench = self.leader()
         first = bench.submit(put("beep", "boop"))
         bench.clock.advance(0)

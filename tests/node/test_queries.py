@@ -59,7 +59,7 @@ class QueryTests(NodeTestCase):
         self.assertEqual(values(answers), ["1"])
 
     def test_state_that_cannot_be_read(self) -> None:
-        """Whoever asked is told, and the node goes on: it is its next write that decides."""
+        """The client gets the error, and the node goes on until a write fails."""
         answers = self.bench.query(ALL, stale=True)
         self.bench.reader.fail_next(RuntimeError("the snapshot is gone"))
         self.bench.reader.run_one()

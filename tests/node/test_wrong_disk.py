@@ -43,7 +43,7 @@ class OlderCopyTests(BenchClusterTestCase):
         self.assertEqual((bench.stopped, bench.node.engine.is_current()), ([], True))
 
     def test_new_directory(self):
-        """What the lost directory had applied is not expected of its replacement."""
+        """A replacement need not have the entries that the lost directory had applied."""
         self.leader.node.context.hellos[2] = Hello(1, b"", 2, b"n" * 16, "host:2")
         self.assertEqual(self.restart(self.mktemp()).stopped, [])
 

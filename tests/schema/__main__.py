@@ -16,7 +16,7 @@ from tests.schema.runs import EACH, PATIENT, WITH_CONDITIONS, Run, with_conditio
 from uring.api.rest.resource import openapi
 
 ALONE = ("postTokens",)
-"""Whoever makes the first token has shut out everybody else."""
+"""The first token would shut out all other requests."""
 
 
 def parsed() -> argparse.Namespace:

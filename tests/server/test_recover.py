@@ -191,7 +191,7 @@ class NewClusterTests(SynchronousTestCase):
         self.assertEqual(value(machine.query(state, get("b"))), "2")
         # New members get a snapshot, and never the changes of the old members.
         self.assertEqual((log.first_index(), log.last_index()), (6, 5))
-        # What the lost majority may have assigned is not assigned again.
+        # Revisions that the lost majority may have assigned are not assigned again.
         self.assertGreaterEqual(machine.revision(state), 3 + COUNTER_GAP)
         data = encode(Proposal(9, 1, 1, 1, [Grant(5000)]))
         results = machine.apply(state.begin(), 6, data).results

@@ -156,7 +156,7 @@ class Calm:
 
     def _is_stranger(self, life: Life) -> bool:
         """True for a member that came back with an emptied disk: it is kept out, rightly."""
-        # Who was removed knows only what was true then.
+        # A removed node knows only the state at its removal.
         for other in self.world.lives():
             if other.id in self.world.replicas.members():
                 member = other.node.context.members.get(life.id)

@@ -270,7 +270,7 @@ class Properties:
             self.violated(f"5.2: {life.id} leads term {term} by the votes of {lacking[-1]}")
         if not any(life.id in (*conf.voters, *conf.voters_outgoing) for conf in confs):
             self.violated(f"6: {life.id} leads term {term} and is no voter")
-        # What a later term has committed, a leader of an earlier one that wins late need not have.
+        # A leader that wins an earlier term late may lack entries that a later term has committed.
         last = max((to for to, by in self._commits.items() if by < term), default=0)
         if log.last_index < last:
             self.violated(f"5.4: leader {life.id} of term {term} lacks {last}")

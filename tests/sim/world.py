@@ -246,7 +246,7 @@ class World:
         if not life.alive:
             return
         if life.paused_until > at:
-            # What has arrived meanwhile may be read before timers are looked at, or after.
+            # Messages that have arrived meanwhile may be read before the timers, or after them.
             until = life.paused_until + (life.timers_last and what is TIMER) * TURN_SECONDS
             heapq.heappush(self._events, (until, count, life, what, work))
             return
@@ -344,7 +344,7 @@ class World:
                 self.problem = str(violation)
                 self.note(None, f"VIOLATION: {violation}")
             except Exception:
-                # Whoever runs many seeds wants to know which of them did this.
+                # A run of many seeds must report which of them has raised this.
                 self.problem = traceback.format_exc()
         return Outcome(
             seed=self.seed,

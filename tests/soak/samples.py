@@ -1,4 +1,4 @@
-"""What the soak measures, and how much it grows in the second half."""
+"""The measurements of the soak, and their growth in its second half."""
 
 import os
 import re

@@ -33,7 +33,7 @@ class HubTestCase(SynchronousTestCase):
 
 class LiveTests(HubTestCase):
     def test_once_in_order(self) -> None:
-        """Whoever is up to date is told each change in the turn in which it happens."""
+        """A watch that is up to date gets each change in the turn in which it happens."""
         self.puts(2, 2)
         self.replica.subscribe(self.sink)
         self.assertEqual(self.sink.begun, 2)
@@ -131,7 +131,7 @@ class LiveTests(HubTestCase):
         self.assertEqual((len(seen), len(set(map(id, seen)))), (3, 1))
 
     def test_closed(self) -> None:
-        """Whoever ends its subscription hears nothing more; ending it twice is harmless."""
+        """An ended subscription gets nothing more; ending it twice is harmless."""
         other = Recorder()
         subscription = self.replica.subscribe(self.sink)
         self.replica.subscribe(other)

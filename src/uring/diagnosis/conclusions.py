@@ -75,7 +75,7 @@ def diagnose_from_node(
 
 
 def _removed(status: Mapping[str, Any], address: str, scheme: str) -> Finding:
-    """Return the finding of a removed node.  What it knows of the other members is old."""
+    """Return the finding of a removed node, whose view of the other members is old."""
     node_id, members = status["id"], ",".join(scheme + each for each in status["ask"])
     purpose = "only if it is to be a member again; otherwise stop it"
     return Finding(

@@ -1,6 +1,6 @@
 """The rules for entries that were proposed before cluster version 2.
 
-What an entry of the log does never changes, so the results here must stay those of release 0.1.0.
+The effect of a log entry never changes, so the results here must stay those of release 0.1.0.
 That release limited each operation, but not their sum.
 """
 

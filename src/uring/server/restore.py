@@ -20,7 +20,7 @@ from uring.store.failures import DirectoryError, StoreFailed
 from uring.store.snapshots import SnapshotRejected, SnapshotSummary
 
 _NO_DATA = frozenset(("lost+found", ".snapshot", ".snapshots", ".zfs", PARTIAL))
-"""What an empty volume may have: folders of its file system, and of an interrupted restore."""
+"""The folders that an empty volume may have: of its file system, and of an interrupted restore."""
 
 
 def check(path: Path) -> Manifest:

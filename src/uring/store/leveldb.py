@@ -151,7 +151,7 @@ def seek_all(db: Readable, keys: Iterable[bytes]) -> Iterator[bytes | None]:
 def flush(db: LevelDB) -> None:
     """Write everything that was written before to synced tables, and wait for it.
 
-    What is flushed is always a prefix of the batches: LevelDB fills one memtable after the other,
+    The flushed data is always a prefix of the batches: LevelDB fills one memtable after the other,
     and never splits a batch between two.
     """
     # Compacting a range without keys flushes the memtable.  Only the next write reports an error.

@@ -115,7 +115,7 @@ function tick() {
   drawHealth(problemsOfPanels(), reason || obstacle);
 }
 
-// What a node tells everybody: whether it serves.
+// A node's readiness, which needs no token.
 async function drawReadiness() {
   const response = await fetch("/readyz", { cache: "no-store" });
   const failed = (await response.text()).split("\n").filter((line) => line.startsWith("[-]"));

@@ -1,4 +1,4 @@
-// What is wrong with the cluster and what to do about it, in the words of `uring doctor`.
+// The problems of the cluster and their remedies, in the words of `uring doctor`.
 
 import { capital, counted } from "./formats.js";
 import { $, element, icon, update, write } from "./page.js";

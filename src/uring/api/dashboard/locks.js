@@ -1,4 +1,4 @@
-// Who holds which lock or leads which election, and who waits.
+// The holders and waiters of locks and elections.
 
 import { actionButton } from "./actions.js";
 import { age, byName, counted, keyText, listed, shortened, whole } from "./formats.js";

@@ -1,5 +1,5 @@
 // Making elements, and changing them in place.
-// Whatever comes from the cluster is only ever set as text, never as markup.
+// Data from the cluster is only ever set as text, never as markup.
 
 import { moment } from "./formats.js";
 

@@ -1,4 +1,4 @@
-// What an operator can do with a set of partitions; see actionButton in actions.js.
+// An operator's actions on a set of partitions; see actionButton in actions.js.
 
 import { counted, shortened } from "./formats.js";
 

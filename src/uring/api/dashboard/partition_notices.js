@@ -1,4 +1,4 @@
-// What is wrong with a set of partitions, or was changed by an operator, each with the action that ends it.
+// The problems of a set of partitions, and an operator's changes, each with the action that ends it.
 
 import { counted, duration, figure, listed, shortened, whole } from "./formats.js";
 import { endWait, resume } from "./partition_actions.js";

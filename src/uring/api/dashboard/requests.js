@@ -46,7 +46,7 @@ export function accepted(answer) {
   return answer.body;
 }
 
-// What this node has applied: good enough to look at, and no work for the leader.
+// A stale read is recent enough to look at, and causes no work for the leader.
 export const look = (path) => ask(`${path}${path.includes("?") ? "&" : "?"}consistency=stale`);
 export const read = async (path) => accepted(await look(path));
 

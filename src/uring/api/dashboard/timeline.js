@@ -1,4 +1,4 @@
-// Who led, who was not heard of, what failed: drawn from what the node remembers, so that it is
+// Leaders, silent nodes and faults.  They are drawn from the node's own record, so that they are
 // there when the page is opened afterwards.
 
 import { moment } from "./formats.js";

@@ -1,4 +1,4 @@
-"""What a beat does with each of its entries: ask it, claim the run, send the task, record it."""
+"""The steps of a beat for each entry: ask it, claim the run, send the task, and record it."""
 
 from __future__ import annotations
 
