@@ -14,7 +14,7 @@ from attrs import define, field
 from msgspec import Struct
 
 from uring.keyspace import idempotency, leases
-from uring.keyspace.state_machine import Applied
+from uring.keyspace.state_machine import Applied, StateMachine
 from uring.node.context import Context
 from uring.node.members import joins
 from uring.node.members.cluster_version import ClusterVersion
@@ -44,6 +44,14 @@ class Outcomes(Struct):
     """Events for watches of the members."""
     is_heavy: bool = False
     """Whether the last entry has taken this slice far beyond its limit."""
+
+
+def apply_batch(
+    machine: StateMachine, transaction: StateTransaction, entry: Entry, stored_version: int
+) -> Applied:
+    """Apply the commands in ``entry``.  ``transaction`` may have raised the cluster version."""
+    term = leases.term_of_ends(entry.term, transaction.cluster_version or stored_version)
+    return machine.apply(transaction, entry.index, entry.data, term)
 
 
 @define(eq=False)
@@ -78,9 +86,8 @@ class Applier:
             if entry.kind is not EntryKind.NORMAL:
                 self._apply_conf_change(entry, transaction, outcomes)
             elif entry.data:
-                version = transaction.cluster_version or self.cluster_version.current
-                term = leases.term_of_ends(entry.term, version)
-                outcomes.applied.append(machine.apply(transaction, entry.index, entry.data, term))
+                version = self.cluster_version.current
+                outcomes.applied.append(apply_batch(machine, transaction, entry, version))
             steps = machine.work.steps
             if count < len(apply.entries) and steps >= end:
                 # The Raft core learns of all entries together, after the last one.

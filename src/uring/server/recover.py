@@ -15,8 +15,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from uring.keyspace.leases import term_of_ends
 from uring.keyspace.state_machine import StateMachine
+from uring.node.applier import apply_batch
 from uring.node.members.cluster_version import VERSION, require_support
 from uring.node.members.member import decode_member, load_member
 from uring.peers.address import parse
@@ -112,10 +112,7 @@ def apply_log(directory: DataDirectory) -> int:
             if entry.kind is not EntryKind.NORMAL:
                 _apply_version(transaction, state.cluster_version, entry)
             elif entry.data:
-                version = transaction.cluster_version or state.cluster_version
-                machine.apply(
-                    transaction, entry.index, entry.data, term_of_ends(entry.term, version)
-                )
+                apply_batch(machine, transaction, entry, state.cluster_version)
         transaction.commit(entries[-1].index, entries[-1].term)
         if state.wants_write:
             state.write_all()
