@@ -4,13 +4,24 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.node.bench_cluster import BenchClusterTestCase
 from tests.support.node import ELECTION, TICK
-from uring.errors import Forbidden, OutcomeUnknown
-from uring.keyspace.commands import Expire, ExpireInTerm, GetLease, Grant, KeepAlive, Lease, Put
+from uring.errors import Forbidden, NoLeader, OutcomeUnknown
+from uring.keyspace.commands import (
+    Expire,
+    ExpireInTerm,
+    GetLease,
+    Grant,
+    KeepAlive,
+    Lease,
+    Put,
+    Revoke,
+)
 from uring.keyspace.keys import AUTH
+from uring.keyspace.leases import ID_END
 from uring.node.members import bootstrap
 from uring.node.members.cluster_version import ClusterVersion
 from uring.node.requests.renewals import Pacing
-from uring.peers.messages import RenewalRequest
+from uring.peers.codec import decode_messages, encode_messages
+from uring.peers.messages import RenewalReply, RenewalRequest
 
 RENEWED = Lease(1, 2000, True)
 
@@ -122,6 +133,40 @@ class ClusterTests(RenewalTestCase):
             self.pass_time(0.4)
         self.assertFalse(self.is_alive())
 
+    def test_end_of_an_earlier_lease(self):
+        """An ID is revoked and granted again in the term that has measured the earlier lease."""
+        self.leader.node.engine.submit([Revoke(1), Grant(2000, 1)], lambda results: None)
+        self.leader.submit(ExpireInTerm(1, 0, self.leader.node.raft.term))
+        self.pass_time(1.9)
+        self.assertTrue(self.is_alive())
+        self.pass_time(0.7)
+        self.assertFalse(self.is_alive())
+
+    def test_repeated_reply(self):
+        """A copy of the reply to an earlier round confirms no later renewal."""
+        replies, handlers = [], self.follower.node.peers.handlers
+        self.follower.node.peers.handlers = {**handlers, RenewalReply: replies.append}
+        first = self.follower.submit(KeepAlive(1))
+        self.pass_time(0.3)
+        second = self.follower.submit(KeepAlive(1))
+        self.follower.settle()
+        for reply in replies * 2:
+            handlers[RenewalReply](reply)
+        self.assertEqual((first, second, self.follower.node.renewals.waiting), ([RENEWED], [], 1))
+
+    def test_negative_id(self):
+        """etcd's negative IDs are larger than other numbers in the messages between nodes."""
+        lease, last = ID_END - 1, self.leader.node.raft.last_index
+        self.leader.submit(Grant(2000, lease))
+        self.pass_time(0.3)
+        answer = self.follower.submit(KeepAlive(lease))
+        self.follower.settle()
+        sent = [each for _, each in self.follower.mesh.sent if type(each) is RenewalRequest]
+        self.assertEqual(decode_messages(encode_messages(sent))[0].leases, (lease,))
+        self.pass_time(0.3)
+        self.assertEqual(answer, [Lease(lease, 2000, True)])
+        self.assertEqual(self.leader.node.raft.last_index, last + 1)
+
     def test_lost_request(self):
         answer = self.follower.submit(KeepAlive(1))
         self.follower.settle()
@@ -147,7 +192,61 @@ class ClusterTests(RenewalTestCase):
         self.assertIsInstance(answer[0], Exception)
 
 
+class LeaderChangeTests(RenewalTestCase):
+    def setUp(self):
+        self.begin(3)
+
+    def test_transfer(self):
+        """Renewals that are under way during a transfer keep their promise, and the lease ends."""
+        self.pass_time(1.4)
+        self.leader.node.engine.transfer_leadership(2)
+        answers = []
+        for _ in range(4):
+            answers += [bench.submit(KeepAlive(1)) for bench in self.benches.values()]
+            self.pass_time(TICK)
+        self.leader = self.benches[2]
+        self.pass_time(2 - TICK)
+        self.assertTrue(self.leader.node.raft.is_leader and self.is_alive())
+        results = [each for (each,) in answers if type(each) is not NoLeader]
+        self.assertEqual({each.alive for each in results}, {True})
+        self.pass_time(1)
+        self.assertFalse(self.is_alive())
+
+    def test_end_in_the_log_of_a_new_leader(self):
+        """A new leader confirms nothing before it has applied the ends of its predecessor."""
+        old, new = self.benches.pop(1), self.benches[2]
+        old.submit(ExpireInTerm(1, 0, old.node.raft.term))
+        old.settle()
+        new.node.peers.receive(1, [each for to, each in old.mesh.sent if to == 2])
+        self.benches[3].node.raft.forget_leader()
+        new.node.raft.campaign()
+        while not new.node.raft.is_leader:
+            self.pass_time(TICK)
+        new.disk.since = new.clock.seconds()  # it commits nothing, but its heartbeats are answered
+        answer = new.submit(KeepAlive(1))
+        self.pass_time(0.5)
+        self.assertEqual((answer, new.node.leases.measured), ([], 1))
+        new.disk.since = None
+        self.pass_time(0.6)
+        self.assertEqual([each.alive for each in answer], [False])
+
+
 class UpgradeTests(RenewalTestCase):
+    def test_end_from_before_the_increase(self):
+        """An end that follows the increase in the log has no effect, and is proposed again."""
+        self.patch(bootstrap, "VERSION", 3)
+        waiting = self.patch(ClusterVersion, "propose_increase", lambda *arguments: None)
+        self.begin(1)
+        self.pass_time(1.5)
+        waiting.restore()
+        self.leader.node.cluster_version.propose_increase()
+        self.leader.pass_time(0.5)  # without its disk
+        self.assertEqual(self.leader.node.proposals.waiting, 1)
+        self.pass_time(0.2)
+        self.assertEqual((self.leader.node.cluster_version.current, self.is_alive()), (4, True))
+        self.pass_time(1)
+        self.assertFalse(self.is_alive())
+
     def test_earlier_cluster_version(self):
         """Renewals go through the log, and leases end, until the cluster version is raised."""
         self.patch(bootstrap, "VERSION", 3)
