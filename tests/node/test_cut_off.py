@@ -3,8 +3,9 @@
 from tests.node.test_node import NodeTestCase
 from tests.support.commands import get, put
 from tests.support.node import ELECTION, TICK
+from uring.api.schema.locks import Unlock
 from uring.errors import NoLeader, OutcomeUnknown
-from uring.keyspace.commands import Once
+from uring.keyspace.commands import Once, RevokeWithin
 from uring.peers.messages import Forward
 from uring.raft.messages import Heartbeat, ReadIndex
 
@@ -33,6 +34,17 @@ class CutOffTests(NodeTestCase):
         for seconds in (0.4 * ELECTION, 5.0):
             self.wait(seconds)
             self.assertEqual(list(map(type, write + read)), [OutcomeUnknown, NoLeader])
+
+    def test_unlock(self):
+        """An Unlock can be repeated, also if its token has prefixes.  A revocation alone cannot."""
+        check, revoke = Unlock(rid=1, name="a", lease=7, token=2).commands()
+        requests = [check, revoke], [check, RevokeWithin(7, (b"a",))], [revoke]
+        answers = [], [], []
+        for commands, found in zip(requests, answers, strict=True):
+            self.follower.node.proposals.add(commands, found.extend)
+        self.wait(1.2 * ELECTION)
+        kinds = [set(map(type, found)) for found in answers]
+        self.assertEqual(kinds, [{OutcomeUnknown}, {OutcomeUnknown}, set()])
 
     def test_later_requests(self):
         """A client that comes from another cut-off node must not wait a second time."""

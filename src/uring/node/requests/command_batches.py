@@ -391,7 +391,12 @@ def _is_repeatable(commands: Sequence[Command]) -> bool:
     for each in commands:
         if isinstance(each, (Once, GrantUnused)):
             return True
-    return type(commands[0]) is Txn and type(commands[-1]) is Revoke
+    return _is_unlock(commands)
+
+
+def _is_unlock(commands: Sequence[Command]) -> bool:
+    """Tell whether ``commands`` check a key and then revoke its lease, as only Unlock does."""
+    return len(commands) == 2 and isinstance(commands[0], Txn) and isinstance(commands[1], Revoke)
 
 
 def _count_parts(commands: Sequence[Command]) -> int:
