@@ -222,6 +222,21 @@ class CallTests(EtcdTestCase):
         self.assertTrue(response.created)
         self.assertEqual(len(self.engine.hub._all), 1)
 
+    async def test_renewal_without_a_leader(self) -> None:
+        """A client that repeats a renewal is sent on, but not for an election or a pause."""
+        client = await self.grpc()
+        with patch.object(type(self.engine), "submit", lambda *given: None):
+            stream = client.open("Lease/LeaseKeepAlive")
+            client.send(stream, m.LeaseRequest(7), 0)
+            for elections, error in ((2, NoLeader()), (3, None), (3, NoLeader())):
+                await client.error("KV/Unknown", m.Empty())  # the node has read all requests
+                self.assertIsNone(client.status(stream))
+                self.engine.access.is_current = False
+                self.engine.silent_elections, self.engine.error = elections, error
+                client.send(stream, m.LeaseRequest(7), 0)
+            await client.error("KV/Unknown", m.Empty())
+        self.assertEqual(client.status(stream), (14, "etcdserver: no leader"))
+
     async def test_both_protocols(self) -> None:
         """HTTP/1.1 and HTTP/2 share the port, however the first bytes arrive."""
         client = GrpcClient(await self.connect())

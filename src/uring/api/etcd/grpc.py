@@ -30,7 +30,7 @@ from uring.api.etcd.kv import SingleCommand, bounds, encode_found
 from uring.api.etcd.large_responses import encode_in_pieces, is_large
 from uring.api.etcd.methods import BY_NAME, unsupported
 from uring.api.etcd.ranges import LargeRange
-from uring.api.etcd.streams import Receiver
+from uring.api.etcd.streams import LOST_ELECTIONS, Receiver
 from uring.engine.interface import Engine
 from uring.errors import Conflict, NoLeader, UringError
 from uring.etcd_protocol.codes import Code
@@ -183,6 +183,9 @@ class GrpcCall(Stream):
             self._start(self._keep_alive(request))
         elif self._method is _KEEP_ALIVE and self._repeats[request.ID] < REPEATS_MAX:
             self._repeats[request.ID] += 1
+            if not is_current(LOST_ELECTIONS):
+                # Without a leader this ends the stream, while another node can still renew.
+                self._start(self._login.catch_up())
         else:
             self._start(self._respond(request))
 

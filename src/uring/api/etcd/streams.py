@@ -8,6 +8,9 @@ from typing import Any, Protocol
 from uring.api.etcd.errors import EtcdError
 from uring.etcd_protocol.encoding import Message
 
+LOST_ELECTIONS = 3
+"""Election time-outs without a leader after which a stream ends if its client needs a leader."""
+
 
 class Stream(Protocol):
     """Sends responses to the client."""

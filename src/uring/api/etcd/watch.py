@@ -11,7 +11,7 @@ from attrs import define, field
 from uring.api.etcd.errors import EtcdError, translate
 from uring.api.etcd.headers import header
 from uring.api.etcd.kv import bounds
-from uring.api.etcd.streams import Stream
+from uring.api.etcd.streams import LOST_ELECTIONS, Stream
 from uring.api.etcd.watch_events import (
     Responses,
     Selection,
@@ -34,8 +34,6 @@ from uring.watch import Notification, Subscription, Watch
 
 WATCHES_MAX = 4096
 """The most watches on one stream."""
-LOST_ELECTIONS = 3
-"""Election time-outs without a leader after which a stream ends if its client needs a leader."""
 NO_WATCH = -1
 """The ID in responses that do not belong to a watch, or that refuse one."""
 
