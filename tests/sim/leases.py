@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from itertools import repeat
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from attrs import define, field
 
+from tests.sim.clock import TURN_SECONDS
 from tests.sim.process import TICK
 from tests.support.callbacks import single
 from tests.support.commands import put
@@ -80,8 +82,14 @@ class Deadlines:
                 )
 
     def watch(self, life: Life) -> None:
-        """See which leases a node takes for ended."""
+        """See which leases a node renews without the log, and which it takes for ended."""
         submit = life.node.leases.submit
+
+        def renew(lease: int, term: int) -> int:
+            if ttl_ms := life.node.leases.renew(lease, term):
+                renewals = leases.load(life.directory.state, lease).renewals
+                life.renewed[lease, renewals] = self.world.now
+            return ttl_ms
 
         def expire(commands: Sequence[Expire], done: Callable[[Any], None]) -> None:
             for command in commands:
@@ -89,6 +97,7 @@ class Deadlines:
             submit(commands, done)
 
         life.node.leases.submit = expire
+        life.node.renewals.expiry = SimpleNamespace(renew=renew)
 
     def _check(self, life: Life, command: Expire) -> None:
         lease = leases.load(life.directory.state, command.lease)
@@ -102,7 +111,7 @@ class Deadlines:
         if passed * life.rate < lease.ttl_ms / 1000 - 1e-6:
             self.world.properties.violated(
                 f"lease {lease.id} of {lease.ttl_ms} ms ends {passed * life.rate:.4f} s after node"
-                f" {life.id} has applied its last renewal"
+                f" {life.id} has applied or confirmed its last renewal"
             )
         self.rates[lease.id] = max(life.rate, self.rates.get(lease.id, 0.0))
 
@@ -157,11 +166,27 @@ class Holder:
         else:
             self._renewals -= 1
             leader = self.world.leader()
-            if not self._renewals and leader is not None and self.random.random() < 0.4:
-                # The leader stands still while others accept the last renewal.
-                seconds = self.random.uniform(0.05, 0.3)
-                self.world.schedule(0.005, "", lambda: leader.pause(seconds))
-            self._ask(KeepAlive(self._lease), self._renewed)
+            if leader is not None and self.random.random() < 0.3:
+                self._renewals = 0
+                self._renew_during_pause(leader)
+            else:
+                self._ask(KeepAlive(self._lease), self._renewed)
+
+    def _renew_during_pause(self, leader: Life) -> None:
+        """Let the leader stand still while the others confirm the last renewal.
+
+        It reads their answers before its next tick, so its lease clock is as far behind as it gets.
+        """
+
+        def pause() -> None:
+            if leader.node.reads._queue:  # the heartbeats for the renewal are not sent yet
+                leader.later(TURN_SECONDS / 2, "", pause)
+            else:
+                leader.pause(self.random.uniform(ONE_STEP, 0.3))
+                leader.timers_last = True
+
+        self._ask(KeepAlive(self._lease), self._renewed, leader.id)
+        leader.later(0.001 + TURN_SECONDS, "", pause)  # after the request and its turn
 
     def _give_up(self, is_revoked: bool) -> None:
         if is_revoked:
@@ -170,11 +195,11 @@ class Holder:
         self._call += 1  # a late answer is ignored
         self._later(self.random.uniform(0.0, 0.5 if is_revoked else 2.0))
 
-    def _ask(self, command: Command, then: Callable[[Lease, float], None]) -> None:
-        """Ask any node; without an answer, ask again, or another one, some time later."""
+    def _ask(self, command: Command, then: Callable[[Lease, float], None], node: int = 0) -> None:
+        """Ask ``node``, or any; without an answer, ask again, or another one, some time later."""
         self._call += 1
         call, asked = self._call, self.world.now
-        life = self.world.hosts[self.random.choice(self.world.nodes())].life
+        life = self.world.hosts[node or self.random.choice(self.world.nodes())].life
         if life is None or life.node is None:
             self._later(0.1)
             return

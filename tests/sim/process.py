@@ -111,7 +111,7 @@ class Life:
     """Whether it reads what has arrived before it looks at its timers, after a pause."""
     began: float = 0.0
     renewed: dict[tuple[int, int], float] = field(factory=dict)
-    """(lease, renewals) -> when that renewal was applied here."""
+    """(lease, its renewals in the log) -> when a renewal was last applied or confirmed here."""
     heard: dict[int, float] = field(factory=dict)
     """Node -> when a message of it arrived last."""
     stopped: str = ""
