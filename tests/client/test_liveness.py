@@ -27,12 +27,17 @@ class Node:
     def __init__(self, clock):
         self.clock, self.sockets, self.commands = clock, [], []
         self.is_stopped = self.has_no_leader = False
+        self.silent_from_start = 0
+        """The number of further connections that never pass data."""
         self.subprotocol = "uring.3"
         """None for a proxy without WebSockets."""
         self.commit_seconds, self.bytes_a_tick, self.pings = 0.0, 1 << 30, 0
 
     async def connect(self, endpoint, receiver, timeout):
         self.sockets.append(Socket(self, receiver))
+        if self.silent_from_start:
+            self.silent_from_start -= 1
+            self.sockets[-1].is_silent = True
         return self.sockets[-1]
 
 
@@ -209,6 +214,19 @@ class SilenceTests(LivenessTestCase):
         self.within(1.5, client.put("k", "v"))
         self.assertEqual(self.a.commands.count("Watch"), 2)
 
+    def test_balancer(self):
+        """The only address gives the new connection to a silent node as well."""
+        client = self.connected("a:1")
+        self.a.sockets[0].is_silent, self.a.silent_from_start = True, 1
+        self.within(2, client.put("k", "v"))
+        self.assertEqual([each.is_open for each in self.a.sockets], [False, False, True])
+
+    def test_lease_behind_a_balancer(self):
+        lease = self.lease(self.connected("a:1"), 10.0)
+        self.a.sockets[0].is_silent, self.a.silent_from_start = True, 3
+        self.wait(12)
+        self.assertFalse(lease.is_lost)
+
     def test_no_other_node(self):
         """A watch knows that it misses changes, and continues when the node is back."""
         watch = self.watch(self.client("a:1"))
@@ -316,6 +334,14 @@ class SlownessTests(LivenessTestCase):
         self.assert_stayed(client)
         self.assertEqual([each.is_open for each in self.a.sockets], [True, False])
 
+    def test_renewal_while_connecting(self):
+        """The upload gets the new connection first."""
+        client = self.connected()
+        self.b.subprotocol, self.b.bytes_a_tick = "uring.2", 2500
+        client._context.transport.move_on()
+        Deferred.fromCoroutine(client.put("k", "v" * 200_000))
+        self.within(0.5, client._context.lease_calls(2.0).keep_alive(5))
+
     def test_own_pause(self):
         """After a pause, the timers may run before the answer is read."""
         for before in (0.1, 0.5):
@@ -368,6 +394,21 @@ class ConnectingTests(LivenessTestCase):
         self.wait(2)
         self.a.is_stopped = False
         self.within(0.2, putting)
+
+    def test_outage_that_loses_handshakes(self):
+        """Connections from the time of an outage stay silent.  Few of them are open at once."""
+        for endpoints in ("a:1", "a:1,b:1,c:1"):
+            for outage in (0.7, 4, 9, 20):
+                self.setUp()
+                for node in self.nodes:
+                    node.silent_from_start = 100
+                putting = Deferred.fromCoroutine(self.client(endpoints, timeout=60).put("k", "v"))
+                self.wait(outage)
+                self.assertLessEqual(sum(each.is_open for each in self.a.sockets), 2)
+                self.assertLessEqual(len(self.a.sockets), 3 + outage / 2)
+                for node in self.nodes:
+                    node.silent_from_start = 0
+                self.within(2.3, putting)
 
     def test_election(self):
         """While the former leader hangs, the others are asked until they have a new one."""

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from uring.errors import NoLeader, Unauthorized
 from uring.runtime.connector import Connector
 from uring.runtime.errors import Unreachable
-from uring.runtime.race import DELAY_SECONDS, race
+from uring.runtime.race import DELAY_SECONDS, hedge, race
 from uring.runtime.twisted import TwistedRuntime
 
 
@@ -72,6 +72,31 @@ class RaceTests(SynchronousTestCase):
         racing.cancel()
         self.failureResultOf(racing, CancelledError)
         self.assertEqual(self.discarded, ["a", "b"])
+
+    def hedge(self):
+        attempt = partial(self.attempt, "a")
+        return Deferred.fromCoroutine(hedge(TwistedRuntime(self.clock), attempt, 1.0, id))
+
+    def test_hedge_keeps_the_first(self):
+        """A further attempt that fails or hangs does not end the first one."""
+        hedging = self.hedge()
+        self.clock.advance(1)
+        self.begun[1][1].errback(NoLeader("not yet"))
+        self.clock.pump([2, 2])
+        self.assertEqual((self.names, self.cancelled), ("aaaa", ["a"]))
+        self.begun[0][1].callback("slow")
+        self.assertEqual((self.successResultOf(hedging), self.cancelled), ("slow", ["a", "a"]))
+        self.assertEqual(self.clock.getDelayedCalls(), [])
+
+    def test_hedge_errors(self):
+        """Any error of the first attempt ends all of them, and so does a final one of another."""
+        for index, error in enumerate((Unreachable("a"), Unauthorized("no"))):
+            self.setUp()
+            hedging = self.hedge()
+            self.clock.advance(1)
+            self.begun[index][1].errback(error)
+            self.failureResultOf(hedging, type(error))
+            self.assertEqual(self.cancelled, ["a"])
 
 
 class Addresses(Connector):

@@ -13,6 +13,7 @@ T = TypeVar("T")
 
 DELAY_SECONDS = 0.25
 """The time after which the next attempt begins, as RFC 8305 recommends."""
+HEDGE_SECONDS_MAX = 2.0
 
 
 async def race(
@@ -62,6 +63,39 @@ async def race(
         running.cancel()
 
 
+async def hedge(
+    runtime: Runtime,
+    attempt: Callable[[], Awaitable[T]],
+    delay: float,
+    discard: Callable[[T], object],
+) -> T:
+    """Await ``attempt()``.  While that hangs, make further attempts, and return the first result.
+
+    The first further one begins after ``delay`` seconds, and each replaces the one before it.  The
+    delay doubles up to HEDGE_SECONDS_MAX.  Their Unavailable is ignored.
+    """
+    running = _Attempts(runtime, discard)
+    due, newest = runtime.seconds() + min(delay, HEDGE_SECONDS_MAX), 0
+    try:
+        running.start(0, attempt())
+        while True:
+            now = runtime.seconds()
+            if (ended := running.pop_ended()) is not None:
+                index, task = ended
+                if index == 0 or not (task.is_cancelled or isinstance(task.error, Unavailable)):
+                    return task.result()
+            elif due > now:
+                await running.changed.wait(due - now)
+            else:
+                if newest:
+                    running.cancel_one(newest)
+                delay = min(2 * delay, HEDGE_SECONDS_MAX)
+                due, newest = now + delay, newest + 1
+                running.start(newest, attempt())
+    finally:
+        running.cancel()
+
+
 class _Attempts(Generic[T]):
     """The attempts that have begun, and whose outcome nobody has taken."""
 
@@ -77,6 +111,10 @@ class _Attempts(Generic[T]):
     def pop_ended(self) -> tuple[int, Task[T]] | None:
         index = next((index for index, task in self._tasks.items() if task.is_done), None)
         return None if index is None else (index, self._tasks.pop(index))
+
+    def cancel_one(self, index: int) -> None:
+        if index in self._tasks:
+            self._tasks[index].cancel()
 
     def cancel(self) -> None:
         self._is_cancelled = True

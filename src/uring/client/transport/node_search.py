@@ -14,7 +14,7 @@ from uring.errors import TooManyFailures, Unauthorized, Unavailable, UringError
 from uring.runtime.base import Runtime
 from uring.runtime.errors import most_informative, unreachable
 from uring.runtime.network import CONNECT_SECONDS, Network, Route
-from uring.runtime.race import race
+from uring.runtime.race import hedge, race
 
 _REFUSALS = (Unauthorized.status, TooManyFailures.status, Unavailable.status)
 """Answers of a node to the handshake that it would give to any request."""
@@ -106,7 +106,9 @@ class Finder:
         """Return the first node that answers.  Raises UringError.
 
         ``failures`` gets the error of each endpoint when it happens.  A node that refuses, as it
-        does during an election, is asked again as long as another one hangs.
+        does during an election, is asked again as long as another one hangs.  An address that
+        hangs gets further connections: a load balancer may give them to another node, and an outage
+        may have lost the handshake.
         """
 
         def failed(endpoint: str, error: UringError) -> None:
@@ -118,9 +120,13 @@ class Finder:
             except Unavailable as error:
                 failed(endpoint, error)
                 raise
-            has_choice = plan.is_replacement or len(plan.endpoints) * len(routes) > 1
+            addresses = len(plan.endpoints) * len(routes)
+            has_choice = plan.is_replacement or addresses > 1
             attempts = [partial(at_address, endpoint, each, has_choice) for each in routes]
-            return await first_of(attempts)
+            delay = 2 * addresses * plan.delay  # the other addresses come first
+            return await first_of(
+                [partial(hedge, self._runtime, each, delay, Node.retire) for each in attempts]
+            )
 
         async def at_address(endpoint: str, route: Route, has_choice: bool) -> Node:
             node = Node(self._runtime, endpoint, route, self._on_change)

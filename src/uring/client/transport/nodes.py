@@ -123,7 +123,7 @@ class NodeTransport(Transport):
 
     def renew(self, command: Call, limits: Limits) -> Awaitable[Answer]:
         """A late renewal is also sent to the other nodes: it may be behind a large transfer."""
-        if self._node is None or not command.repeatable:
+        if self._http is not None or not command.repeatable:
             return self.ask(command, limits)
         attempts = [partial(each, command, limits) for each in (self.ask, self._ask_spare)]
         return race(self._runtime, attempts, limits.delay)
