@@ -27,7 +27,7 @@ from uring.runtime.network import Http, Network
 from uring.runtime.race import race
 
 COMMAND_BYTES_MAX = 2 * 2**20 - 64
-"""A node closes the WebSocket after a larger message."""
+"""Nodes before 0.3.0 close the WebSocket after a larger message."""
 
 
 class _Search(NamedTuple):
