@@ -7,6 +7,7 @@ from django.shortcuts import get_object_or_404
 from django.views.decorators.http import require_GET, require_POST
 
 from uring.client.sync import LockTimeout
+from uring.errors import Unavailable
 
 from .accounts import NoCredit, close_order, place_order
 from .models import Customer, Letter, Order
@@ -33,7 +34,7 @@ def order(request: HttpRequest, name: str) -> JsonResponse:
         placed = place_order(name, form.cleaned_data["cents"])
     except NoCredit:
         return JsonResponse({"error": "pay your open orders first"}, status=402)
-    except LockTimeout:
+    except (Unavailable, LockTimeout):
         return JsonResponse({"error": "try again later"}, status=503)
     return JsonResponse({"order": placed.pk}, status=201)
 
@@ -42,7 +43,7 @@ def order(request: HttpRequest, name: str) -> JsonResponse:
 def payment(request: HttpRequest, order_id: int) -> JsonResponse:
     try:
         was_open = close_order(get_object_or_404(Order, pk=order_id), Order.State.PAID)
-    except LockTimeout:
+    except (Unavailable, LockTimeout):
         return JsonResponse({"error": "try again later"}, status=503)
     if not was_open:
         return JsonResponse({"error": "the order is not open"}, status=409)
