@@ -8,6 +8,7 @@ anything else is a fault.  What decodes and has an encoder must survive the way 
 from __future__ import annotations
 
 import json
+import struct
 import zlib
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -204,7 +205,8 @@ def _chunk(data: bytes) -> None:
         found = _split(data)
     except SnapshotRejected:
         return
-    assert b"".join(record for record, key, value in found) == data
+    records = [struct.pack(">II", len(key), len(value)) + key + value for key, value in found]
+    assert b"".join(records) == data
 
 
 def _address(data: bytes) -> None:

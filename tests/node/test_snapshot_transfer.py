@@ -20,7 +20,7 @@ from uring.peers.framing import PeerLimits
 from uring.peers.hello import Hello
 from uring.peers.messages import SnapshotAck, SnapshotChunk
 from uring.raft.messages import InstallSnapshot, ReadIndex
-from uring.store.snapshots import SnapshotReader
+from uring.store.snapshots import SnapshotReader, SnapshotWriter
 
 RESERVE = 100 << 20
 
@@ -177,6 +177,21 @@ class TransferTests(TransferTestCase):
         self.pass_time(2)
         (reason,) = self.newcomer.stopped
         self.assertIn("the disk fails; check that the disk", reason)
+
+    def test_disk_that_fails_after_an_acknowledgement(self):
+        """The receiver stops, although the leader sends nothing more."""
+        while not self.chunks:
+            self.pass_time(0.1)
+        health = self.newcomer.directory.state.health
+
+        def fail(writer):
+            with health:
+                raise OSError("the disk fails")
+
+        self.patch(SnapshotWriter, "_open", fail)
+        self.exchange()
+        (reason,) = self.newcomer.stopped
+        self.assertIn("a snapshot could not be written", reason)
 
     def test_disk_that_becomes_full(self) -> None:
         """A receiver without space removes what it has, and receives all of it later."""

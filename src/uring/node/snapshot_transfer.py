@@ -3,7 +3,7 @@
 When the core decides that a follower needs a snapshot, a LevelDB snapshot of the present state is
 opened for reading, while writing continues.  Each follower is sent one chunk at a time, and its
 acknowledgement requests the next, which is read meanwhile.  So a slow follower costs the memory of
-one chunk.
+one chunk.  An acknowledgement promises nothing about the disk, except for the last one.
 
 A chunk has whole records, so it can be larger than a message.  It is then sent in parts.
 """
@@ -28,8 +28,8 @@ from uring.store.disk import Job
 from uring.store.snapshots import SnapshotReader, SnapshotSummary, SnapshotWriter
 
 CHUNK_BYTES = 256 * 1024
-PART_BYTES = 1 << 20
-FAST_SECONDS, FAST_FACTOR = 0.05, 4
+PART_BYTES = 2 << 20
+FAST_SECONDS, FAST_FACTOR = 0.05, 8
 """After an acknowledgement within this time, a chunk is so many times as large.  Under load, each
 chunk waits for several iterations of the reactor.  On a slow link, it delays heartbeats."""
 PATIENCE_SECONDS = 30.0
@@ -67,6 +67,8 @@ class Outgoing:
     sent: float = 0.0
     _chunk: tuple[bytes, bytes, bytes | None] | None = field(default=None, init=False)
     """The position and the data of the chunk that was read last, and the next position."""
+    _expected: bytes | None = field(default=None, init=False)
+    """The position after the last part, if this has completed a chunk."""
 
     def read(self) -> Part:
         """Return the part at the present position and offset.  Runs in a thread."""
@@ -75,13 +77,14 @@ class Outgoing:
         data, following = self._load(self.position)
         end = self.offset + PART_BYTES if self.accepts_parts else len(data)
         more = end < len(data)
+        self._expected = None if more else following
         summary = self.reader.summary() if following is None and not more else None
         return Part(data[self.offset : end], more, summary)
 
     def read_ahead(self) -> None:
-        """Read the chunk after the last one.  Runs in the same thread."""
-        if self._chunk is not None and self._chunk[2] is not None:
-            self._load(self._chunk[2])
+        """Read the chunk that the follower will request next.  Runs in the same thread."""
+        if self._expected is not None:
+            self._load(self._expected)
 
     def _load(self, position: bytes) -> tuple[bytes, bytes | None]:
         if self._chunk is None or self._chunk[0] != position:
@@ -155,6 +158,8 @@ class SnapshotTransfers:
             self._send_part(outgoing, result)
 
         self.context.background.submit(outgoing.read, done)
+        # An error is reported when the follower asks for that chunk.
+        self.context.background.submit(outgoing.read_ahead, lambda result: None)
 
     def _send_part(self, outgoing: Outgoing, part: Part) -> None:
         message, summary = outgoing.message, part.summary
@@ -184,8 +189,6 @@ class SnapshotTransfers:
             digest=summary.digest if summary else b"",
         )
         self.context.mesh.send(message.to, [chunk])
-        if not part.more:  # An error is reported when the follower asks for that chunk.
-            self.context.background.submit(outgoing.read_ahead, lambda result: None)
 
     def on_ack(self, ack: SnapshotAck) -> None:
         outgoing = self._outgoing.get(ack.from_)
@@ -301,11 +304,12 @@ class SnapshotTransfers:
         return bool(reserve) and self.context.facts()["disk_free"] < reserve / 2
 
     def _write(self, incoming: Incoming, chunk: SnapshotChunk) -> None:
+        """Check and acknowledge a chunk, and write it while the leader sends the next one."""
         incoming.writing = True
 
-        def write() -> None:
+        def accept() -> None:
             data, incoming.parts = b"".join(incoming.parts), []
-            incoming.writer.write(data)
+            incoming.writer.accept(data)
             if chunk.last:
                 summary = SnapshotSummary(chunk.count, chunk.length, chunk.digest)
                 incoming.writer.finish(summary, incoming.message.snapshot.meta)
@@ -334,7 +338,12 @@ class SnapshotTransfers:
                 self.context.background.submit(incoming.writer.abort, lambda result: None)
             self.context.schedule_turn()
 
-        self.context.background.submit(write, done)
+        @stops_node_on_error
+        def written(result: object) -> None:
+            self._disk_failed(result, "a snapshot could not be written")
+
+        self.context.background.submit(accept, done)
+        self.context.background.submit(incoming.writer.write_accepted, written)
 
     def _disk_failed(self, result: object, what: str) -> bool:
         """Stop the node if the store has failed, and not only this snapshot."""

@@ -29,6 +29,7 @@ from uring.store.leveldb import (
     sync_directory,
     walk,
 )
+from uring.store.overlay import Item
 from uring.store.records import (
     CHECKPOINT,
     COVERED,
@@ -73,10 +74,11 @@ class _Tally:
     length: int = 0
     _hash: hashlib._Hash = field(factory=hashlib.sha256, init=False)
 
-    def add(self, record: bytes) -> None:
-        self.count += 1
-        self.length += len(record)
-        self._hash.update(record)
+    def add(self, records: bytes, count: int) -> None:
+        """Add many records at once, because each update gives the interpreter to other threads."""
+        self.count += count
+        self.length += len(records)
+        self._hash.update(records)
 
     def summary(self) -> SnapshotSummary:
         return SnapshotSummary(self.count, self.length, self._hash.digest())
@@ -115,10 +117,10 @@ class SnapshotReader(StateView):
         if not SNAPSHOT_START <= start <= SNAPSHOT_END:
             raise ValueError("no position of this snapshot")
         self._advance(start, max_bytes)
-        records, following = self._collect(start, max_bytes)
+        chunk, following = self._collect(start, max_bytes)
         if following is None:
             self._ended = True
-        return b"".join(records), following
+        return chunk, following
 
     def _advance(self, position: bytes, max_bytes: int) -> None:
         """Count the records before ``position``, because the summary is of the whole snapshot."""
@@ -126,21 +128,21 @@ class SnapshotReader(StateView):
         while following is not None and self._frontier < position:
             _, following = self._collect(self._frontier, max_bytes)
 
-    def _collect(self, start: bytes, max_bytes: int) -> tuple[list[bytes], bytes | None]:
+    def _collect(self, start: bytes, max_bytes: int) -> tuple[bytes, bytes | None]:
         records: list[bytes] = []
-        size = 0
-        following = start
+        size, new, following, is_last = 0, 0, start, True
         for key, value in self._items(start):
             size += _LENGTHS.size + len(key) + len(value)
             if records and size > max_bytes:
-                return records, following
-            record = _LENGTHS.pack(len(key), len(value)) + key + value
-            records.append(record)
+                is_last = False
+                break
+            records.append(_LENGTHS.pack(len(key), len(value)) + key + value)
             following = key + b"\x00"
-            if key >= self._frontier:
-                self._tally.add(record)
-                self._frontier = following
-        return records, None
+            new += key >= self._frontier
+        if new:
+            self._tally.add(b"".join(records[-new:]), new)
+            self._frontier = following
+        return b"".join(records), None if is_last else following
 
     def _items(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Yield the records from ``start`` on.  The gate is held until the iterator is dropped."""
@@ -176,6 +178,8 @@ class SnapshotWriter:
     """None until the first chunk is written."""
     _tally: _Tally = field(factory=_Tally, init=False)
     _last: bytes = field(default=b"", init=False)
+    _accepted: list[Item] = field(factory=list, init=False)
+    """The keys and values that are not written yet."""
 
     @property
     def position(self) -> bytes:
@@ -184,22 +188,33 @@ class SnapshotWriter:
 
     def write(self, chunk: bytes) -> None:
         """Add a chunk.  Raises :exc:`StoreFailed`, and :exc:`SnapshotRejected` if it is wrong."""
-        items = []
-        for record, key, value in _split(chunk):
+        self.accept(chunk)
+        self.write_accepted()
+
+    def accept(self, chunk: bytes) -> None:
+        """Check a chunk, and keep it in memory.  Raises :exc:`SnapshotRejected`."""
+        items = _split(chunk)
+        for key, _ in items:
             if not max(self._last, SNAPSHOT_START) <= key < SNAPSHOT_END or key == self._last:
                 raise SnapshotRejected(f"key {key[:40]!r} is out of order")
             self._last = key
-            self._tally.add(record)
-            items.append((key, value))
-        with self._health, self._open().write_batch(transaction=True) as batch:
-            for key, value in items:
-                batch.put(key, value)
+        self._tally.add(chunk, len(items))
+        self._accepted += items
+
+    def write_accepted(self) -> None:
+        """Write the chunks that are kept in memory.  Raises :exc:`StoreFailed`."""
+        if self._accepted:
+            with self._health, self._open().write_batch(transaction=True) as batch:
+                for key, value in self._accepted:
+                    batch.put(key, value)
+            self._accepted = []
 
     def finish(self, expected: SnapshotSummary, meta: SnapshotMeta) -> None:
         """Check the received snapshot, and make it durable.
 
         Raises :exc:`StoreFailed`, and :exc:`SnapshotRejected` after removing a wrong snapshot.
         """
+        self.write_accepted()
         with self._health:
             covered = load(self._open(), COVERED, Covered) or Covered()
             self.place = covered.index, covered.term
@@ -241,8 +256,8 @@ class SnapshotWriter:
         return self._db
 
 
-def _split(chunk: bytes) -> list[tuple[bytes, bytes, bytes]]:
-    """Return (record, key, value) of every record of a chunk."""
+def _split(chunk: bytes) -> list[Item]:
+    """Return the key and the value of every record of a chunk."""
     found = []
     start = 0
     while start < len(chunk):
@@ -254,7 +269,7 @@ def _split(chunk: bytes) -> list[tuple[bytes, bytes, bytes]]:
         end = value_start + value_length
         if end > len(chunk):
             raise SnapshotRejected("a chunk ends inside a record")
-        found.append((chunk[start:end], chunk[key_start:value_start], chunk[value_start:end]))
+        found.append((chunk[key_start:value_start], chunk[value_start:end]))
         start = end
     return found
 
