@@ -9,7 +9,7 @@ from pathlib import Path
 
 from contrib import ROOT, Cluster, UringServer
 
-RELEASES = {"7958a1a": 1, "e46cad5": 3}
+RELEASES = {"7958a1a": 1, "e46cad5": 3, "ad95e4d0": 4}
 """The commit of each release that can be upgraded node by node, and its cluster version."""
 CURRENT = Path(sys.executable)
 
