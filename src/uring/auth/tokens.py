@@ -45,6 +45,9 @@ TOKENS_MAX = 1024
 """Every node has all tokens in memory."""
 PREFIXES_MAX = 16
 NAME_BYTES_MAX = 255
+RETRIES_MAX = 100
+"""The waiting calls that are repeated in one tick, which takes some 10 ms.  Those of a whole fleet
+would take so long that no election could succeed."""
 DIGEST_BYTES = 32
 NO_SECRET = b""
 """The digest of a token for a certificate."""
@@ -242,15 +245,15 @@ class Access:
     @is_current.setter
     def is_current(self, is_current: bool) -> None:
         self._is_current = is_current
-        if self._waiting:
-            waiting, self._waiting = self._waiting, []
-            for each in waiting:
-                each.callback(None)
+        waiting, self._waiting = self._waiting[:RETRIES_MAX], self._waiting[RETRIES_MAX:]
+        for each in waiting:
+            each.callback(None)
 
     def next_update(self) -> Deferred[None]:
         """Fire when the engine sets ``is_current`` again: a call that has failed may now succeed.
 
-        Calls that wait for a leader need no timers of their own.
+        Calls that wait for a leader need no timers of their own.  If there are many, they take
+        turns.
         """
         waiting: Deferred[None] = Deferred()
         self._waiting.append(waiting)

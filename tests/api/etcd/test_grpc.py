@@ -15,6 +15,7 @@ from uring.api.etcd import grpc, http2
 from uring.api.etcd.calls import ELECTION_SECONDS
 from uring.api.etcd.http2 import PONG_SECONDS
 from uring.api.websocket.protocol import SessionFactory
+from uring.auth.tokens import RETRIES_MAX
 from uring.errors import NoLeader, OutcomeUnknown
 from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.http2_frames import (
@@ -148,7 +149,9 @@ class CallTests(EtcdTestCase):
         submit, held = self.engine.submit, []
         with patch.object(type(self.engine), "submit", lambda _, *given: held.append(given)):
             stream = client.open("Lease/LeaseKeepAlive")
-            for flags in (0, 0, 0, END_STREAM):
+            client.send(stream, m.LeaseRequest(7))
+            await client.call("KV/Range", m.RangeRequest(b"a"), m.RangeResponse)
+            for flags in (0, 0, END_STREAM):
                 client.send(stream, m.LeaseRequest(7), flags)
             await client.call("KV/Range", m.RangeRequest(b"a"), m.RangeResponse)
             self.assertEqual(len(held), 1)
@@ -159,6 +162,21 @@ class CallTests(EtcdTestCase):
             self.assertEqual((await client.ended(stream))[0], 0)
         found = client.messages(stream, m.LeaseKeepAliveResponse)
         self.assertEqual(([(each.ID, each.TTL) for each in found], held), ([(7, 20)] * 4, []))
+
+    async def test_renewals_that_arrive_together(self):
+        """They have waited in the socket of a busy node, so one renewal is new enough for all."""
+        client = await self.grpc()
+        await client.call("Lease/LeaseGrant", m.LeaseGrantRequest(20, 7), m.LeaseGrantResponse)
+        submit, held = self.engine.submit, []
+        with patch.object(type(self.engine), "submit", lambda _, *given: held.append(given)):
+            stream = client.open("Lease/LeaseKeepAlive")
+            for flags in (0, 0, END_STREAM):
+                client.send(stream, m.LeaseRequest(7), flags)
+            await client.call("KV/Range", m.RangeRequest(b"a"), m.RangeResponse)
+            submit(*held.pop())
+            await client.call("KV/Range", m.RangeRequest(b"a"), m.RangeResponse)
+        found = client.messages(stream, m.LeaseKeepAliveResponse)
+        self.assertEqual(([(each.ID, each.TTL) for each in found], held), ([(7, 20)] * 3, []))
 
     async def test_token(self) -> None:
         """The token is in the metadata."""
@@ -190,6 +208,23 @@ class CallTests(EtcdTestCase):
         client, stream = await self.put_without_a_leader()
         self.tick(ELECTION_SECONDS)
         self.assertEqual(await client.ended(stream), (14, "etcdserver: no leader"))
+
+    async def test_many_calls_wait_for_an_election(self):
+        """They take turns, because repeating all at each tick would delay the election."""
+        self.engine.error, count = NoLeader(), 2 * RETRIES_MAX + 1
+        client = await self.grpc()
+        streams = [client.open("KV/Put") for _ in range(count)]
+        for stream in streams:
+            client.send(stream, PUT, END_STREAM)
+        while len(self.engine.access._waiting) < count:
+            await self.alive()
+        self.tick(0.1)
+        self.engine.error, applied = None, []
+        for _ in range(3):
+            self.tick(0.1)
+            applied.append(self.engine.applied)
+        self.assertEqual(applied, [RETRIES_MAX, 2 * RETRIES_MAX, count])
+        self.assertEqual((await client.ended(streams[0]))[0], 0)
 
     async def test_abandoned_write(self) -> None:
         """A write that waits for a leader is dropped if its client gives up."""

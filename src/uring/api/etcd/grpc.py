@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Coroutine, Sequence
 from contextlib import suppress
 from functools import partial
@@ -97,8 +98,8 @@ class GrpcCall(Stream):
         self._method = BY_NAME.get(headers.get(b":path", b""))
         self._buffer = bytearray()
         """The received part of an incomplete message."""
-        self._repeats: dict[int, int] = {}
-        """For each lease that is being renewed, the number of requests that have come since."""
+        self._renewals: dict[int, deque[int]] = {}
+        """For each lease, the value of ``connection.reads`` at each unanswered request."""
         self._is_opening = self._method is not None and self._method.open is not None
         """Whether requests must wait for the receiver."""
         if not headers.get(b"content-type", b"").startswith(b"application/grpc"):
@@ -179,10 +180,10 @@ class GrpcCall(Stream):
             self._submit(call, request)
         elif self._method is _RANGE and _is_plain_get(request) and is_current():
             self._get(request)
-        elif self._method is _KEEP_ALIVE and request.ID not in self._repeats:
+        elif self._method is _KEEP_ALIVE and request.ID not in self._renewals:
             self._start(self._keep_alive(request))
-        elif self._method is _KEEP_ALIVE and self._repeats[request.ID] < REPEATS_MAX:
-            self._repeats[request.ID] += 1
+        elif self._method is _KEEP_ALIVE and len(self._renewals[request.ID]) <= REPEATS_MAX:
+            self._renewals[request.ID].append(self.connection.reads)
             if not is_current(LOST_ELECTIONS):
                 # Without a leader this ends the stream, while another node can still renew.
                 self._start(self._login.catch_up())
@@ -269,18 +270,24 @@ class GrpcCall(Stream):
             self.end()
 
     async def _keep_alive(self, request: Any) -> None:
-        """Renew a lease, and then once more for all requests that have come meanwhile.
+        """Renew a lease.  One renewal answers all requests that have arrived before it began.
 
         etcd's client repeats a renewal twice a second until it is answered.  After a fail-over,
         the repetitions of a large fleet would delay the answers further and further.
         """
-        copies = 1
-        while copies and not self.is_ended:
-            self._repeats[request.ID] = 0
-            await self._respond(request, copies)
-            copies = self._repeats.pop(request.ID)
+        waiting = self._renewals[request.ID] = deque([self.connection.reads])
+        while waiting and not self.is_ended:
+            began = self.connection.reads
+            response = await respond(
+                self._login, self._token, _KEEP_ALIVE, request, self._is_waiting
+            )
+            assert not isinstance(response, LargeRange)
+            while waiting and waiting[0] <= began:
+                waiting.popleft()
+                self.send(response)
+        del self._renewals[request.ID]
 
-    async def _respond(self, request: Any, copies: int = 1) -> None:
+    async def _respond(self, request: Any) -> None:
         assert self._method is not None
         try:
             response = await respond(
@@ -295,8 +302,6 @@ class GrpcCall(Stream):
         except EtcdError as error:
             self.end(error)
         else:
-            for _ in range(copies - 1):
-                self.send_encoded(b"".join(pieces))
             await self._send_pieces(pieces, b"" if self._method.is_stream else OK)
 
     async def _send_range(self, large: LargeRange) -> None:

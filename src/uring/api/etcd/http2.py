@@ -8,16 +8,15 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable
-from typing import Any, ClassVar, TypeAlias
+from typing import Any, ClassVar
 
-from hpack import Decoder
-from hpack.exceptions import HPACKError
 from twisted.internet.interfaces import IDelayedCall, IPushProducer
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from uring.api.client_limits import Limits
+from uring.api.etcd.http2_headers import HeaderDecoder, Headers
 from uring.api.etcd.http2_stream import Connection, Stream
 from uring.api.site import UringSite
 from uring.etcd_protocol.http2_frames import (
@@ -46,10 +45,6 @@ from uring.etcd_protocol.http2_frames import (
 )
 from uring.net.sockets import write_now
 
-Headers: TypeAlias = dict[bytes, bytes]
-
-KNOWN_MAX, KNOWN_BYTES_MAX = 64, 512
-"""The most header blocks that a connection keeps decoded, and the encoded size of each."""
 TURN_BYTES = 4 << 20
 """The data of large responses that is passed to the socket at once, which copies it twice."""
 EMPTY_FRAMES_MAX = 8
@@ -79,7 +74,7 @@ class Http2Protocol(Protocol):
         self.is_paused = False
         self.window = self.initial_window = 65_535
         self.allowance = TURN_BYTES
-        self.unsent = self.incomplete = self.running = 0
+        self.unsent = self.incomplete = self.running = self.reads = 0
         self.table_update = b""
         self._make_stream = make_stream
         self._streams: dict[int, Stream] = {}
@@ -98,9 +93,7 @@ class Http2Protocol(Protocol):
         self._empty_frames = 0
         self._headers: tuple[int, int, bytes] | None = None
         """The stream, the flags and the first part of headers that a CONTINUATION must complete."""
-        self._decoder = Decoder(HEADER_BYTES_MAX)
-        self._known: dict[bytes, Headers] = {}
-        """Decoded headers by their encoded form, until the client's compression table changes."""
+        self._decoder = HeaderDecoder()
         self._taken = 0
         self._heard = site.clock.seconds()
         self._is_pinged = False
@@ -224,6 +217,7 @@ class Http2Protocol(Protocol):
     def dataReceived(self, data: bytes) -> None:
         self._heard, self._is_pinged = self.site.now, False
         self._buffer += data
+        self.reads += 1
         if not self._is_queued:
             self._handle(True)
 
@@ -303,7 +297,7 @@ class Http2Protocol(Protocol):
             return
         self._empty_frames = 0
         # They are decoded even if they are not used, because they may change the table.
-        headers = self._known.get(payload) or self._decode(payload)
+        headers = self._decoder.decode(payload)
         if number in self._streams:  # these are trailers
             self._on_data(END_STREAM, number, b"")
         elif number <= self._last or number % 2 == 0:
@@ -330,19 +324,6 @@ class Http2Protocol(Protocol):
         if len(begun) + len(payload) > HEADER_BYTES_MAX:
             raise Http2Error(Reason.ENHANCE_YOUR_CALM, "the headers are too long")
         self._on_headers(flags & END_HEADERS | first_flags & END_STREAM, number, begun + payload)
-
-    def _decode(self, block: bytes) -> Headers:
-        table = self._decoder.header_table.dynamic_entries
-        size, newest = len(table), table[0] if table else None
-        try:
-            headers = dict(self._decoder.decode(block, raw=True))
-        except HPACKError as error:
-            raise Http2Error(Reason.COMPRESSION_ERROR, str(error)) from None
-        if size != len(table) or (table and table[0] is not newest):
-            self._known.clear()
-        elif len(self._known) < KNOWN_MAX and len(block) < KNOWN_BYTES_MAX:
-            self._known[block] = headers
-        return headers
 
     def _on_data(self, flags: int, number: int, payload: bytes) -> None:
         if number > self._last or not number:

@@ -35,6 +35,8 @@ class Connection(Protocol):
     """The received bytes of incomplete requests."""
     running: int
     """The number of requests that are being processed, also if the client has cancelled them."""
+    reads: int
+    """How often data has arrived."""
     is_paused: bool
     """Whether the client does not read."""
 
