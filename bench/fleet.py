@@ -74,5 +74,6 @@ FLEET_WORKLOADS: dict[str, Callable[[Cluster, Settings], Figures]] = {
     "fleet-1000": partial(fleet, clients=1000),
     "fleet-9000": partial(fleet, clients=9000, kills=True),
     "fleet-own-1000": partial(fleet, clients=1000, is_own=True),
-    "fleet-own-9000": partial(fleet, clients=9000, is_own=True, kills=True),
+    # One Python process cannot renew the leases of 9,000 clients.
+    "fleet-own-3000": partial(fleet, clients=3000, is_own=True, kills=True),
 }
