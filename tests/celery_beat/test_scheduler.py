@@ -63,8 +63,9 @@ class SendingTests(BeatTestCase):
         app.add_periodic_task(10, app.signature("a", (long, 1)))
         app.add_periodic_task(10, app.signature("b"), name="b/", task_id="fixed")
         self.run_for(10, self.start(app))
-        self.assertEqual(self.world.tasks(), [("a", 10), ("b", 10)])
-        self.assertEqual(self.world.sent[1].id, "fixed")
+        # Celery passes the entries through a set, so their order depends on the hash seed.
+        self.assertEqual(sorted(self.world.tasks()), [("a", 10), ("b", 10)])
+        self.assertEqual(sorted(self.world.sent)[1].id, "fixed")
         for name in self.listed():
             self.assertEqual(len(self.client.schedule(name).history()), 1)
 
