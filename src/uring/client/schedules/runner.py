@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -249,18 +250,11 @@ class Runner:
 
     async def _take_back(self, run: Run, state: State) -> None:
         """Undo an early claim.  If it is lost, the next process does that."""
-        revision, own = run.token, (state.count, state.current)
-        while (state.count, state.current) == own:
-            is_same = compare(self._state_key, "revision", revision)
-            changes = [delete_op(run.key), put_op(self._state_key, encode(state.take_back()))]
-            done = await self._insist([run.fence, is_same], changes, run._lease)
-            if done is None or done.revision or not done.holds([run.fence]):
-                return
-            found = done.found.get(self._state_key)  # it was paused, for example
-            if found is None:
-                break
-            state, revision = State.decode(found.value), found.revision
-        await self._insist([run.fence], [delete_op(run.key)], run._lease)
+
+        def changes(state: State, revision: int) -> list[dict[str, Any]]:
+            return [put_op(self._state_key, encode(state.take_back()))]
+
+        await self._end_claim(run, state, changes, needs_lease=True)
 
     def _check_run(self) -> None:
         for run in list(self._job.runs):
@@ -290,18 +284,39 @@ class Runner:
         ended = attempt.started + round(ending.seconds * 1000)
         attempt = evolve(attempt, ended=ended, error=ending.error)
         is_repeated = ending.error is not None and rules.allows_retry(state.failures + 1)
-        changes = [delete_op(run.key), put_op(history, encode(attempt))]
         is_noted = self._crashes_key in self._scheduler.keys or rules.is_last(run.attempt)
-        revision, own = run.token, (state.count, state.current)
-        while (state.count, state.current) == own:
-            more = [put_op(self._state_key, encode(state.end(attempt, is_repeated)))]
+
+        def changes(state: State, revision: int) -> list[dict[str, Any]]:
+            found = [
+                put_op(history, encode(attempt)),
+                put_op(self._state_key, encode(state.end(attempt, is_repeated))),
+            ]
             if ending.ends_process:
-                more.append(put_op(self._crashes_key, encode(crashes.one_more(ended))))
+                found.append(put_op(self._crashes_key, encode(crashes.one_more(ended))))
             elif is_noted or revision != run.token:  # another process may have noted a crash
-                more.append(delete_op(self._crashes_key))
+                found.append(delete_op(self._crashes_key))
+            return found
+
+        await self._end_claim(run, state, changes, needs_lease=False)
+
+    async def _end_claim(
+        self,
+        run: Run,
+        state: State,
+        changes: Callable[[State, int], list[dict[str, Any]]],
+        needs_lease: bool,
+    ) -> None:
+        """Delete the key of the run, and make ``changes`` if the state still has its attempt.
+
+        ``changes`` gets the newest state and its revision.
+        """
+        revision, own = run.token, (state.count, state.current)
+        fence, lease = ([run.fence], run._lease) if needs_lease else ([], None)
+        while (state.count, state.current) == own:
             is_same = compare(self._state_key, "revision", revision)
-            done = await self._insist([is_same], changes + more)
-            if done is None or done.revision:
+            writes = [delete_op(run.key), *changes(state, revision)]
+            done = await self._insist([*fence, is_same], writes, lease)
+            if done is None or done.revision or not done.holds(fence):
                 return
             found = done.found.get(self._state_key)  # it was paused, for example
             if found is None:
