@@ -13,9 +13,20 @@ from uring.runtime.race import DELAY_SECONDS, hedge, race
 from uring.runtime.twisted import TwistedRuntime
 
 
+def pass_time(clock, seconds):
+    """Run each timer when it is due; one large step of the clock would be a pause."""
+    end = clock.seconds() + seconds + 1e-9
+    while (due := min((it.getTime() for it in clock.getDelayedCalls()), default=end)) < end:
+        clock.advance(due - clock.seconds())
+    clock.advance(end - clock.seconds())
+
+
 class RaceTests(SynchronousTestCase):
     def setUp(self):
         self.clock, self.begun, self.cancelled, self.discarded = Clock(), [], [], []
+
+    def wait(self, seconds):
+        pass_time(self.clock, seconds)
 
     def attempt(self, name):
         outcome = Deferred(lambda _: self.cancelled.append(name))
@@ -34,12 +45,23 @@ class RaceTests(SynchronousTestCase):
     def test_first_is_not_given_up(self):
         """The next attempt begins after the delay, and a slow first one can still win."""
         racing = self.race("abc")
-        self.clock.advance(0.9)
+        self.wait(0.9)
         self.assertEqual(self.names, "a")
-        self.clock.advance(0.1)
+        self.wait(0.1)
         self.begun[0][1].callback("slow")
         self.assertEqual((self.successResultOf(racing), self.cancelled), ("slow", ["b"]))
         self.assertEqual(self.clock.getDelayedCalls(), [])
+
+    def test_pause(self):
+        """A pause of this process is no reason for another attempt: the answer may have come."""
+        for start in (partial(self.race, "ab"), self.hedge):
+            self.setUp()
+            start()
+            self.clock.advance(5)
+            self.wait(0.9)
+            self.assertEqual(len(self.begun), 1)
+            self.wait(0.1)
+            self.assertEqual(len(self.begun), 2)
 
     def test_failures(self):
         """A failure starts the next attempt at once; the answer of a node is the error of all."""
@@ -58,9 +80,9 @@ class RaceTests(SynchronousTestCase):
     def test_repeat(self):
         """An attempt that hangs does not keep a failed one from being repeated."""
         racing = self.race("ab", repeat=True)
-        self.clock.advance(1)
+        self.wait(1)
         self.begun[1][1].errback(NoLeader("not yet"))
-        self.clock.advance(1)
+        self.wait(1)
         self.begun[2][1].callback("elected")
         self.assertEqual((self.successResultOf(racing), self.names), ("elected", "abb"))
 
@@ -68,7 +90,7 @@ class RaceTests(SynchronousTestCase):
         """The result of an attempt that ignores its cancellation is discarded."""
         self.attempt = lambda name: Deferred(lambda outcome: outcome.callback(name))
         racing = self.race("ab", discard=self.discarded.append)
-        self.clock.advance(1)
+        self.wait(1)
         racing.cancel()
         self.failureResultOf(racing, CancelledError)
         self.assertEqual(self.discarded, ["a", "b"])
@@ -80,9 +102,9 @@ class RaceTests(SynchronousTestCase):
     def test_hedge_keeps_the_first(self):
         """A further attempt that fails or hangs does not end the first one."""
         hedging = self.hedge()
-        self.clock.advance(1)
+        self.wait(1)
         self.begun[1][1].errback(NoLeader("not yet"))
-        self.clock.pump([2, 2])
+        self.wait(4)
         self.assertEqual((self.names, self.cancelled), ("aaaa", ["a"]))
         self.begun[0][1].callback("slow")
         self.assertEqual((self.successResultOf(hedging), self.cancelled), ("slow", ["a", "a"]))
@@ -93,7 +115,7 @@ class RaceTests(SynchronousTestCase):
         for index, error in enumerate((Unreachable("a"), Unauthorized("no"))):
             self.setUp()
             hedging = self.hedge()
-            self.clock.advance(1)
+            self.wait(1)
             self.begun[index][1].errback(error)
             self.failureResultOf(hedging, type(error))
             self.assertEqual(self.cancelled, ["a"])
@@ -119,6 +141,6 @@ class AddressTests(SynchronousTestCase):
         self.data_received = received.append
         network = Addresses(TwistedRuntime(clock), None, None)
         connecting = Deferred.fromCoroutine(network.connect("name:1", self, 3.0))
-        clock.pump([DELAY_SECONDS, 0])
+        pass_time(clock, DELAY_SECONDS)
         self.assertEqual((self.successResultOf(connecting), received), ("three", [b"hello"]))
         self.assertEqual(clock.getDelayedCalls(), [])

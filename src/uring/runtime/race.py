@@ -14,6 +14,8 @@ T = TypeVar("T")
 DELAY_SECONDS = 0.25
 """The time after which the next attempt begins, as RFC 8305 recommends."""
 HEDGE_SECONDS_MAX = 2.0
+STEP_SECONDS = 0.05
+"""Delays are counted in steps, so that a pause of this process is only one of them."""
 
 
 async def race(
@@ -34,10 +36,10 @@ async def race(
         return await attempts[0]()
     running = _Attempts(runtime, discard)
     errors: dict[int, UringError] = {}
-    due, newest = {0: runtime.seconds()}, -1
+    due, newest = {0: running.now}, -1
     try:
         while True:
-            now = runtime.seconds()
+            now = running.now
             if (ended := running.pop_ended()) is not None:
                 index, task = ended
                 if not isinstance(task.error, Unavailable):
@@ -52,7 +54,7 @@ async def race(
             elif (first := min(due, key=due.__getitem__, default=None)) is None:
                 await running.changed.wait()
             elif due[first] > now:
-                await running.changed.wait(due[first] - now)
+                await running.wait_until(due[first])
             else:
                 del due[first]
                 if newest < first < len(attempts) - 1:
@@ -75,17 +77,17 @@ async def hedge(
     delay doubles up to HEDGE_SECONDS_MAX.  Their Unavailable is ignored.
     """
     running = _Attempts(runtime, discard)
-    due, newest = runtime.seconds() + min(delay, HEDGE_SECONDS_MAX), 0
+    due, newest = running.now + min(delay, HEDGE_SECONDS_MAX), 0
     try:
         running.start(0, attempt())
         while True:
-            now = runtime.seconds()
+            now = running.now
             if (ended := running.pop_ended()) is not None:
                 index, task = ended
                 if index == 0 or not (task.is_cancelled or isinstance(task.error, Unavailable)):
                     return task.result()
             elif due > now:
-                await running.changed.wait(due - now)
+                await running.wait_until(due)
             else:
                 if newest:
                     running.cancel_one(newest)
@@ -104,6 +106,20 @@ class _Attempts(Generic[T]):
         self._runtime, self._discard = runtime, discard
         self._tasks: dict[int, Task[T]] = {}
         self._is_cancelled = False
+        self.now = 0.0
+        """The time that was spent in :meth:`wait_until`, without the pauses of this process."""
+
+    async def wait_until(self, due: float) -> None:
+        """Wait for one step towards ``due``, or until an attempt ends.
+
+        A process that is behind with its work has not read the answers yet.  Further attempts
+        would only add to that work.
+        """
+        step_end, began = min(due, self.now + STEP_SECONDS), self._runtime.seconds()
+        await self.changed.wait(step_end - self.now)
+        if any(task.is_done for task in self._tasks.values()):
+            step_end = min(step_end, self.now + self._runtime.seconds() - began)
+        self.now = step_end
 
     def start(self, index: int, attempt: Awaitable[T]) -> None:
         self._tasks[index] = self._runtime.start(attempt, self._ended)
