@@ -74,6 +74,6 @@ FLEET_WORKLOADS: dict[str, Callable[[Cluster, Settings], Figures]] = {
     "fleet-1000": partial(fleet, clients=1000),
     "fleet-9000": partial(fleet, clients=9000, kills=True),
     "fleet-own-1000": partial(fleet, clients=1000, is_own=True),
-    # One Python process cannot renew the leases of 9,000 clients.
-    "fleet-own-3000": partial(fleet, clients=3000, is_own=True, kills=True),
+    # One Python process cannot connect more clients again before their leases end.
+    "fleet-own-2000": partial(fleet, clients=2000, is_own=True, kills=True),
 }
