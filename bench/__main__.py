@@ -88,6 +88,8 @@ def parse_options() -> argparse.Namespace:
         parser().error("etcd's client is missing (Debian: golang-go golang-etcd-server-dev)")
     if unknown := set(names) - {*NAMES, "clients", "timers"}:
         parser().error(f"unknown: {', '.join(unknown)}. There are {', '.join(NAMES)}.")
+    if "snapshot" in names and options.rounds > 1:
+        parser().error("snapshot leaves a fourth node in the cluster, so it needs --rounds 1")
     options.of_nodes = [name for name in names if name in NODE_WORKLOADS]
     options.of_clients = [name for name in CLIENT_WORKLOADS if {name, "clients"} & set(names)]
     options.of_timers = [name for name in TIMER_WORKLOADS if {name, "timers"} & set(names)]

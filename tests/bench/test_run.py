@@ -66,6 +66,12 @@ class RunTests(TestCase):
         for workload in ("timers-steady", "timers-burst", "timers-idle"):
             self.assertRegex(output, rf"\| {workload}( \| [0-9.,]+){{{columns}}} \|\n")
 
+    async def test_second_snapshot(self) -> None:
+        """A second round would fail after the first one has taken minutes."""
+        _, errors, code = await self.bench("snapshot")
+        self.assertEqual(code, 2)
+        self.assertIn("needs --rounds 1", errors)
+
     async def test_unknown(self) -> None:
         """An unknown workload is refused, and the known ones are named."""
         _, errors, code = await self.bench("put-2")
