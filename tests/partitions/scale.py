@@ -23,7 +23,8 @@ async def measure(workers: Workers, joins: int) -> tuple[list[str], list[str]]:
         for kind in times:
             before, begin = dict(workers.journals.owners), now()
             if kind == "join":
-                await workers.start(f"guest{number}", members=1)
+                # The same program would be on probation after its second death.
+                await workers.start(f"guest{number}", members=1, argument=str(number))
             else:
                 workers.kill(f"guest{number}")
             await workers.until_settled()

@@ -46,6 +46,8 @@ class Options:
     count: int
     ttl: float
     name: str = ""
+    argument: str = ""
+    """Added to the command line, by which the keeper recognises a worker that has crashed."""
     members: int = 1
     """Workers in this process.  Each has a name and a journal of its own."""
     is_named: bool = False
@@ -221,6 +223,7 @@ KINDS = {"twisted": _with_twisted, "asyncio": _with_asyncio, "sync": _with_threa
 
 def main(options: Options) -> None:
     """Work until SIGTERM."""
+    sys.orig_argv.append(options.argument)
     kind = options.kind or list(KINDS)[zlib.crc32(options.name.encode()) % len(KINDS)]
     logging.basicConfig(level=logging.ERROR)  # warnings about lost leases are expected
     loads.SAMPLE_SECONDS = reports.SAMPLE_SECONDS = options.sample_seconds
