@@ -4,8 +4,8 @@ from twisted.internet.defer import Deferred
 
 from tests.node.bench_cluster import BenchClusterTestCase
 from uring.api.schema import members
-from uring.api.schema.calls import run_once
-from uring.errors import Conflict, NotFound, StampExpired, Unavailable
+from uring.api.schema.calls import Stamp, run_once
+from uring.errors import Conflict, NotFound, NotMember, StampExpired, Unavailable
 from uring.keyspace import idempotency
 from uring.keyspace.commands import Call, Grant, Stamped
 from uring.node.members.cluster_version import VERSION
@@ -32,6 +32,11 @@ class LateChangeTests(BenchClusterTestCase):
         self.successResultOf(self.run_at(2, members.RemoveNode(4), self.call))
         self.assertNotIn(4, self.leader.engine.members())
         self.add_learner()
+
+    def test_empty_node(self):
+        """It does not know the cluster version, so it must not say that there are no stamps."""
+        self.start(4)
+        self.failureResultOf(self.run_at(4, Stamp()), NotMember)
 
     def test_removal(self):
         self.remove_and_add()

@@ -243,11 +243,16 @@ class Client:
                 command = Txn((Compare(command.key, "create", "<", 0),), (), (command,))
             # The name of an operation is when it was called: a client does one at a time.
             key = f"{self.id} {operation.called}"
-            stamp = self.has_stamps and self._stamps.setdefault(
-                operation.called, node.engine.stamp()
-            )
+            stamp = self.has_stamps and self._stamp(operation, node.engine)
             return Stamped(key, command, stamp) if stamp else Once(key, command)
         return command
+
+    def _stamp(self, operation: Operation, engine: Any) -> int | None:
+        """Raises Unavailable.  As in the API, only a current node may say that there are none."""
+        stamp = engine.stamp()
+        if stamp is None and not engine.is_current():
+            raise Unavailable("the node may not know the cluster version")
+        return self._stamps.setdefault(operation.called, stamp)
 
     def _answered(self, asked: Asked, answer: Any) -> None:
         operation = asked.operation

@@ -31,7 +31,8 @@ class Stamp(Task, frozen=True):
     """Read the stamp for calls that begin from now on; null if the cluster ignores stamps."""
 
     async def run(self, engine: Engine) -> Outcome:
-        if not engine.is_current():  # an old stamp may have expired already
+        # An old stamp may have expired already, and an empty node would report that there are none.
+        if not engine.is_current():
             await engine.catch_up()
         return 200, engine.stamp(), None
 
