@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -40,6 +41,19 @@ class NodeTests(TestCase):
         self.assertEqual((await response.json())["kvs"][0]["value"], "MQ==")
         await node.stop()
         self.assertFalse(Path(node._directory.name).exists())
+
+    async def test_ports_stay_reserved(self) -> None:
+        """A test in another process must not get a port while the node does not listen at it."""
+        node = await start_node()
+        self.addCleanup(node.stop)
+        await node.suspend()
+        for address in (node.endpoint, node.etcd):
+            with socket.socket() as other:
+                self.assertRaises(OSError, other.bind, ("127.0.0.1", int(address.split(":")[1])))
+        await node.resume()
+
+    if sys.platform != "linux":
+        test_ports_stay_reserved.skip = "only Linux can reserve a port"
 
     @slow
     def test_frozen_time(self) -> None:

@@ -22,6 +22,7 @@ from __future__ import annotations
 
 import os
 import socket
+import sys
 import time
 from collections.abc import Coroutine, Iterator
 from contextlib import ExitStack, contextmanager
@@ -54,6 +55,7 @@ class TestingNode:
     """The "host:port" for etcd's clients."""
     _service: EmbeddedNode
     _directory: TemporaryDirectory[str]
+    _ports: ExitStack = field(factory=ExitStack)
     _redirection: ExitStack = field(factory=ExitStack, init=False)
 
     __test__ = False
@@ -76,6 +78,7 @@ class TestingNode:
         """Stop the node, and delete its data."""
         self._redirection.close()
         await self._service.stopService()
+        self._ports.close()
         self._directory.cleanup()
 
 
@@ -90,27 +93,34 @@ async def _start(options: tuple[str, ...]) -> TestingNode:
     directory = TemporaryDirectory(
         prefix="uring-", dir=_MEMORY if os.access(_MEMORY, os.W_OK) else None
     )
-    endpoint, etcd = _free_addresses(2)
-    service = EmbeddedNode(
-        "--bootstrap",
-        f"--endpoint={endpoint}",
-        f"--etcd={etcd}",
-        f"--data-dir={directory.name}/data",
-        "--journal-mb=16",
-        "--disk-reserve-mb=0",
-        *options,
-    )
-    service.startService()
-    await service.wait_until_ready()
-    return TestingNode(endpoint, etcd, service, directory)
+    with ExitStack() as ports:
+        endpoint, etcd = _reserve_address(ports), _reserve_address(ports)
+        if sys.platform != "linux":  # other systems let no second socket bind such a port
+            ports.close()
+        service = EmbeddedNode(
+            "--bootstrap",
+            f"--endpoint={endpoint}",
+            f"--etcd={etcd}",
+            f"--data-dir={directory.name}/data",
+            "--journal-mb=16",
+            "--disk-reserve-mb=0",
+            *options,
+        )
+        service.startService()
+        await service.wait_until_ready()
+        return TestingNode(endpoint, etcd, service, directory, ports.pop_all())
 
 
-def _free_addresses(count: int) -> list[str]:
-    with ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for each in sockets:
-            each.bind((_HOST, 0))
-        return [f"{_HOST}:{each.getsockname()[1]}" for each in sockets]
+def _reserve_address(ports: ExitStack) -> str:
+    """Return a free address, which the system gives to nobody else until ``ports`` is closed.
+
+    Otherwise, tests in other processes could get it before the node listens, or while it is
+    suspended.
+    """
+    reserved = ports.enter_context(socket.socket())
+    reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    reserved.bind((_HOST, 0))
+    return f"{_HOST}:{reserved.getsockname()[1]}"
 
 
 @contextmanager
