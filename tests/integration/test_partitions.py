@@ -61,11 +61,14 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import react
 from uring.client import Client
 
+never = []  # without a reference, the garbage collector could end the work
+
 async def work(part):
     try:
         await Deferred()
     finally:
-        await Deferred()
+        never.append(Deferred())
+        await never[-1]
 
 async def main(reactor, address):
     async with Client(address) as client:
