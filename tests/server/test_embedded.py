@@ -13,11 +13,11 @@ from twisted.logger import Logger
 from twisted.trial.unittest import TestCase
 
 from contrib import ROOT
+from tests.integration.base import free_ports
 from tests.selection import slow
 from uring.client import Client
 from uring.errors import NodeFailure, Unavailable, stops_node_on_error
 from uring.server.embedded import EmbeddedNode, StartFailed
-from uring.testing import _free_addresses
 
 HOST_STATE = """
 import gc, resource, signal, sys, threading, time
@@ -68,7 +68,7 @@ class EmbeddedNodeTests(TestCase):
     def setUp(self):
         self.path = Path(self.mktemp()).absolute()
         self.path.mkdir()
-        (self.endpoint,) = _free_addresses(1)
+        self.endpoint = f"127.0.0.1:{free_ports(1)[0]}"
         self.failed = Deferred()
         self.node = EmbeddedNode(
             *("-b", "-e", self.endpoint, "-d", str(self.path / "data"), "--journal-mb=16"),
