@@ -4,4 +4,4 @@ It provides locks, elections, schedules, watched settings and partitions of work
 :mod:`uring.client`.
 """
 
-__version__ = "0.4.1"
+__version__ = "0.5.0"
