@@ -125,6 +125,19 @@ class WatchTests(SynchronousTestCase):
         third.put(6)
         self.assertEqual((self.revisions(watch), watch.next), ([5, 5, 5, 6], 7))
 
+    def test_progress_of_a_lagging_node_duplicates_nothing(self) -> None:
+        watch = self.watch(start=5)
+        (first,) = self.sockets
+        first.put(5, more=True)
+        first.drop()
+        lagging = self.again()
+        lagging.say(Progress={"rid": 1, "revision": 3})
+        lagging.drop()
+        third = self.again()
+        third.put(5, more=True)
+        third.put(5)
+        self.assertEqual((self.revisions(watch), watch.next), ([5, 5], 6))
+
     def test_resume_after_the_news_that_were_read(self) -> None:
         """A later watch begins with the first news that were not read."""
         watch = self.watch(start=3)

@@ -220,7 +220,8 @@ class Watch(Subscription[News]):
                 self._add_piece(body)
             case {"Progress": {"revision": revision}}:
                 if self.channel != "uring":
-                    self._next, self._received_of_next = max(self._next or 0, revision + 1), 0
+                    if revision >= (self._next or 0):  # otherwise, the node is behind
+                        self._next, self._received_of_next, self._repeated = revision + 1, 0, 0
                     self._advance()
             case {"Subscribed": body}:
                 self._subscribed = True
