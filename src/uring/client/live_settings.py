@@ -52,6 +52,7 @@ class Settings(Mapping[str, Decoded]):
         self._values: dict[str, Decoded] = {}
         """Replaced at each change, so that no reader sees a part of a transaction."""
         self._stored: dict[str, Item] = {}
+        self._invalid: frozenset[str] = frozenset()
         self._revision = 0
         self._is_filled = False
         self._readers: dict[object, set[str]] = {}
@@ -105,9 +106,14 @@ class Settings(Mapping[str, Decoded]):
 
     @property
     def is_current(self) -> bool:
-        """Whether the values have caught up, and a node sends their changes."""
+        """Whether the values have caught up, none is invalid, and a node sends their changes."""
         self._follow_again()
-        return self._keys is not None and self._keys.is_current
+        return self._keys is not None and self._keys.is_current and not self._invalid
+
+    @property
+    def invalid(self) -> frozenset[str]:
+        """The names whose stored value cannot be decoded.  They keep any previous value."""
+        return self._invalid
 
     async def changes(self) -> AsyncIterator[set[str]]:
         """Iterate over the sets of names that have changed, until the settings are closed.
@@ -202,6 +208,7 @@ class Settings(Mapping[str, Decoded]):
         has_moved = self._configuration is not self._context.configuration
         if has_moved and self._is_lazy:  # no read may get the values of the other cluster
             self._values, self._stored, self._is_filled = {}, {}, False
+            self._invalid = frozenset()
         if is_forked or has_moved:
             self._begin()
 
@@ -221,7 +228,7 @@ class Settings(Mapping[str, Decoded]):
             confirming.cancel()
 
     def _apply(self, keys: dict[str, Item], changed: Iterable[str]) -> None:
-        values, names = dict(self._values), set()
+        values, names, invalid = dict(self._values), set(), set(self._invalid)
         for key in sorted(changed):
             name, item, before = (
                 key[len(self._prefix) :],
@@ -229,17 +236,22 @@ class Settings(Mapping[str, Decoded]):
                 self._stored.pop(key, None),
             )
             if item is None:
+                invalid.discard(name)
                 if values.pop(name, _MISSING) is not _MISSING:
                     names.add(name)
                 continue
             self._stored[key] = item
-            is_new = before is None or before.value != item.value
-            if is_new and (value := self._decoded(item)) is not _MISSING:
+            if before is not None and before.value == item.value:
+                continue
+            if (value := self._decoded(item)) is _MISSING:
+                invalid.add(name)
+            else:
+                invalid.discard(name)
                 values[name] = value
                 names.add(name)
         if not self._is_filled:
             self._seen = values
-        self._values, self._is_filled = values, True
+        self._values, self._invalid, self._is_filled = values, frozenset(invalid), True
         for unread in self._readers.values():
             unread |= names
         self._changed.notify()
@@ -248,6 +260,9 @@ class Settings(Mapping[str, Decoded]):
         try:
             return item.value if self._decode is None else self._decode(item.value)
         except Exception as error:
-            text = "the new value of {key} cannot be decoded, and is ignored: {error!r}"
+            text = (
+                "the value of {key} cannot be decoded: {error!r}; until it is corrected, running "
+                "processes keep the previous value, and new ones have none"
+            )
             self._runtime.log.warn(text, key=item.key, error=error)
             return _MISSING

@@ -181,6 +181,20 @@ class SettingsTests:
             self.wait_until(lambda: settings.get("a") is None)
         self.assertFalse(settings.is_current)
 
+    def test_invalid_value_is_not_current(self):
+        self.client.txn(then=[put_op("config/a", "1"), put_op("config/b", "1")])
+        with self.client.settings("config/", decode=int) as running:
+            self.client.txn(then=[put_op("config/a", "x"), put_op("config/b", "x")])
+            self.wait_until(lambda: running.invalid == {"a", "b"})
+            self.assertEqual((running.get("a"), running.is_current), (1, False))
+            with self.client.settings("config/", decode=int) as new:
+                self.assertEqual(
+                    (new.snapshot(), new.invalid, new.is_current), ({}, {"a", "b"}, False)
+                )
+                self.client.txn(then=[put_op("config/a", "2"), delete_op("config/b")])
+                self.wait_until(lambda: new.is_current and running.is_current)
+                self.assertEqual((new.snapshot(), running.snapshot()), ({"a": 2}, {"a": 2}))
+
     def test_transaction_is_one_change(self):
         names = {f"k{number}" for number in range(100)}
         with self.client.settings("config/") as settings:

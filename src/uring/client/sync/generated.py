@@ -849,8 +849,13 @@ class Settings(Facade, Mapping[str, Decoded], core="uring.client.live_settings.S
 
     @property
     def is_current(self) -> bool:
-        """Whether the values have caught up, and a node sends their changes."""
+        """Whether the values have caught up, none is invalid, and a node sends their changes."""
         return self._get_held(lambda: self._core.is_current, in_child=False)
+
+    @property
+    def invalid(self) -> frozenset[str]:
+        """The names whose stored value cannot be decoded.  They keep any previous value."""
+        return self._get(lambda: self._core.invalid)
 
     def changes(self) -> Iterator[set[str]]:
         """Iterate over the sets of names that have changed, until the settings are closed.
