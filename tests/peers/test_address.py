@@ -81,6 +81,19 @@ class AddressTests(SynchronousTestCase):
         }.items():
             self.assertIsInstance(listener(reactor, text).endpoint, server)
 
+    def test_ipv6_interface_needs_no_backslashes(self) -> None:
+        files = "privateKey=k:certKey=c"
+        for host in ("::", "::1", "2001:db8::", "2001:db8::cafe", "::ffff:10.0.0.7"):
+            for written in (host, f"[{host}]", host.replace(":", "\\:")):
+                for text in (
+                    f"ssl:1:interface={written}:{files}",
+                    f"ssl:1:{files}:interface={written}",
+                    f"tcp6:1:interface={written}:backlog=5",
+                ):
+                    reactor = MemoryReactorClock()
+                    listener(reactor, text).endpoint.listen(Factory())
+                    self.assertEqual(reactor.tcpServers[0][3], host, text)
+
     def test_ssl(self) -> None:
         """An ssl endpoint needs a port and files; unknown arguments are refused."""
         reactor = MemoryReactorClock()
@@ -94,6 +107,8 @@ class AddressTests(SynchronousTestCase):
             "ssl:privateKey=k:certKey=c": "has no port",
             "ssl:x:privateKey=k:certKey=c": "has no port",
             "ssl:65536:privateKey=k:certKey=c": "has no port",
+            "ssl:8443:127.0.0.1:privateKey=k:certKey=c": "without a name",
+            "ssl:8443:interface=::privateKey=k:certKey=c": "without a name",
             "ssl:8443:privateKey=k:certKey=c:sslmethod=SSLv3": "unknown sslmethod",
         }.items():
             with self.assertRaisesRegex(ValueError, expected):

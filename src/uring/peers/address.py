@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from uring.peers.tls import Files
 
 _HOST_PORT = re.compile(r"(\[[0-9A-Fa-f:.%\w]+\]|[^\s:/\[\]@]+):([0-9]{1,5})")
+_IPV6_INTERFACE = re.compile(r"(?<=:interface=)\[?([0-9A-Fa-f:.]+?(?:%[\w.-]+)?)\]?(?=:\w+=|$)")
 _SSL = ("port", "interface", "privateKey", "certKey", "extraCertChain")
 _SSL_EXAMPLE = "write ssl:8443:privateKey=FILE:certKey=FILE"
 _TCP_KINDS = frozenset({"tcp", "tcp4", "tcp6", "ssl"})
@@ -92,7 +93,7 @@ def listener(reactor: Any, text: str) -> Listener:
     if not _is_host_port(text):
         from twisted.internet.endpoints import serverFromString
 
-        return Listener(serverFromString(reactor, text))
+        return Listener(serverFromString(reactor, _escape_interface(text)))
     return Listener(_tcp(reactor, *parse(text)))
 
 
@@ -103,9 +104,22 @@ def _tcp(reactor: Any, host: str, port: int) -> IStreamServerEndpoint:
     return server(reactor, port, backlog=BACKLOG, interface=host)
 
 
+def _escape_interface(text: str) -> str:
+    """Escape the colons of an IPv6 interface, which would otherwise separate arguments."""
+    return _IPV6_INTERFACE.sub(
+        lambda found: found[1].replace(":", "\\:") if isIPv6Address(found[1]) else found[0], text
+    )
+
+
+def _split(text: str) -> list[str]:
+    """Return the arguments of an endpoint string."""
+    parts = _escape_interface(text).replace("\\:", "\0").split(":")[1:]
+    return [part.replace("\0", ":") for part in parts]
+
+
 def _arguments(text: str) -> dict[str, str]:
     """Return the named arguments of an endpoint string; the first positional one is the port."""
-    parts = [part.replace("\0", ":") for part in text.replace("\\:", "\0").split(":")[1:]]
+    parts = _split(text)
     named = dict(part.split("=", 1) for part in parts if "=" in part)
     positional = [part for part in parts if part and "=" not in part]
     if positional:
@@ -120,6 +134,9 @@ def _ssl_arguments(text: str) -> dict[str, str]:
         raise ValueError(f"{text!r}: unknown {', '.join(unknown)}; known are {', '.join(_SSL)}")
     if not (named.get("port", "").isdecimal() and int(named["port"]) < 65536):
         raise ValueError(f"{text!r} has no port; {_SSL_EXAMPLE}")
+    stray = [part for part in _split(text) if "=" not in part and part != named["port"]]
+    if any(stray) or (stray and named.get("interface") == ""):
+        raise ValueError(f"{text!r} has an argument without a name; write interface=ADDRESS")
     if "privateKey" not in named or "certKey" not in named:
         raise ValueError(f"{text!r} names no certificate; {_SSL_EXAMPLE}")
     return named
