@@ -6,6 +6,7 @@ import re
 import shutil
 import sys
 from pathlib import Path
+from unittest import TestCase
 
 from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
@@ -21,6 +22,7 @@ from uring.client import discovery
 from uring.client.configuration import configure
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
+from uring.client.sync import Client
 from uring.errors import Unauthorized
 from uring.inputs.names import VARIABLES, unknown_variables
 from uring.keyspace.limits import VALUE_BYTES_MAX
@@ -139,6 +141,43 @@ class TokenTests(CommandTestCase):
             self.uring("--token-file=~/option", "get", "k", **variable)
             self.assertEqual(self.token, "option")
 
+    def test_empty_variable_does_not_fall_back_to_the_stored_token(self):
+        for value in ("", " ", '""'):
+            self.assertIsNone(self.sent(URING_TOKEN=value))
+            self.assertIsNone(self.sent(URING_TOKEN_FILE=value))
+        self.assertEqual(self.sent(URING_TOKEN_FILE="", URING_TOKEN="variable"), "variable")
+
+    def test_token_can_be_quoted_or_a_line_of_an_environment_file(self):
+        for form in ('"{}"\n', "URING_TOKEN={}\r\n", "export URING_TOKEN='{}'\n"):
+            (self.home / "stored").write_text(form.format(TOKEN))
+            self.assertEqual(self.sent(), TOKEN)
+            self.assertEqual(self.sent(URING_TOKEN=form.format(TOKEN)), TOKEN)
+
+    def test_variables_can_have_quotes_and_a_carriage_return(self):
+        values = {"ENDPOINTS": "HTTPS://a:1", "CA": "~/ca.pem", "TOKEN_FILE": "~/variable"}
+        for form in ('"{}"', "{}\r", " '{}' "):
+            os.environ.update({f"URING_{name}": form.format(each) for name, each in values.items()})
+            found = configure([], None, None, True, True, None, None)
+            self.assertEqual(
+                (found.endpoints, found.ca, found.token),
+                (("https://a:1",), str(self.home / "ca.pem"), "variable"),
+            )
+            self.assertEqual(self.sent(URING_GET_TIMEOUT=form.format("3s")), "variable")
+            self.assertEqual((self.settings.nodes, self.settings.timeout), (("https://a:1",), 3))
+
+    def test_variable_of_a_node_gets_a_warning_unless_the_cluster_is_named(self):
+        for name in ("URING_ENDPOINT", "URING_CONFIG", "URING_PEERS"):
+            self.assertEqual(self.uring("get", "k", **{name: "c:1"}).count(name + " config"), 1)
+            self.assertNotIn("warning", self.uring("get", "k", "-e", "c:1", **{name: "c:1"}))
+        self.assertIn("URING_ENDPOINTS is empty", self.uring("get", "k", URING_ENDPOINTS=""))
+
+    def test_python_client_warns_of_the_variable_of_a_node(self):
+        self.patch(discovery, "clusters", list)
+        os.environ["URING_ENDPOINT"] = "c:1"
+        with TestCase().assertLogs("uring.client") as logs:
+            configure([], None, None, True, True, None, None)
+        self.assertIn("set URING_ENDPOINTS", logs.output[0])
+
     def test_option_with_the_default_value(self):
         self.uring("--timeout=10s", "get", "k", URING_GET_TIMEOUT="3s")
         self.assertEqual(self.settings.timeout, 10)
@@ -173,6 +212,7 @@ class TokenTests(CommandTestCase):
         code = exit_codes.code_of(Unauthorized(""))
         self.assertIn("only for its endpoints", self.uring("get", "k", "-e", "c:1", code=code))
         self.assertNotIn("only for its endpoints", self.uring("get", "k", code=code))
+        self.assertIn("is empty", self.uring("get", "k", code=code, URING_TOKEN=""))
 
     def test_clusters_of_uring_up(self):
         """One of several is named, and its token is only for its nodes."""
@@ -213,6 +253,22 @@ class VariableTests(CommandTestCase):
         for path in Path(uring.__file__).parent.rglob("*.py"):
             used |= set(re.findall(r'"(URING_[A-Z_]+)"', path.read_text("utf-8")))
         self.assertEqual(used - VARIABLES, set())
+
+
+class PrefixTests(CommandTestCase):
+    def test_list_or_wildcard_gets_a_warning_and_stays_literal(self):
+        given = []
+
+        def add_token(client, role, name, prefixes, certificate):
+            given.extend(prefixes)
+            return {"token": TOKEN}
+
+        self.patch(Client, "add_token", add_token)
+        command = "token", "add", "app", "--role=read", "--prefix"
+        self.assertIn("did you mean 'app/'?", self.uring(*command, "app/*"))
+        self.assertIn("not a list", self.uring(*command, "app/,schedules/"))
+        self.assertNotIn("warning", self.uring(*command, "app/"))
+        self.assertEqual(given, ["app/*", "app/,schedules/", "app/"])
 
 
 class PipeTests(CommandTestCase):

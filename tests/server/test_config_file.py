@@ -13,6 +13,7 @@ from twisted.python import usage
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.inputs.forms import saved_forms
+from uring.peers.shared_secret import Secret
 from uring.server import plugin
 from uring.server.options import Options, Settings
 
@@ -37,6 +38,28 @@ class ConfigurationTests(SynchronousTestCase):
             usage.UsageError, self.settings, *words, file=file, **environment
         )
         return str(problem)
+
+    def test_quotes_and_whitespace_are_not_part_of_a_variable(self) -> None:
+        for form in ('"{}"', "'{}'", "{}\r", " {} ", '"{}"\r', "{}\n"):
+            values = {"URING_DATA_DIR": "/data", "URING_ID": "3", "URING_PEERS": "a:1,b:1"}
+            found = self.settings(**{name: form.format(each) for name, each in values.items()})
+            self.assertEqual((str(found.data_dir), found.node_id), ("/data", 3), form)
+            self.assertEqual(list(found.peers), ["a:1", "b:1"])
+
+    def test_existing_data_stays_in_a_directory_with_a_carriage_return(self) -> None:
+        literal = Path(self.mktemp() + "\r")
+        (literal / "state").mkdir(parents=True)
+        os.environ["URING_DATA_DIR"] = str(literal)
+        options = Options()
+        options.parseOptions([])
+        self.assertEqual(Path(options.settings.data_dir), literal)
+        self.assertIn("stop the node and move the data", options.warnings[0])
+
+    def test_quoted_secret_matches_the_plain_one_and_that_of_an_older_node(self) -> None:
+        written = '"' + "s" * 32 + '"\r'
+        for other in (Secret(b"s" * 32), Secret(written.encode())):
+            proof = other.prove("dialled", b"a", b"b")
+            self.assertTrue(Secret.in_variable(written).proven_by(proof, "dialled", b"a", b"b"))
 
     def test_file(self) -> None:
         """Every kind of option can stand in a file, in either spelling."""

@@ -13,6 +13,7 @@ from uring.cli import exit_codes
 from uring.cli.etcd_client import PAGE_KEYS, EtcdClient
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show
+from uring.cli.parameters import KEY_PREFIX
 from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
 from uring.cli.with_client import errors_as_exits
@@ -162,7 +163,7 @@ def _require_data_of_uring(reader: EtcdClient) -> None:
 @click.command()
 @click.argument("source", metavar="FROM")
 @click.argument("target", metavar="TO")
-@click.argument("prefix", default="")
+@click.argument("prefix", default="", type=KEY_PREFIX)
 @click.option("--follow", is_flag=True, help="Copy changes, too, until Ctrl-C.")
 @click.option("--from-login", metavar="FILE", help="File with NAME:PASSWORD for FROM.")
 @click.option("--to-login", metavar="FILE", help="File with NAME:PASSWORD for TO.")

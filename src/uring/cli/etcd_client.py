@@ -6,6 +6,7 @@ clients, both there and at the port of a node, so each address stands for two be
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -126,6 +127,7 @@ class EtcdClient:
 def _parse_plain(address: str) -> EtcdAddress:
     """Return an address for etcd's clients, which may have the login and files of ``etcds://``."""
     place, mark, query = address.partition("?")
+    place = re.sub(r"(?i)\bhttps?://", lambda scheme: scheme[0].lower(), place)
     parts = place.split(",")
     if len({each.startswith(SECURE) for each in parts}) > 1:
         raise ValueError("either all endpoints of an address begin with https://, or none")

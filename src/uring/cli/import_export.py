@@ -16,7 +16,7 @@ from attrs import define, evolve, field
 from uring.cli.bulk_leases import BulkLeases
 from uring.cli.importing import Import
 from uring.cli.output import show, show_json
-from uring.cli.parameters import UserFile, name_of
+from uring.cli.parameters import KEY_PREFIX, UserFile, name_of
 from uring.cli.progress import progress_bar, warn
 from uring.cli.records import Record, read_records
 from uring.cli.settings import Settings
@@ -88,7 +88,7 @@ def _complete(work: Coroutine[Any, Any, None]) -> None:
 
 
 @click.command("export")
-@click.argument("prefix", default="")
+@click.argument("prefix", default="", type=KEY_PREFIX)
 @_include_running
 @with_blocking_client
 def export(client: Client, settings: Settings, prefix: str, include_running: bool) -> None:

@@ -11,7 +11,7 @@ from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.json_input import read_document
 from uring.cli.output import show, show_json, show_table, show_text
-from uring.cli.parameters import Duration, UserFile, name_of
+from uring.cli.parameters import KEY_PREFIX, Duration, UserFile, literal_prefix, name_of
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_blocking_client
 from uring.client.arguments import TTL_SECONDS_MAX, TTL_SECONDS_MIN
@@ -126,7 +126,7 @@ def delete(
     if prefix:
         if if_revision is not None:
             raise click.UsageError("--if-revision is for one key, and not for a --prefix")
-        removed = threaded.run(remove_all(client._core, key))
+        removed = threaded.run(remove_all(client._core, literal_prefix(key)))
         show(settings, {"deleted": removed}, f"{removed} keys deleted")
         if not removed:
             raise Stop(exit_codes.NOT_FOUND, f"no key begins with {key!r}")
@@ -171,7 +171,7 @@ def cas(client: Client, settings: Settings, key: str, value: str, check: str | N
 
 
 @click.command("list")
-@click.argument("prefix", default="")
+@click.argument("prefix", default="", type=KEY_PREFIX)
 @click.option("--keys", is_flag=True, help="Print only the keys, one on each line.")
 @_at_revision
 @with_blocking_client

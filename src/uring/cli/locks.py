@@ -11,6 +11,7 @@ from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.leases import age, key_text
 from uring.cli.output import one_line, show_json, show_table
+from uring.cli.parameters import KEY_PREFIX
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_blocking_client
 from uring.client.sync import Client
@@ -29,7 +30,7 @@ def locks(context: click.Context) -> None:
 
 
 @locks.command("list")
-@click.argument("prefix", default="")
+@click.argument("prefix", default="", type=KEY_PREFIX)
 @with_blocking_client
 def list_(client: Client, settings: Settings, prefix: str) -> None:
     """List the holders and waiters of all locks whose names begin with PREFIX."""

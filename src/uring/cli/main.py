@@ -15,6 +15,7 @@ from uring.cli import exit_codes, settings_file
 from uring.cli.exit_codes import short_errors
 from uring.cli.progress import warn
 from uring.cli.settings import OPTIONS, Settings, accept_everywhere, keys_of_settings_file
+from uring.inputs.environment import clean
 from uring.inputs.files import InputError
 from uring.inputs.names import PREFIX, unknown_variables
 
@@ -84,6 +85,7 @@ class Commands(click.Group):
         self, info_name: str | None, args: list[str], parent: Any = None, **extra: Any
     ) -> click.Context:
         """Take defaults from the settings file."""
+        _clean_variables()
         with short_errors():
             try:
                 defaults = settings_file.read(keys_of_settings_file())
@@ -127,6 +129,14 @@ class Commands(click.Group):
             if name.startswith(incomplete)
         ]
         return [*found, *click.Command.shell_complete(self, context, incomplete)]
+
+
+def _clean_variables() -> None:
+    """Remove quotes and whitespace in place, because click reads the environment itself."""
+    for name, value in list(os.environ.items()):
+        # The nodes of ``uring up``, or a program under a lock, may need the secret as it is.
+        if name.startswith(PREFIX) and name != "URING_PEER_SECRET":
+            os.environ[name] = clean(value)
 
 
 def _warn_of_unknown_variables() -> None:

@@ -10,7 +10,9 @@ from typing import IO, Any
 
 import click
 
+from uring.cli.progress import warn
 from uring.inputs.files import expand
+from uring.inputs.names import quoted
 from uring.inputs.units import format_duration, format_size, parse_duration, parse_size
 
 
@@ -56,6 +58,16 @@ class Size(click.ParamType):  # type: ignore[type-arg]
         if size > self._most:
             self.fail(f"{value} is more than {format_size(self._most)}", param, context)
         return size
+
+
+def literal_prefix(prefix: str) -> str:
+    """Return ``prefix``, with a warning if it looks like a list or a pattern."""
+    if "*" in prefix:
+        advice = f"; did you mean {quoted(start)}?" if (start := prefix.partition("*")[0]) else ""
+        warn(f"the * in the prefix {quoted(prefix)} is not a wildcard{advice}")
+    elif "," in prefix:
+        warn(f"{quoted(prefix)} is one prefix with a comma in it, not a list of prefixes")
+    return prefix
 
 
 class UserPath(click.Path):
@@ -104,3 +116,6 @@ class Parsed(click.ParamType):  # type: ignore[type-arg]
             return self._parse(value) if isinstance(value, str) else value
         except ValueError as problem:
             self.fail(str(problem), param, context)
+
+
+KEY_PREFIX = Parsed("text", literal_prefix)

@@ -6,6 +6,7 @@ This module imports little, because it is needed even for ``uring --version``.
 from __future__ import annotations
 
 import copy
+import os
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -19,11 +20,13 @@ from click.core import ParameterSource
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.parameters import Duration, Parsed
+from uring.cli.progress import warn
 from uring.cli.settings_file import Default
 from uring.cli.token_scope import TokenScope
 from uring.inputs.addresses import split_list
 from uring.inputs.escaping import printable
-from uring.inputs.files import InputError, read_secret
+from uring.inputs.files import InputError
+from uring.inputs.names import mistaken_variables
 from uring.runtime.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
 
 if TYPE_CHECKING:
@@ -72,7 +75,7 @@ class Settings:
     accepts_etcd: bool = False
     """Whether the command can do its work with an etcd:// address, and so without a node."""
 
-    @property
+    @cached_property
     def nodes(self) -> tuple[str, ...]:
         """The endpoints that the user named, or those of a cluster on this machine.
 
@@ -80,6 +83,7 @@ class Settings:
         """
         from uring.client import discovery
 
+        self._warn_of_ignored_variables()
         if self._local is not None:
             return self._local.endpoints
         if _is_etcd(self.endpoints) and not self.accepts_etcd:  # the address may have a password
@@ -93,6 +97,15 @@ class Settings:
         if not found:
             raise Stop(exit_codes.UNAVAILABLE, NO_CLUSTER)
         return found
+
+    def _warn_of_ignored_variables(self) -> None:
+        """Warn if the user may have meant another cluster than the default one."""
+        source = self.sources.get("endpoints")
+        if source is None or source.kind is ParameterSource.DEFAULT_MAP:
+            if source is not None and "URING_ENDPOINTS" in os.environ:
+                warn(f"URING_ENDPOINTS is empty; using {source.name}")
+            for warning in mistaken_variables(os.environ):
+                warn(warning)
 
     @cached_property
     def _local(self) -> LocalCluster | None:
@@ -125,12 +138,12 @@ class Settings:
 
         Without a file, the token is URING_TOKEN.  Without a scope, every node may get it.
         """
-        from uring.client.configuration import token_in_environment
+        from uring.client.configuration import has_token_variable
 
         source = self.sources.get("token_file", Source(ParameterSource.COMMANDLINE, "--token-file"))
         if self.token_file is not None and source.kind is not ParameterSource.DEFAULT_MAP:
             return self.token_file, source.name, None
-        if token_in_environment() is None:
+        if not has_token_variable():
             if self.token_file is not None:
                 return self.token_file, source.name, self._scope_of_settings_file()
             if (local := self._local) and local.token_file:
@@ -151,19 +164,32 @@ class Settings:
         _, _, scope = self._token_origin()
         return scope is not None and not all(scope.includes(each, self.authority) for each in nodes)
 
+    def why_no_token(self) -> str | None:
+        """Return the reason if a token that the user may expect was not sent."""
+        from uring.client.configuration import has_token_variable, token_in_environment
+
+        if self.withholds_token(self.endpoints):
+            return (
+                "The token of the settings file is only for its endpoints, and for nodes that its "
+                "ca verifies; for others, use --token-file or URING_TOKEN"
+            )
+        if has_token_variable() and not (self._token_origin()[0] or token_in_environment()):
+            return "URING_TOKEN or URING_TOKEN_FILE is empty; give it a value, or unset it"
+        return None
+
     def token_for(self, nodes: Sequence[str]) -> str | None:
         """Return the token for a client of these nodes.  Raises click.BadParameter.
 
         The message does not contain the value, which may be the token itself.
         """
-        from uring.client.configuration import token_in_environment
+        from uring.client.configuration import read_token, token_in_environment
         from uring.client.transport.requests import authorization
 
         if self.withholds_token(nodes):
             return None
         file, source, _ = self._token_origin()
         try:
-            token = token_in_environment() if file is None else read_secret(file, source).strip()
+            token = token_in_environment() if file is None else read_token(file, source)
             authorization(token)
         except InputError as problem:
             raise click.BadParameter(problem.cause, param_hint=source) from None

@@ -13,7 +13,7 @@ from attrs import asdict
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.output import local_time, one_line, show, show_json, show_table, timetable_text
-from uring.cli.parameters import Duration, Parsed
+from uring.cli.parameters import KEY_PREFIX, Duration, Parsed
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_blocking_client
 from uring.client import Timer
@@ -36,7 +36,7 @@ def timers(context: click.Context) -> None:
 
 @timers.command("list")
 @click.argument("set_name", metavar="[SET]", required=False)
-@click.argument("prefix", default="")
+@click.argument("prefix", default="", type=KEY_PREFIX)
 @click.option("--failed", is_flag=True, help="Only timers whose last attempt has failed.")
 @click.option("--limit", type=click.IntRange(1), metavar="N", help="At most N timers.")
 @with_blocking_client

@@ -5,6 +5,7 @@ from __future__ import annotations
 import click
 
 from uring.cli.output import show, show_json, show_table
+from uring.cli.parameters import KEY_PREFIX
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_blocking_client
 from uring.client.sync import Client
@@ -25,6 +26,7 @@ def token() -> None:
 )
 @click.option(
     *("--prefix", "prefixes"),
+    type=KEY_PREFIX,
     multiple=True,
     help="Allow only keys with this prefix.  Can be repeated.",
 )

@@ -10,6 +10,7 @@ import click
 from twisted.internet.defer import CancelledError
 
 from uring.cli.output import one_line, show
+from uring.cli.parameters import KEY_PREFIX
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_twisted_client
 from uring.client import Change, Client
@@ -17,7 +18,7 @@ from uring.client.values import key_from_json
 
 
 @click.command()
-@click.argument("prefix", default="")
+@click.argument("prefix", default="", type=KEY_PREFIX)
 @click.option("--snapshot", is_flag=True, help="Print the existing keys first.")
 @click.option(
     "--from", "start", type=click.IntRange(1), metavar="N", help="Begin with this revision."

@@ -40,15 +40,8 @@ def _explained(error: UringError) -> str:
     """Return the text of an error, and why no token was sent if that is its cause."""
     context = click.get_current_context(silent=True)
     settings = context.find_object(Settings) if context else None
-    if (
-        isinstance(error, Unauthorized)
-        and settings
-        and settings.withholds_token(settings.endpoints)
-    ):
-        return (
-            f"{error}.  The token of the settings file is only for its endpoints, and for nodes "
-            "that its ca verifies; for others, use --token-file or URING_TOKEN"
-        )
+    if isinstance(error, Unauthorized) and settings and (reason := settings.why_no_token()):
+        return f"{error}.  {reason}"
     return str(error)
 
 

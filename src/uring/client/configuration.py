@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import warnings
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
@@ -11,7 +12,9 @@ from uring.client.arguments import check_flag, check_seconds
 from uring.client.transport.failover import Limits
 from uring.client.transport.requests import authorization
 from uring.inputs.addresses import split_list
-from uring.inputs.files import BYTE_ORDER_MARK, expand, read_secret
+from uring.inputs.environment import getenv, unquote
+from uring.inputs.files import expand, read_secret
+from uring.inputs.names import mistaken_variables
 from uring.inputs.units import parse_duration
 from uring.runtime.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
 
@@ -39,7 +42,7 @@ class Configuration(NamedTuple):
 
     def in_effect(self) -> Configuration:
         """Return a copy with the address of the test's node, if that applies now."""
-        if not (self.follows_tests and _variable(TESTING_VARIABLE)):
+        if not (self.follows_tests and getenv(TESTING_VARIABLE)):
             return self._replace()
         nodes, etcd = _addresses(_variable("URING_ENDPOINTS"))
         return self._replace(endpoints=nodes, etcd=etcd)
@@ -61,6 +64,8 @@ def configure(
     """Check the arguments of a client.  Raises ValueError or TypeError."""
     named = endpoints or _variable("URING_ENDPOINTS")
     nodes, etcd = _addresses(named)
+    if not named:
+        _warn_of_mistaken_variables()
     local_ca, local_token_file = (None, None) if named else _access_to(nodes)
     timeout = _timeout(timeout)
     if attempt_timeout is not None:
@@ -73,15 +78,13 @@ def configure(
         text = "patience and repeat are deprecated; use timeout, attempt_timeout and retry"
         warnings.warn(text, DeprecationWarning, stacklevel=3)
         limits = patient_limits(timeout, patience or 0.0, bool(repeat), len(nodes))
-    ca = os.fspath(ca) if ca is not None else os.environ.get("URING_CA") or local_ca
+    ca = os.fspath(ca) if ca is not None else getenv("URING_CA") or local_ca
     if ca is not None:
         from uring.runtime.tls_contexts import authorities
 
         authorities(ca)
         ca = os.path.abspath(expand(ca))  # it is read again later, perhaps after a chdir
-    token = _token() if token is None else token
-    if token is None and local_token_file is not None:
-        token = read_secret(local_token_file, local_token_file)
+    token = _default_token(local_token_file) if token is None else token
     authorization(token)
     certificate = _certificate(cert, key)
     return Configuration(
@@ -91,8 +94,8 @@ def configure(
 
 def _certificate(cert: Any, key: Any) -> tuple[str, str] | None:
     if cert is None:  # the key of the environment belongs only to its certificate
-        cert = os.environ.get("URING_CERT") or None
-        key = key or (cert and os.environ.get("URING_KEY"))
+        cert = getenv("URING_CERT")
+        key = key or (cert and getenv("URING_KEY"))
     if not cert and not key:
         return None
     from uring.runtime.tls_contexts import own_certificate
@@ -107,8 +110,16 @@ def patient_limits(timeout: float, patience: float, repeat: bool, endpoints: int
 
 
 def _variable(name: str) -> list[str]:
-    value = os.environ.get(name, "").strip()
+    value = getenv(name)
     return [value] if value else []
+
+
+def _warn_of_mistaken_variables() -> None:
+    # URING_CONFIG is no mistake here, because only the command has a settings file.
+    for warning in mistaken_variables(os.environ.keys() - {"URING_CONFIG"}):
+        import logging
+
+        logging.getLogger("uring.client").warning(warning)
 
 
 def _addresses(given: Sequence[Any]) -> tuple[tuple[str, ...], str | None]:
@@ -149,7 +160,7 @@ def _access_to(nodes: tuple[str, ...]) -> tuple[str | None, str | None]:
 
 def _timeout(given: float | None) -> float:
     if given is None:
-        text = os.environ.get("URING_TIMEOUT", "").strip()
+        text = getenv("URING_TIMEOUT")
         try:
             given = parse_duration(text) if text else TIMEOUT_SECONDS
         except ValueError as problem:
@@ -157,12 +168,34 @@ def _timeout(given: float | None) -> float:
     return check_seconds("timeout", given, _TIMEOUT_SECONDS_MIN)
 
 
-def _token() -> str | None:
-    for name in _variable("URING_TOKEN_FILE"):
-        return read_secret(name, "URING_TOKEN_FILE").strip()
-    return token_in_environment()
+def _default_token(local_file: str | None) -> str | None:
+    """Return the token of the environment, or else that of ``uring up --secure``."""
+    if file := getenv("URING_TOKEN_FILE"):
+        return read_token(file, "URING_TOKEN_FILE")
+    if local_file is None or has_token_variable():
+        return token_in_environment()
+    return read_token(local_file, local_file)
+
+
+def has_token_variable() -> bool:
+    """Tell whether the environment chooses the token.
+
+    An empty variable counts: a secret that failed to load must not be replaced by a stored token,
+    which is usually an admin's.
+    """
+    return "URING_TOKEN" in os.environ or "URING_TOKEN_FILE" in os.environ
 
 
 def token_in_environment() -> str | None:
-    """Return URING_TOKEN.  ``$(cat FILE)`` leaves a byte order mark and a carriage return in it."""
-    return os.environ.get("URING_TOKEN", "").lstrip(BYTE_ORDER_MARK).strip() or None
+    """Return URING_TOKEN, or None if it is unset or empty."""
+    return _bare_token(os.environ.get("URING_TOKEN", "")) or None
+
+
+def read_token(file: str, source: str) -> str:
+    """Return the token in a file, which errors call ``source``.  Raises InputError."""
+    return _bare_token(read_secret(file, source))
+
+
+def _bare_token(text: str) -> str:
+    """Return a token that may be quoted, or written as a line of an environment file."""
+    return unquote(re.sub(r"^(export\s+)?URING_TOKEN\s*=", "", unquote(text)))

@@ -16,9 +16,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from uring.client.transport.json_text import decode, encode
+from uring.inputs.environment import getenv
 from uring.runtime.endpoints import DEFAULT_ENDPOINT
 
-DIRECTORY = Path(os.environ.get("URING_UP_DIR") or f"/tmp/uring-{os.getuid()}")
+DIRECTORY = Path(getenv("URING_UP_DIR") or f"/tmp/uring-{os.getuid()}")
 
 
 class Access(NamedTuple):

@@ -60,11 +60,17 @@ def expand(path: PathName) -> str:
     if not name.startswith("~"):
         return name
     try:
-        if os.path.isfile(name) or (os.path.isdir(name) and os.listdir(name)):
-            return os.path.join(os.curdir, name)
-        return os.path.expanduser(name)
-    except (OSError, ValueError):  # opening it will report the cause
+        return os.path.join(os.curdir, name) if holds_data(name) else os.path.expanduser(name)
+    except ValueError:  # opening it will report the cause
         return name
+
+
+def holds_data(path: str) -> bool:
+    """Tell whether ``path`` is a file, or a directory that is not known to be empty."""
+    try:
+        return os.path.isfile(path) or (os.path.isdir(path) and bool(os.listdir(path)))
+    except OSError:
+        return True
 
 
 def read_limited(stream: IO[bytes], name: str, limit: int) -> bytes:

@@ -25,6 +25,11 @@ VARIABLES = frozenset(
 """All variables.  A node and a client often share an environment, so each accepts the other's."""
 _OF_KUBERNETES = re.compile(r"URING_(\w+_)?(SERVICE_(HOST|PORT\w*)|PORT(_\d+_\w+)?)")
 """Kubernetes sets these in every pod if the name of a service begins with "uring"."""
+_MISTAKEN_FOR = {"URING_CONFIG": "URING_SETTINGS"} | {
+    PREFIX + name: "URING_ENDPOINTS"
+    for name in ("ADVERTISE", "ENDPOINT", "ENGINE", "ETCD", "HTTP", "PEER", "PEERS")
+}
+"""Variables of nodes with which a user may try to choose the cluster of a client."""
 _SHOWN_MAX = 60
 
 
@@ -37,6 +42,15 @@ def unknown_variables(names: Iterable[str]) -> dict[str, str]:
         and name not in VARIABLES
         and not _OF_KUBERNETES.fullmatch(name)
     }
+
+
+def mistaken_variables(names: Collection[str]) -> list[str]:
+    """Return warnings for a client whose endpoints come from neither an argument nor a variable."""
+    return [
+        f"{name} configures a node, and clients ignore it; to choose a cluster, set {meant}"
+        for name, meant in _MISTAKEN_FOR.items()
+        if name in names and meant not in names
+    ]
 
 
 def suggestion(name: str, known: Collection[str]) -> str:

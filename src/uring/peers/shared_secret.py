@@ -19,6 +19,7 @@ from typing import Literal
 
 from attrs import field, frozen
 
+from uring.inputs.environment import unquote
 from uring.inputs.files import InputError, decode
 
 NONCE_BYTES = 32
@@ -33,7 +34,7 @@ class Secret:
 
     _key: bytes = field(repr=False)
     _earlier: Secret | None = None
-    """The secret that releases up to 0.2 took from the same file, if it is another one."""
+    """The secret that earlier releases took from the same file or variable, if it differs."""
     _refused_at: set[str] = field(factory=set, init=False, eq=False)
     """The addresses at which the next attempt uses the earlier secret."""
 
@@ -43,6 +44,15 @@ class Secret:
         key = raw = content.strip()
         with suppress(InputError):
             key = decode(content, "").encode().strip()
+        return cls._with_fallback(key, raw)
+
+    @classmethod
+    def in_variable(cls, value: str) -> Secret:
+        """Return the secret in an environment variable, which may have quotes around it."""
+        return cls._with_fallback(unquote(value).encode(), value.encode())
+
+    @classmethod
+    def _with_fallback(cls, key: bytes, raw: bytes) -> Secret:
         return cls(raw) if key == raw or len(key) < SECRET_BYTES_MIN else cls(key, cls(raw))
 
     def __attrs_post_init__(self) -> None:

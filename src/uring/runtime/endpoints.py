@@ -10,7 +10,7 @@ ETCD = ("etcd://", "etcds://")
 DEFAULT_ENDPOINT = "127.0.0.1:8080"
 """Where a node listens by default."""
 _ENDPOINT = re.compile(
-    r"(?:http://|(https://))?(\[[0-9A-Fa-f:.%\w]+\]|[A-Za-z0-9._-]+):([0-9]{1,5})/?"
+    r"(?ai:http://|(https://))?(\[[0-9A-Fa-f:.%\w]+\]|[A-Za-z0-9._-]+):([0-9]{1,5})/?"
 )
 
 
@@ -22,7 +22,7 @@ def endpoint(text: str) -> str:
             f"{text!r} is not an endpoint; use host:port or https://host:port, such as "
             "10.0.0.1:8080"
         )
-    return f"{found[1] or ''}{found[2]}:{int(found[3])}"
+    return f"{SECURE if found[1] else ''}{found[2]}:{int(found[3])}"
 
 
 def _in_ascii(text: str) -> str:

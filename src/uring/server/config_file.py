@@ -13,6 +13,7 @@ from typing import Any, TypeAlias
 from attrs import frozen
 
 from uring.inputs.addresses import split_list
+from uring.inputs.environment import clean
 from uring.inputs.files import InputError
 from uring.inputs.names import PREFIX, quoted, suggestion
 from uring.inputs.toml_file import TomlFile
@@ -78,7 +79,7 @@ def _spellings(known: Known) -> dict[str, str]:
 
 def _from_environment(known: Known, environ: Mapping[str, str]) -> dict[str, list[Argument]]:
     return {
-        name: list(_arguments(known[name], name, environ[variable], variable))
+        name: list(_arguments(known[name], name, clean(environ[variable]), variable))
         for variable, name in variables(known).items()
         if variable in environ
     }

@@ -16,6 +16,7 @@ from twisted.python import usage
 
 from uring.api.client_limits import Limits
 from uring.inputs.addresses import split_list
+from uring.inputs.environment import getenv, unquote
 from uring.inputs.files import InputError
 from uring.inputs.names import quoted, unknown_variables
 from uring.inputs.units import format_size
@@ -238,7 +239,7 @@ class Options(usage.Options):
         """Parse the options from the file, the environment and the command line, in this order."""
         given = list(sys.argv[1:] if options is None else options)
         names = self.names_in(given)
-        file = names.get("config") or os.environ.get("URING_CONFIG") or None
+        file = names.get("config") or getenv("URING_CONFIG")
         try:
             configured = arguments(self.configurable(), names, os.environ, file)
         except InputError as problem:
@@ -402,6 +403,11 @@ class Options(usage.Options):
                         f"--{name}={given} stays in a folder that is literally named ~, where an "
                         f"earlier release kept it: stop the node and move {Path(given).absolute()} "
                         f"to {os.path.expanduser(given)}"
+                    )
+                elif unquote(given) != given:
+                    self.warnings.append(
+                        f"the quotes or whitespace in --{name}={given!r} are part of the path; if "
+                        f"you mean {unquote(given)!r}, stop the node and move the data there"
                     )
         missing = [f"--{name}" for name in _PEER_FILES if self[name] is None]
         if 0 < len(missing) < len(_PEER_FILES):

@@ -119,7 +119,7 @@ def _peer_tls(settings: Settings) -> PeerTls | None:
 def _secret(settings: Settings) -> Secret | None:
     name, given = settings.peer_secret_file, os.environ.get(SECRET_VARIABLE)
     if name is None:
-        return None if given is None else Secret(given.encode())
+        return None if given is None else Secret.in_variable(given)
     if given is not None:
         raise ValueError(f"there are both --peer-secret-file and {SECRET_VARIABLE}; take one away")
     try:
