@@ -7,7 +7,7 @@ from pathlib import Path
 
 FIXTURES = Path(__file__).with_name("fixtures")
 FORMAT_1, FORMAT_2 = "ef72481", "7958a1a"
-RELEASE_0_3_3 = "e46cad5"
+RELEASE_0_3_3, RELEASE_0_4_1 = "e46cad5", "79edd2db"
 
 
 def unpack(commit, name, path):

@@ -8,13 +8,15 @@ TWISTD is the ``twistd`` of an environment in which that commit is installed.  T
 - ``stopped``, ``killed``: the only member of a cluster, after SIGTERM and after SIGKILL
 - ``power-cut``: the same, without anything that was not synced (format 1 only)
 - ``backup``: its backup
-- ``single.json``: what it has shown to clients, its tokens, and the leases of its workers
+- ``single.json``: what it has shown to clients, its tokens, the leases of its workers, and from
+  0.4.0 on the report of ``jobs_program.py`` about its timers and schedules
 - ``member-1`` to ``member-3``: the members of a cluster after SIGKILL.  2 and 3 began with a
   snapshot, and 3 lacks the later half of the log.
 - ``cluster.json``: what this cluster has shown
 """
 
 import json
+import os
 import shutil
 import signal
 import subprocess
@@ -28,11 +30,14 @@ from tempfile import TemporaryDirectory
 
 from websockets.sync.client import connect
 
+from tests.releases import jobs
 from tests.releases.contents import call, contents, request
 from tests.releases.fixture import FIXTURES
 
 FIRST_PORT = 18181
 TTL_SECONDS = 3600
+DAYS_BEHIND = 3650
+"""Jobs are left with a clock that is behind, so that they are overdue on every machine."""
 COMPACTING = ("--snapshot-entries=10", "--trailing-entries=2")
 
 
@@ -41,6 +46,9 @@ class Release:
         self.twistd, self.folder = twistd, folder
         usage = subprocess.run([twistd, "uring", "--help"], capture_output=True, check=True).stdout
         self.has_format_1 = b"--journal-mb" not in usage
+        self.python = Path(twistd).with_name("python")
+        probe = [self.python, "-I", "-c", "from uring.client import Client; Client.timers"]
+        self.has_timers = subprocess.run(probe, capture_output=True).returncode == 0
 
     @contextmanager
     def node(self, name, node_id, *options, end=signal.SIGKILL):
@@ -68,9 +76,9 @@ def wait_for(address, path):
 class Writer:
     """Stores something of every kind, in two halves."""
 
-    def __init__(self, address, has_format_1):
-        self.address, self.has_format_1 = address, has_format_1
-        self.tokens, self.workers = {}, {}
+    def __init__(self, address, release):
+        self.address, self.release, self.has_format_1 = address, release, release.has_format_1
+        self.tokens, self.workers, self.jobs = {}, {}, None
         self.add_token("admin")
 
     def send(self, *arguments, **options):
@@ -109,6 +117,16 @@ class Writer:
         if finish:
             self.ring("FinishHandoff", **fields)
 
+    def leave_jobs(self):
+        """Leave timers and schedules behind, as a machine does that fails while some run."""
+        options = {"token": self.tokens["admin"], "ttl": TTL_SECONDS, "days_behind": DAYS_BEHIND}
+        program = jobs.running(self.release.python, "leave", [self.address], **options)
+        with program as (process, self.jobs):
+            process.send_signal(signal.SIGSTOP)
+            for path in Path(f"/proc/{process.pid}/task").glob("*/children"):
+                for witness in path.read_text().split():  # which would revoke the leases
+                    os.kill(int(witness), signal.SIGKILL)
+
     def first_half(self):
         for number in range(30):
             self.send("PUT", f"/kv/key%2F{number % 20}", f"välue {number}".encode())
@@ -139,17 +157,19 @@ class Writer:
         self.send("POST", "/kv/key%2F8/cas", {"check": "välue 28", "store": "swapped"})
         self.send("PUT", "/kv/once", b"first", headers={"Idempotency-Key": "request-1"})
         self.send("PUT", "/kv/once", b"second")
+        if self.release.has_timers:
+            self.leave_jobs()
 
     def save(self, path):
         found = {"contents": contents(self.address, self.tokens["admin"]), "tokens": self.tokens}
-        found["workers"] = self.workers
+        found |= {"workers": self.workers, "jobs": self.jobs}
         path.write_text(json.dumps(found, indent=1))
 
 
 def write_single(release):
     folder, node = release.folder, partial(release.node, "stopped", 1)
     with node("--bootstrap", *COMPACTING, end=signal.SIGTERM) as address:
-        writer = Writer(address, release.has_format_1)
+        writer = Writer(address, release)
         writer.first_half()
     if release.has_format_1:
         shutil.copytree(folder / "stopped", folder / "power-cut", ignore=lambda *_: ["log"])
@@ -166,7 +186,7 @@ def write_single(release):
 def write_cluster(release):
     with ExitStack() as members:
         address = members.enter_context(release.node("member-1", 1, "--bootstrap", *COMPACTING))
-        writer = Writer(address, release.has_format_1)
+        writer = Writer(address, release)
         writer.first_half()
         second = members.enter_context(release.node("member-2", 2, "--peer", address))
         with release.node("member-3", 3, "--peer", address) as third:

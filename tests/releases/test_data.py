@@ -10,8 +10,17 @@ from twisted.internet.utils import getProcessOutputAndValue
 from websockets.sync.client import connect
 
 from tests.integration.base import CommandTestCase, free_ports
+from tests.releases import jobs
 from tests.releases.contents import TIMEOUT_SECONDS, call, contents, request
-from tests.releases.fixture import FORMAT_1, FORMAT_2, RELEASE_0_3_3, files, recorded, unpack
+from tests.releases.fixture import (
+    FORMAT_1,
+    FORMAT_2,
+    RELEASE_0_3_3,
+    RELEASE_0_4_1,
+    files,
+    recorded,
+    unpack,
+)
 from tests.selection import slow
 from uring.cli import exit_codes
 
@@ -69,6 +78,18 @@ class DataTestCase(CommandTestCase):
             self.send("DELETE", f"/lease/{item['lease']}")
         self.assertEqual(self.send("GET", "/kv?prefix=jobs/")["items"], [])
         self.assertEqual(len(self.send("POST", "/mring/node", {"node": "w4"})), 3)
+        self.assertJobsContinue()
+
+    def assertJobsContinue(self):
+        """Workers of this checkout find the release's timers and schedules, and run them."""
+        if not self.recorded.get("jobs"):
+            return
+        items = self.send("GET", "/kv?limit=1000")["items"]
+        for lease in {item["lease"] for item in items if "/worker/" in item["key"]}:
+            self.send("DELETE", f"/lease/{lease}")  # instead of waiting an hour for its expiry
+        token = self.recorded["tokens"]["admin"]
+        with jobs.running(sys.executable, "resume", [self.address], token=token) as (_, resumed):
+            self.assertEqual(list(jobs.problems(self.recorded["jobs"], resumed)), [])
 
     def websocket(self, message):
         headers = {"Authorization": f"Bearer {self.recorded['tokens']['admin']}"}
@@ -116,6 +137,14 @@ class DirectoryTests(DataTestCase):
         await self.check(RELEASE_0_3_3, "killed")
 
     @slow
+    async def test_0_4_1_stopped(self):
+        await self.check(RELEASE_0_4_1, "stopped")
+
+    @slow
+    async def test_0_4_1_killed(self):
+        await self.check(RELEASE_0_4_1, "killed")
+
+    @slow
     async def test_clients_continue(self):
         """A watch, a hand-off and a repeated request go on where they were with format 1."""
         self.unpack(FORMAT_1, "killed")
@@ -148,6 +177,10 @@ class DirectoryTests(DataTestCase):
     async def test_0_3_3_cluster(self):
         await self.check_cluster(RELEASE_0_3_3)
 
+    @slow
+    async def test_0_4_1_cluster(self):
+        await self.check_cluster(RELEASE_0_4_1)
+
     async def check_cluster(self, commit):
         """The members have kept the addresses of make_fixtures.py, and find each other again."""
         self.recorded, ports = recorded(commit, "cluster"), free_ports(3)
@@ -159,6 +192,8 @@ class DirectoryTests(DataTestCase):
         for address in addresses:
             await self.ready(address)
             self.assertWhole(address)
+        self.address = addresses[-1]
+        self.assertJobsContinue()
 
     @slow
     async def test_format_1_cluster(self):
@@ -199,11 +234,13 @@ class BackupTests(DataTestCase):
         await self.restore(backup, port)
         self.assertEqual((self.directory / "raft-leveldb-1").stat().st_mode & 0o777, 0o700)
         await self.serve(commit, port=port)
-        # A restore gives the keys of locks to new leases, so that no former holder gets them back.
+        # A restore recreates the keys of locks, workers and runs, so no old holder gets them back.
         found, old = self.assertWhole(apart_from=["keys", "leases"]), self.recorded["contents"]
         self.assertEqual([k["key"] for k in found["keys"]], [k["key"] for k in old["keys"]])
         for item, before in zip(found["keys"], old["keys"], strict=True):
-            if before["value"] == "holder":
+            has_token = "/run/" in before["key"] or "/worker/" in before["key"]
+            if before["value"] == "holder" or has_token:
+                self.assertEqual(item["value"], before["value"])
                 self.assertGreater(item["created"], old["revision"])
             else:
                 self.assertEqual(item, before)
@@ -222,6 +259,10 @@ class BackupTests(DataTestCase):
     @slow
     async def test_0_3_3(self):
         await self.check(RELEASE_0_3_3)
+
+    @slow
+    async def test_0_4_1(self):
+        await self.check(RELEASE_0_4_1)
 
     @slow
     async def test_damaged(self):

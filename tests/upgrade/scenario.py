@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 from collections import Counter
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 from twisted.internet.task import deferLater
+from twisted.internet.threads import deferToThread
 
-from tests.upgrade import checks, participant
+from tests.releases import jobs
+from tests.upgrade import checks, job_checks, job_worker, participant
 from tests.upgrade.participant import END, PARTITIONS, PREFIX, SHARED_LOCK
-from tests.upgrade.programs import CURRENT, MixedCluster
+from tests.upgrade.programs import CURRENT, TIMERS_VERSION, MixedCluster
 from uring.client import Client
 from uring.errors import UringError
 from uring.keyspace.state_machine import StateMachine
@@ -46,6 +47,8 @@ class Upgrade:
         self.client = Client(*self.endpoints, reactor=reactor, timeout=30)
         self.processes, self.notes = {}, []
         self.ended_nodes = []
+        self.pythons = {"old": release, "new": CURRENT}
+        self.job_notes, self.left_jobs, self.job_holders = [], {}, ExitStack()
 
     async def run(self):
         """Return figures, and what is wrong."""
@@ -76,27 +79,51 @@ class Upgrade:
             node.on_exit = lambda node, code: self.ended_nodes.append(node)
         await self.cluster.start()
         await self.cluster.join()
-        for name, python in (("old", self.release), ("new", CURRENT)):
-            self.start_participant(name, python)
+        for name, python in self.pythons.items():
+            self.notes.append(self.start_program(participant, name, python))
+            if self.release_version >= TIMERS_VERSION:
+                await self.leave_jobs(name, python)
+                self.job_notes.append(self.start_program(job_worker, f"{name}-worker", python))
         await self.progress()
         if len({notes.of["program"][0][0] for notes in self.notes}) != len(self.notes):
             raise Stuck("the participants run the same program")
 
-    def start_participant(self, name, python):
+    def start_program(self, module, name, python):
+        """Return the notes of the new process."""
         path = self.directory / f"{name}.notes"
         path.touch()
-        environment = dict(os.environ)
-        if python != CURRENT:
-            environment.pop("PYTHONPATH", None)
         with (self.directory / f"{name}.log").open("wb") as log:
             self.processes[name] = subprocess.Popen(
-                [python, "-P", Path(participant.__file__), name, path, *self.endpoints],
-                env=environment,
+                [python, "-P", Path(module.__file__), name, path, *self.endpoints],
+                env=jobs.environment_for(python),
                 stdin=subprocess.PIPE,
                 stdout=log,
                 stderr=log,
             )
-        self.notes.append(checks.Notes(name, path))
+        return checks.Notes(name, path)
+
+    async def run_jobs_program(self, python, action, prefix):
+        """Return its report.  The process lives until ``job_holders`` is closed."""
+        program = jobs.running(python, action, self.endpoints, prefix)
+        try:
+            _, report = await deferToThread(self.job_holders.enter_context, program)
+        except RuntimeError as error:
+            raise Stuck(f"{action} the jobs of the {prefix} version: {error}") from None
+        return report
+
+    async def leave_jobs(self, name, python):
+        """Create jobs in every state.  Those that run do so throughout the upgrade."""
+        self.left_jobs[name] = await self.run_jobs_program(python, "leave", name)
+
+    async def resume_jobs(self):
+        """Kill the processes with running jobs, and let the other version continue their work."""
+        self.job_holders.close()
+        wrong = []
+        for name, left in self.left_jobs.items():
+            other = self.pythons["new" if name == "old" else "old"]
+            resumed = await self.run_jobs_program(other, "resume", name)
+            wrong += [f"jobs of the {name} version: {it}" for it in jobs.problems(left, resumed)]
+        return wrong
 
     async def replace(self, node_id, python, signal_name="TERM", version=None):
         """Restart a node with another program when it has missed writes, and let it lead."""
@@ -150,7 +177,20 @@ class Upgrade:
             *checks.wrong_watches(notes, stored, end),
             *checks.lost_locks(notes),
             *checks.two_owners(notes),
+            *await self.wrong_jobs(),
             *await self.different_states(),
+        ]
+
+    async def wrong_jobs(self):
+        notes = [each.read() for each in self.job_notes]
+        if not notes:
+            return []
+        timers = await self.client.timers(job_worker.TIMERS).list()
+        return [
+            *job_checks.wrong_attempts(notes),
+            *job_checks.wrong_due_times(notes),
+            *job_checks.wrong_remaining_timers(notes, {each.name: each.failed for each in timers}),
+            *await self.resume_jobs(),
         ]
 
     async def different_states(self):
@@ -169,6 +209,7 @@ class Upgrade:
         return [] if len(set(digests.values())) == 1 else [f"the states differ: {digests}"]
 
     async def stop(self):
+        self.job_holders.close()
         for process in self.processes.values():
             process.kill()
             process.communicate()
@@ -184,8 +225,9 @@ class Upgrade:
         return {(await self.status(each))["applied_index"] for each in self.nodes}
 
     async def progress(self):
-        """Wait until each participant has written, watched, locked and worked."""
+        """Wait until each version has written, watched, locked, worked and run jobs."""
         began = [{kind: len(each.read().of[kind]) for kind in KINDS} for each in self.notes]
+        attempts = {each: len(each.read().of["ran"]) for each in self.job_notes}
         lacking = []
 
         async def has_progressed():
@@ -201,6 +243,9 @@ class Upgrade:
                     "lock": SHARED_LOCK in owned,
                     "partition": owned - {SHARED_LOCK},
                 }
+                lacking.extend(f"{notes.name}: {what}" for what in done if not done[what])
+            for notes, count in attempts.items():
+                done = job_checks.shared_work(notes.name, notes.read().of["ran"][count:])
                 lacking.extend(f"{notes.name}: {what}" for what in done if not done[what])
             lacking.extend(f"partition {each}" for each in set(range(PARTITIONS)) - numbers)
             return not lacking
@@ -240,6 +285,9 @@ class Upgrade:
                     name=notes.name, **counts
                 )
             )
+        for notes in self.job_notes:
+            timers, attempts = job_checks.timers_set([notes.read()]), notes.of["ran"]
+            found.append(f"{notes.name}: {len(timers)} timers set, {len(attempts)} attempts run")
         moves = Counter(
             "the lock" if number == SHARED_LOCK else "partitions"
             for number, before, after in checks.owners(self.notes).changes()
