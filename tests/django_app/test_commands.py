@@ -64,6 +64,9 @@ class CheckTests(ProjectTestCase):
             ({"TOKEN": 17}, "URING['TOKEN']"),
             ({"CA": "missing.pem"}, "missing.pem"),
             ({"KEEP_DAYS": 0}, "KEEP_DAYS"),
+            ({"PREFIX": "staging/"}, "no slash"),
+            ({"PREFIX": "staging\r"}, "printable"),
+            ({"PREFIX": 1}, "URING['PREFIX']"),
         ]:
             self.settings["URING"] = setting
             output = self.manage("check", code=1)

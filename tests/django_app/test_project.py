@@ -12,7 +12,8 @@ from uring.testbed.node import fresh_node
 @slow
 class ProjectTests(ProjectTestCase):
     def run_cases(self):
-        self.manage("test", f"{PROJECT}.cases_locks", f"{PROJECT}.cases_jobs")
+        for cases in ("locks", "jobs", "settings"):
+            self.manage("test", f"{PROJECT}.cases_{cases}")
 
     def test_sqlite(self):
         self.run_cases()

@@ -1,10 +1,14 @@
 """Schedules, timers and partitions, with real transactions."""
 
+import sys
 import threading
-from datetime import UTC, datetime, timedelta
-from unittest import mock
+from contextlib import suppress
+from datetime import UTC, date, datetime, timedelta
+from decimal import Decimal
+from unittest import mock, skipUnless
+from uuid import UUID
 
-from django.db import connection, connections, transaction
+from django.db import DatabaseError, IntegrityError, connection, connections, transaction
 
 from tests.django_app.project.jobs import nightly, remind, reminders
 from tests.django_app.project.models import Effect, effects
@@ -12,6 +16,7 @@ from tests.django_app.project.support import ThreadsTestCase, age_rows, until
 from tests.support.patience import WAIT_SECONDS
 from uring.client.sync import Run
 from uring.integrations.django import client, schedule
+from uring.integrations.django.atomic_jobs import UnfinishedHooks
 from uring.integrations.django.models import Fence
 from uring.integrations.django.registry import jobs
 from uring.integrations.django.testing import run_job
@@ -25,7 +30,11 @@ def start(function):
     return next(job for job in jobs if job.function is function).start()
 
 
-class RunTests(ThreadsTestCase):
+def refuse():
+    raise ConnectionRefusedError
+
+
+class JobTestCase(ThreadsTestCase):
     def declare(self, function, **options):
         schedule(name="job", **{"atomic": True, **options})(function)
         self.addCleanup(jobs.pop)
@@ -36,6 +45,8 @@ class RunTests(ThreadsTestCase):
         started.trigger()
         return started
 
+
+class RunTests(JobTestCase):
     def test_once_for_each_due_time(self):
         """An earlier time after a later one is a missed run after a triggered one."""
         earlier = DUE - timedelta(days=1)
@@ -149,6 +160,105 @@ class RunTests(ThreadsTestCase):
         self.assertEqual(Fence.objects.dates("used", "year").count(), 1)
 
 
+class UnfinishedWorkTests(JobTestCase):
+    def test_retry_after_a_failed_hook_fails_without_a_second_effect(self):
+        def job(run):
+            Effect.objects.create(text="once")
+            transaction.on_commit(refuse)
+
+        with self.assertLogs("uring.client", "ERROR"):
+            started = self.trigger(job, retries=1)
+            until(lambda: len(started.history()) == 2)
+        errors = [each.error.partition(":")[0] for each in started.history()]
+        self.assertEqual(errors, ["UnfinishedHooks", "ConnectionRefusedError"])
+        self.assertEqual(effects(), ["once"])
+
+    def test_run_is_unfinished_until_its_hooks_have_returned(self):
+        """This is what the next worker finds if the process dies in a hook."""
+
+        def hook():
+            self.assertRaises(UnfinishedHooks, self.in_thread(lambda: run_job(job, due=DUE)).result)
+
+        def job(run):
+            transaction.on_commit(hook)
+            return "ran"
+
+        self.declare(job, cron=NEVER)
+        self.assertEqual(run_job(job, due=DUE), "ran")
+        with self.assertLogs("uring.django"):
+            self.assertIsNone(run_job(job, due=DUE))
+
+    def test_robust_hook_may_fail(self):
+        def job(run):
+            transaction.on_commit(refuse, robust=True)
+
+        self.declare(job, cron=NEVER)
+        with self.assertLogs("django.db"), self.assertLogs("uring.django"):
+            run_job(job, due=DUE)
+            run_job(job, due=DUE)
+
+    def test_hooks_that_wait_for_the_test_are_no_failure(self):
+        def job(run):
+            transaction.on_commit(lambda: None)
+
+        self.declare(job, cron=NEVER)
+        with transaction.atomic(), self.assertLogs("uring.django"):
+            run_job(job, due=DUE)
+            run_job(job, due=DUE)
+
+    def test_old_row_of_a_failed_hook_is_deleted(self):
+        def job(run):
+            transaction.on_commit(refuse)
+
+        self.declare(job, cron=NEVER)
+        self.assertRaises(ConnectionRefusedError, run_job, job)
+        age_rows()
+        run_job(nightly)
+        self.assertEqual(Fence.objects.get().kind, Fence.RUN)
+
+    def assert_fails(self, work, error, text):
+        def job(run):
+            Effect.objects.create(text="rolled back")
+            return work()
+
+        self.declare(job, cron=NEVER)
+        self.assertRaisesRegex(error, text, run_job, job)
+        self.assertEqual((effects(), Fence.objects.count()), ([], 0))
+
+    def test_caught_database_error_is_a_failure(self):
+        def work():
+            with suppress(IntegrityError):
+                Effect.objects.create(text=None)
+
+        self.assert_fails(work, DatabaseError, "marked for rollback")
+
+    @skipUnless(connection.vendor == "postgresql", "SQLite continues after an error")
+    def test_caught_error_of_raw_sql_is_a_failure(self):
+        def work():
+            with suppress(DatabaseError), connection.cursor() as cursor:
+                cursor.execute("SELECT 1 / 0")
+
+        self.assert_fails(work, DatabaseError, "aborted")
+
+    def test_rollback_by_raw_sql_is_a_failure(self):
+        self.assert_fails(lambda: connection.cursor().execute("ROLLBACK"), DatabaseError, "its own")
+
+    def test_exit_is_a_failure(self):
+        self.assert_fails(sys.exit, SystemExit, "rolled back")
+
+    def test_returned_coroutine_is_a_failure(self):
+        async def work(): ...
+
+        self.assert_fails(work, TypeError, "async def")
+
+    @skipUnless(connection.vendor == "postgresql", "SQLite has no sequences")
+    def test_stale_sequence_is_a_failure(self):
+        run_job(nightly)
+        with connection.cursor() as cursor:
+            cursor.execute("SELECT setval('uring_fence_id_seq', max(id), false) FROM uring_fence")
+        self.assertRaisesRegex(IntegrityError, "sqlsequencereset", run_job, nightly)
+
+
 class ConnectionTests(ThreadsTestCase):
     """On PostgreSQL, the pool has four connections."""
 
@@ -213,6 +323,14 @@ class CommitTests(ThreadsTestCase):
         self.assertEqual(
             [(each.name, each.data) for each in reminders.list()], [("b", ["at the call"])]
         )
+
+    def test_values_of_model_fields_become_exact_strings(self):
+        time = DUE.replace(microsecond=123456)
+        data = {"values": (UUID(int=1), Decimal("0.10"), date(2030, 1, 2), time)}
+        texts = [str(UUID(int=1)), "0.10", "2030-01-02", "2030-01-01T02:00:00.123456+00:00"]
+        self.assertEqual(reminders.set("a", after=60, data=data).data, {"values": texts})
+        run_job(remind, "a", data=Decimal("0.10"))
+        self.assertEqual(effects(), ["a 0.10"])
 
     def test_rollback(self):
         reminders.set("kept", after=60)

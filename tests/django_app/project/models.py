@@ -3,6 +3,7 @@ from django.db import models
 
 class Effect(models.Model):
     text = models.TextField()
+    time = models.DateTimeField(null=True)
 
 
 def effects(using="default"):

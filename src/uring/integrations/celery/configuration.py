@@ -35,7 +35,12 @@ def configure(app: Celery[Any]) -> Configuration:
         if not prefix or not prefix.isprintable():
             raise ValueError(f"uring_prefix must be a text such as 'celery/shop/', not {prefix!r}")
         ttl = check_ttl(given.pop("ttl", TTL_SECONDS))
-        shared = None if given else _django_client()
+        shared = None
+        if _has_django_setting():
+            from uring.integrations.django import client
+            from uring.integrations.django.configuration import prefixed
+
+            prefix, shared = prefixed(prefix), None if given else client
         return Configuration(prefix, ttl, shared or _client(**given), shared is not None)
     except (ValueError, TypeError, OSError) as error:
         raise ImproperlyConfigured(f"a setting uring_*, or a variable URING_*: {error}") from None
@@ -50,11 +55,7 @@ def _client(endpoints: Any = None, **options: Any) -> Client:
     return Client(*each, **options).follow_test_node()
 
 
-def _django_client() -> Client | None:
-    """Return the client for the setting ``URING``; None unless a Django project has that."""
+def _has_django_setting() -> bool:
+    """Tell whether this is a Django project with the setting ``URING``."""
     settings = getattr(sys.modules.get("django.conf"), "settings", None)
-    if settings is None or not settings.configured or not hasattr(settings, "URING"):
-        return None
-    from uring.integrations.django import client
-
-    return client
+    return settings is not None and settings.configured and hasattr(settings, "URING")

@@ -10,7 +10,8 @@ Start with ``schedules.py``, which registers the jobs that ``manage.py uring_wor
 ``fences.py`` has the rules by which the database commits a run once, and refuses stale holders.
 """
 
-from uring.integrations.django.lazy_client import client, live_settings
+from uring.integrations.django.lazy_client import client
+from uring.integrations.django.live import live_settings
 from uring.integrations.django.locks import atomic_lock
 from uring.integrations.django.schedules import schedule
 from uring.integrations.django.timer_sets import TimerSet, timers

@@ -23,6 +23,8 @@ def check_settings(**arguments: Any) -> list[CheckMessage]:
 
 
 def check_jobs(**arguments: Any) -> list[CheckMessage]:
+    if check_settings():  # each job would report the same error
+        return []
     errors: list[CheckMessage] = []
     titles = set()
     for job in jobs:

@@ -19,6 +19,7 @@ _TYPES: dict[str, tuple[tuple[type, ...], str]] = {
     **dict.fromkeys(("CA", "CERT", "KEY"), ((str, os.PathLike), "the path of a file")),
     "TIMEOUT": ((int, float), "a number of seconds"),
     "KEEP_DAYS": ((int,), "a whole number"),
+    "PREFIX": ((str,), 'a string such as "staging."'),
 }
 
 
@@ -37,6 +38,10 @@ def read_setting() -> dict[str, Any]:
             raise ImproperlyConfigured(f"URING[{name!r}] must be {expected}")
     if given.get("ENDPOINTS") in ("", [], ()):
         raise ImproperlyConfigured("URING['ENDPOINTS'] is empty; name a node, or remove the key")
+    if (prefix := given.get("PREFIX")) and ("/" in prefix or not prefix.isprintable()):
+        raise ImproperlyConfigured(
+            f"URING['PREFIX'] must be printable and have no slash, as in 'staging.', not {prefix!r}"
+        )
     return {name: value for name, value in given.items() if value is not None}
 
 
@@ -58,6 +63,17 @@ def client_configuration() -> Configuration:
         )
     except (ValueError, TypeError, OSError) as error:
         raise ImproperlyConfigured(f"URING, or a variable URING_*: {error}") from None
+
+
+def name_prefix() -> str:
+    """Return ``PREFIX``.  Raises ImproperlyConfigured."""
+    return str(read_setting().get("PREFIX", ""))
+
+
+def prefixed(name: str) -> str:
+    """Return the name that a schedule, a set of timers or a lock has in the cluster."""
+    # The client must refuse an invalid name in every environment, with or without a prefix.
+    return name_prefix() + name if name and isinstance(name, str) else name
 
 
 def keep_days() -> int:

@@ -13,7 +13,7 @@ from datetime import UTC, date, datetime, timedelta
 from typing import TYPE_CHECKING
 from urllib.parse import quote_from_bytes, unquote
 
-from django.db import IntegrityError, transaction
+from django.db import transaction
 from django.db.models import Exists, OuterRef, QuerySet
 
 from uring.client.errors import RETRY_SECONDS, is_transient
@@ -48,22 +48,22 @@ def check_token(lock: Lock, using: str) -> None:
             update_fields=["token", "used"],
         )
         confirm(lock)
-        _clean_up_later(Fence.LOCK, using)
+        _clean_up_later([Fence.LOCK], using)
     require_held(lock)
 
 
-def record_run(run: Run, key: str, using: str) -> bool:
-    """Insert the row of ``run``; return False if an earlier attempt has committed it.
+def record_run(run: Run, key: str, using: str) -> None:
+    """Insert the row of ``run``.  Raises IntegrityError if an earlier attempt has committed it.
 
     This waits for an attempt whose transaction is still open.
     """
-    try:
-        with transaction.atomic(using):
-            _new_row(Fence.RUN, key, run.id, run.token).save(using=using)
-    except IntegrityError:
-        return False
-    _clean_up_later(Fence.RUN, using)
-    return True
+    _new_row(Fence.RUN, key, run.id, run.token).save(using=using)
+    _clean_up_later([Fence.RUN, Fence.HOOKS], using)
+
+
+def row_of_run(run: Run, key: str, using: str) -> QuerySet[Fence]:
+    """Return the query for the row that :func:`record_run` inserts."""
+    return Fence.objects.using(using).filter(digest=_digest(Fence.RUN, key), run=run.id)
 
 
 def require_held(holder: Lock | Run) -> None:
@@ -89,8 +89,12 @@ def confirm(holder: Lock | Run) -> None:
 
 
 def _new_row(kind: str, key: str, run: str, token: int) -> Fence:
-    digest = hashlib.sha256(key_bytes(f"{kind} {key}")).hexdigest()
+    digest = _digest(kind, key)
     return Fence(kind=kind, key=_quoted(key), digest=digest, run=run, token=token, used=_today())
+
+
+def _digest(kind: str, key: str) -> str:
+    return hashlib.sha256(key_bytes(f"{kind} {key}")).hexdigest()
 
 
 def _quoted(key: str) -> str:
@@ -105,9 +109,10 @@ def _today() -> date:
 # -- old rows ------------------------------------------------------------------------------------
 
 
-def _clean_up_later(kind: str, using: str) -> None:
+def _clean_up_later(kinds: list[str], using: str) -> None:
     """Delete old rows after the commit, so that the transaction locks no rows of other names."""
-    old = Fence.objects.using(using).filter(kind=kind, used__lt=_today() - timedelta(keep_days()))
+    oldest_kept = _today() - timedelta(keep_days())
+    old = Fence.objects.using(using).filter(kind__in=kinds, used__lt=oldest_kept)
 
     def clean_up() -> None:
         with suppress(RowBusy, UringError):  # the next new row tries again

@@ -6,9 +6,8 @@ import os
 import sys
 from collections.abc import Hashable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-import msgspec
 from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
 from django.dispatch import receiver
@@ -21,9 +20,6 @@ from uring.client.sync.facade import Facade, present
 from uring.client.transport.failover import Limits
 from uring.integrations.django.configuration import client_configuration
 from uring.integrations.django.job_threads import DjangoRuntime
-
-if TYPE_CHECKING:
-    from uring.client.sync import Settings
 
 _UNREAD = Configuration((), None, TIMEOUT_SECONDS, Limits(0, None, True, True), None, None)
 
@@ -68,14 +64,6 @@ class _Client(Client):
 context = _Context(DjangoRuntime(present), _UNREAD)
 client: Client = _Client(context)
 """The client for ``settings.URING``.  Threads share it, and it can be used after a fork."""
-
-
-def live_settings(prefix: str) -> Settings[Any]:
-    """Return the keys with ``prefix`` as a mapping that follows their changes; values are JSON.
-
-    The first read connects.  See :meth:`uring.client.sync.Client.settings`.
-    """
-    return client.settings(prefix, decode=msgspec.json.decode, lazy=True)
 
 
 def prepare_client() -> None:

@@ -13,6 +13,7 @@ from django.db import DEFAULT_DB_ALIAS, connections
 from uring.client.arguments import TTL_SECONDS, check_timeout
 from uring.client.fencing import LockLost
 from uring.client.locks.errors import LockTimeout
+from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.lazy_client import client
 from uring.integrations.django.row_locks import RowBusy, atomic_with_row, check_database
 from uring.runtime.base import monotonic
@@ -52,7 +53,7 @@ def atomic_lock(
     left, row_seconds = wait, ROW_SECONDS
     while True:
         with (
-            _turn(client.lock(name, ttl, wait=left, witness=witness)) as lock,
+            _turn(client.lock(prefixed(name), ttl, wait=left, witness=witness)) as lock,
             ExitStack() as block,
         ):
             seconds = max(0.0, min(row_seconds, deadline - monotonic()))

@@ -9,6 +9,8 @@ class Fence(models.Model):
     """The last holder of a lock, or a run whose effect is committed."""
 
     LOCK, RUN = "lock", "run"
+    HOOKS = "hook"
+    """The kind of a run's row until its ``on_commit`` hooks have returned; the digest stays."""
 
     kind = models.CharField(max_length=4)
     key = models.TextField()

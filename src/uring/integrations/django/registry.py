@@ -3,23 +3,17 @@
 from __future__ import annotations
 
 import inspect
-import logging
 from collections.abc import Callable
-from contextlib import ExitStack
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from attrs import frozen
 
 from uring.client.arguments import check_flag
-from uring.integrations.django.row_locks import RowBusy, atomic_with_row, check_database
+from uring.integrations.django.row_locks import check_database
+from uring.integrations.django.values import aware_times_in_queries
 
 if TYPE_CHECKING:
     from uring.client.sync import Run, Schedule, Timers
-
-ROW_SECONDS = 2.0
-"""A run that waits for its row looks so often whether it is still held."""
-_logger = logging.getLogger("uring.django")
 
 
 @frozen(kw_only=True)
@@ -61,27 +55,12 @@ class Job:
 
         No cluster knows of a run that ``is_local``.
         """
-        from uring.integrations.django import fences  # models need the loaded applications
+        from uring.integrations.django.atomic_jobs import call_once  # models need loaded apps
 
-        if not self.atomic:
+        with aware_times_in_queries():
+            if self.atomic:
+                return call_once(self.function, run, self.key_of(run), self.using, is_local)
             return self.function(run)
-        record = partial(fences.record_run, run, self.key_of(run), self.using)
-        while True:
-            fences.require_held(run)
-            with ExitStack() as block:
-                try:
-                    is_new = block.enter_context(atomic_with_row(self.using, ROW_SECONDS, record))
-                except RowBusy:
-                    _logger.warning("%s waits for another transaction", run.title)
-                    continue
-                if not is_new:
-                    _logger.warning("%s is skipped: its effect is committed already", run.title)
-                    return None
-                fences.require_held(run)
-                result = self.function(run)
-                if not is_local:
-                    fences.confirm(run)
-                return result
 
 
 jobs: list[Job] = []

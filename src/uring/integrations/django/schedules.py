@@ -11,6 +11,7 @@ from attrs import frozen
 from django.conf import settings
 from django.db import DEFAULT_DB_ALIAS
 
+from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.lazy_client import client
 from uring.integrations.django.registry import Job, jobs
 from uring.recipes.schedules.keys import STATE
@@ -46,7 +47,7 @@ class ScheduledJob(Job):
 
     def schedule(self) -> Schedule:
         options: Options = {"zone": settings.TIME_ZONE or "UTC", **self.options}
-        return client.schedule(self.name, self.cron, **options)
+        return client.schedule(prefixed(self.name), self.cron, **options)
 
     def check(self) -> None:
         super().check()
@@ -60,7 +61,7 @@ class ScheduledJob(Job):
         return started
 
     def key_of(self, run: Run) -> str:
-        return STATE + self.name
+        return STATE + run.name
 
 
 def schedule(

@@ -14,6 +14,7 @@ from uring.integrations.django.commits import Change, waiting_changes
 from uring.integrations.django.registry import jobs
 from uring.integrations.django.schedules import ScheduledJob
 from uring.integrations.django.timer_sets import Handler
+from uring.integrations.django.values import as_aware, as_json
 
 if TYPE_CHECKING:
     from uring.client.sync import Run
@@ -72,6 +73,7 @@ def run_job(
     changed.  Calls of a schedule with the same ``due`` are attempts of one run.  Returns the result
     of ``function``, and passes its exception on.
     """
+    due = as_aware(due)
     kind = ScheduledJob if timer is None else Handler
     job = next(
         (each for each in jobs if isinstance(each, kind) and each.function is function), None
@@ -89,7 +91,7 @@ def run_job(
                     "call apply_timer_changes() first, or pass data="
                 )
             data, due = found.data, due or found.due
-        run = job.timer_set._timers.local_run(timer, data, due)
+        run = job.timer_set._timers.local_run(timer, as_json(data), due)
     else:
         raise ValueError(
             f"{function!r} is not a job of this kind; call run_job(function) for a schedule, and "

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from copy import deepcopy
 from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar, Unpack
@@ -15,8 +14,10 @@ from django.db import DEFAULT_DB_ALIAS
 
 from uring.client.arguments import TTL_SECONDS, check_number
 from uring.integrations.django.commits import after_commit
+from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.lazy_client import client
 from uring.integrations.django.registry import Job, jobs
+from uring.integrations.django.values import as_aware, as_json
 from uring.recipes.timers import Keys
 
 if TYPE_CHECKING:
@@ -57,16 +58,18 @@ class TimerSet:
 
     @property
     def _timers(self) -> Timers:
-        return client.timers(self.name, ttl=self.ttl)
+        return client.timers(prefixed(self.name), ttl=self.ttl)
 
     def set(self, name: str, **options: Unpack[TimerOptions]) -> Timer | None:
         """Set or replace the timer ``name``; ``zone`` is by default ``TIME_ZONE``.
 
+        UUIDs, decimals, dates and times in ``data`` become strings.
         In a transaction, this checks the arguments, returns None, and acts after the commit.
         """
         timers, options = self._timers, {"zone": settings.TIME_ZONE or "UTC", **options}
+        options["at"], options["data"] = as_aware(options.get("at")), as_json(options.get("data"))
         timers.check(name, **options)
-        return after_commit(partial(timers.set, name, **deepcopy(options)))
+        return after_commit(partial(timers.set, name, **options))
 
     def cancel(self, name: str) -> bool | None:
         """Delete the timer ``name``, and return whether there was one.
@@ -146,4 +149,4 @@ class Handler(Job):
         return started
 
     def key_of(self, run: Run) -> str:
-        return Keys(self.name).timer + str(run.timer)
+        return Keys(run.name).timer + str(run.timer)

@@ -1,0 +1,38 @@
+"""The live settings of the project."""
+
+from __future__ import annotations
+
+from typing import Any, cast
+
+import msgspec
+
+from uring.client import live_settings as core
+from uring.client.sync import Settings
+from uring.client.sync.facade import present
+from uring.integrations.django.configuration import name_prefix
+from uring.integrations.django.lazy_client import context
+from uring.runtime.base import Task
+
+
+class _Core(core.Settings[Any]):
+    """Reads ``PREFIX`` when it connects: the module that declares it may precede the settings."""
+
+    def __init__(self, prefix: str) -> None:
+        super().__init__(context, prefix, msgspec.json.decode, lazy=True)
+        self._declared = prefix
+
+    def _begin(self) -> Task[None]:
+        self._prefix = name_prefix() + self._declared
+        return super()._begin()
+
+
+class _Settings(Settings[Any], core=f"{__name__}._Core"):
+    """The blocking object for ``_Core``."""
+
+
+def live_settings(prefix: str) -> Settings[Any]:
+    """Return the keys with ``prefix`` as a mapping that follows their changes; values are JSON.
+
+    The first read connects.  See :meth:`uring.client.sync.Client.settings`.
+    """
+    return cast("Settings[Any]", present(_Core(prefix)))

@@ -1,0 +1,61 @@
+"""Translates between the values of a Django project and those of the client: times, and data."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from datetime import datetime, time
+from functools import partial
+from typing import Any
+
+from django.conf import settings
+from django.core.serializers.json import DjangoJSONEncoder
+from django.db import connections
+from django.utils import timezone
+
+from uring.client.transport import json_text
+
+
+class _Encoder(DjangoJSONEncoder):
+    def default(self, value: Any) -> Any:
+        # Django drops the microseconds, and a lookup by such a time would find nothing.
+        return value.isoformat() if isinstance(value, datetime | time) else super().default(value)
+
+
+def as_json(data: Any) -> Any:
+    """Return a copy of ``data`` in which UUIDs, decimals, dates and the like are strings."""
+    try:
+        return json_text.decode(_Encoder().encode(data).encode())
+    except (TypeError, ValueError, RecursionError):
+        return data  # the client refuses it, and says what it accepts
+
+
+def as_aware(value: Any) -> Any:
+    """Without ``USE_TZ``, a naive datetime is local time.  Other values stay as they are."""
+    is_local = not settings.USE_TZ and isinstance(value, datetime) and timezone.is_naive(value)
+    return value.astimezone() if is_local else value
+
+
+@contextmanager
+def aware_times_in_queries() -> Iterator[None]:
+    """Let this thread use ``run.due`` in queries without ``USE_TZ``.
+
+    PostgreSQL accepts aware times, but Django's other backends raise.  A naive ``run.due`` would be
+    ambiguous when the clocks go back, and would break the jobs that convert it themselves.
+    """
+    backends = [] if settings.USE_TZ else connections.all()
+    operations: list[Any] = [each.ops for each in backends if each.vendor != "postgresql"]
+    originals = [(each, each.adapt_datetimefield_value) for each in operations]
+    for each, adapt in originals:
+        each.adapt_datetimefield_value = partial(_adapt_as_local, adapt)
+    try:
+        yield
+    finally:
+        for each, adapt in originals:
+            each.adapt_datetimefield_value = adapt
+
+
+def _adapt_as_local(adapt: Callable[[Any], object], value: Any) -> object:
+    if isinstance(value, datetime) and timezone.is_aware(value):
+        value = value.astimezone().replace(tzinfo=None)
+    return adapt(value)
