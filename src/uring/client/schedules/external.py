@@ -145,12 +145,12 @@ class ExternalSchedules(Presence):
         revision = found.revision if found is not None and found.value == mark else done.revision
         return Claim(begun, revision) if revision else None
 
-    async def record(self, name: str, claim: Claim, ended: Attempt) -> None:
-        """End the attempt, unless another one has begun.  After an error, the run stays open."""
+    async def record(self, name: str, claim: Claim, ended: Attempt, is_retried: bool) -> None:
+        """End the attempt, unless another one has begun.  A run that is retried stays open."""
         state, revision = claim
         changes = [delete_op(RUN + name), put_op(history_key(name, state.count), encode(ended))]
         while (state.count, state.current) == (claim.state.count, claim.state.current):
-            put = put_op(STATE + name, encode(state.end(ended, ended.error is not None)))
+            put = put_op(STATE + name, encode(state.end(ended, is_retried)))
             done = await self._write(name, [_is_at(name, revision)], [put, *changes])
             found = done.found.get(STATE + name)  # it was paused meanwhile, for example
             if found is None or (changed := _decode(found)) is None:

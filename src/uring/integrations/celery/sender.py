@@ -171,4 +171,4 @@ class Sender:
             log.error(text, entry.name, error, exc_info=number == 1)
         self._has_failed = error is not None
         ended = evolve(attempt, ended=to_ms(self._now()), error=error)
-        run(self._schedules.record(name, claim, ended))
+        run(self._schedules.record(name, claim, ended, error is not None))
