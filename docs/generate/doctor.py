@@ -154,6 +154,16 @@ _FINDINGS = {
         "The node whose options the doctor was given does not run.",
         "Start it with the command that the doctor shows.",
     ),
+    Kind.FOREIGN_BACKUPS: (
+        "A member's `--backup-dir` has backups of a cluster that this one was not restored from. "
+        "The node may have lost its disk and founded an empty cluster.",
+        "Mount its disk, [restore](../operations/backups.md#restoring-a-backup) the other "
+        "cluster's backup, or move those files away.",
+    ),
+    Kind.FAILING_BACKUPS: (
+        "A member's last periodic backup failed, hangs, or is older than two intervals.",
+        "Check the disk of `--backup-dir`, and run `uring backup` meanwhile.",
+    ),
     Kind.CERTIFICATE: (
         f"A certificate of a member expires within {WARNING_DAYS} days, or has expired.",
         "[Renew it](../operations/renew-certificates.md).",

@@ -6,6 +6,7 @@ from tests.format1.test_directories import ConversionTestCase, convert, records
 from tests.releases.fixture import FORMAT_1, FORMAT_2, unpack
 from uring.format1 import backups
 from uring.node.backup.backup_file import BackupDamaged, BackupReader
+from uring.node.backup.contents import read_contents
 
 
 class BackupTests(ConversionTestCase):
@@ -22,6 +23,12 @@ class BackupTests(ConversionTestCase):
         for commit in (FORMAT_1, FORMAT_2):
             with unpack(commit, "backup", Path(self.mktemp())).open("rb") as file:
                 self.assertEqual(BackupReader(file).has_format_1, commit == FORMAT_1)
+
+    def test_keys_of_clients_are_counted(self):
+        self.restore()
+        keys = [key for key in dict(records(self.target, 5)) if key.startswith(b"k")]
+        self.assertNotEqual(keys, [])
+        self.assertEqual(read_contents(self.backup).keys, len(keys))
 
     def test_same_state_as_the_directory(self):
         directory = self.unpack("stopped")

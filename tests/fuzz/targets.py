@@ -73,7 +73,7 @@ from uring.store import records
 from uring.store.failures import StoreDamaged
 from uring.store.identity import Identity
 from uring.store.journal import Position
-from uring.store.snapshots import SnapshotRejected, _split
+from uring.store.snapshots import SnapshotRejected, split_chunk
 
 T = TypeVar("T")
 LIMIT = 4096
@@ -202,7 +202,7 @@ def _entry(data: bytes) -> None:
 
 def _chunk(data: bytes) -> None:
     try:
-        found = _split(data)
+        found = split_chunk(data)
     except SnapshotRejected:
         return
     records = [struct.pack(">II", len(key), len(value)) + key + value for key, value in found]

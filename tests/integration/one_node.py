@@ -24,6 +24,18 @@ SCP = """#!/bin/bash
 target=${@: -1}
 exec cp "${@:1:$#-1}" "$MACHINES/${target/:/\\/}"
 """
+JOBS = """
+import threading
+
+from uring.client.sync import Client
+
+token = open("app.token").read().strip()
+with Client("https://db1:8080", ca="uring-cluster/admin/ca.pem", token=token) as client:
+    client.timers("reminders").set("order-1", after=3600)
+    ran = threading.Event()
+    client.schedule("report", every=1).start(lambda run: ran.set())
+    assert ran.wait(30)
+"""
 
 
 class Machines:
@@ -114,8 +126,10 @@ def follow(machines):
     set_shared_name("db1")
     for block in start:
         machines.follow(block)
+    (machines.folder / "admin/jobs.py").write_text(JOBS)
+    admin.run("python jobs.py")
     deadline = time.monotonic() + WAIT_SECONDS
-    while not list(Path("/mnt/backups").glob("*.backup")):
+    while not list(Path("/mnt/backups").glob("*/*.backup")):
         assert time.monotonic() < deadline, "the node has made no backup"
         time.sleep(0.2)
     lose_first_disk()

@@ -8,16 +8,21 @@ from pathlib import Path
 from typing import Any
 
 from attrs import evolve
+from twisted.logger import Logger, LogLevel, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import put
 from tests.support.disk import ManualDisk
 from tests.support.node import Bench, make_bench
+from uring.diagnosis.conclusions import diagnose_from_node
+from uring.diagnosis.findings import Finding, Kind
+from uring.keyspace.state_machine import StateMachine
 from uring.node.backup import backup_file, running
 from uring.node.backup.backup_file import BackupReader
 from uring.node.backup.directory import Archive, ArchiveError, Draft
 from uring.node.backup.schedule import RETRY_SECONDS, PeriodicBackups
 from uring.node.members.member import Member
+from uring.server.new_cluster import first_revision
 
 NOW = 1_800_000_000.0
 """A whole hour, as it happens."""
@@ -52,7 +57,6 @@ class PeriodicTestCase(SynchronousTestCase):
             self.thread,
             HOUR,
         )
-        bench.node.engine.schedule = found
         self.addCleanup(found.stop)
         found.start()
         return found
@@ -80,6 +84,12 @@ class PeriodicTestCase(SynchronousTestCase):
     def status(self) -> dict[str, Any]:
         shown: dict[str, Any] = self.bench.node.engine.status()["backup"]
         return shown
+
+    def findings(self) -> dict[Kind, Finding]:
+        """Return the findings about backups that the dashboard shows."""
+        engine = self.bench.node.engine
+        found = diagnose_from_node(engine.status(), engine.cluster())
+        return {each.kind: each for each in found if "backup" in each.kind}
 
 
 class TurnTests(PeriodicTestCase):
@@ -239,6 +249,50 @@ class KeepingTests(PeriodicTestCase):
         self.assertTrue(name.endswith(".backup"))
 
 
+class OtherClusterTests(PeriodicTestCase):
+    """The directory has the backups of another cluster."""
+
+    NAME = "uring-0a0b0c0d-node2-20260102T000000Z-7.backup"
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.others = [self.path / self.NAME, self.path / self.NAME.replace("0102", "0101")]
+        for path in self.others:
+            path.write_bytes(b"x")
+        self.events: list[Any] = []
+        self.bench.node.context.log = Logger(observer=self.events.append)
+
+    def warnings(self) -> list[str]:
+        texts = [formatEvent(each) for each in self.events if each["log_level"] == LogLevel.warn]
+        return [text for text in texts if "backup" in text]
+
+    def test_new_cluster_reports_them_until_they_are_moved_away(self) -> None:
+        self.pass_time(200)
+        other = {"cluster": "0a0b0c0d", "last": self.NAME, "replaced": False}
+        self.assertEqual(list(self.status()["other_clusters"]), [other])
+        (warning,) = self.warnings()
+        self.assertIn(self.NAME, warning)
+        self.assertIn(self.NAME, self.findings()[Kind.FOREIGN_BACKUPS].evidence[0])
+        self.assertEqual(self.bench.node.engine.gauges()["backup_foreign_clusters"], 1)
+        for path in self.others:
+            path.unlink()
+        self.pass_time(70)
+        self.assertEqual((self.findings(), len(self.names())), ({}, 1))
+        self.assertEqual(self.bench.node.engine.gauges()["backup_foreign_clusters"], 0)
+
+    def test_restored_cluster_lists_them_without_a_finding(self) -> None:
+        self.patch(StateMachine, "revision", lambda machine, state: first_revision(7, NOW))
+        self.pass_time(30)
+        self.assertEqual([each["replaced"] for each in self.status()["other_clusters"]], [True])
+        self.assertEqual((self.findings(), self.warnings()), ({}, []))
+
+    def test_other_nodes_and_invalid_names_are_no_other_cluster(self) -> None:
+        self.others[0].rename(self.path / self.NAME.replace("0a0b0c0d", "63636363"))
+        self.others[1].rename(self.path / self.NAME.replace("0102", "9999"))
+        self.pass_time(30)
+        self.assertEqual((self.findings(), len(self.names())), ({}, 3))
+
+
 class FailureTests(PeriodicTestCase):
     """A failed backup is reported and repeated, and never stops the node."""
 
@@ -293,12 +347,46 @@ class FailureTests(PeriodicTestCase):
         self.pass_time(RETRY_SECONDS + 10)
         self.assertEqual(len(self.names()), 1)
 
+    def test_hang_in_any_step_is_reported_until_the_disk_answers(self) -> None:
+        for steps in range(6):  # listing, beginning, three writes, and finishing
+            self.wall += HOUR
+            measures = self.bench.node.engine.measures
+            backups, failures = measures.backups, measures.backup_failures
+            self.bench.clock.advance(30)
+            for _ in range(steps):
+                self.thread.run_one()
+                self.bench.settle()
+            for seconds in (61, *[RETRY_SECONDS] * 3):
+                self.bench.clock.advance(seconds)
+                self.bench.settle()
+                self.assertIn("does not answer", self.status()["problem"], steps)
+            self.assertEqual(measures.backup_failures, failures + 4)
+            self.assertLessEqual(self.thread.pending, 2)
+            self.work()
+            self.bench.clock.advance(RETRY_SECONDS)
+            self.work()
+            self.assertEqual((self.status()["problem"], measures.backups), (None, backups + 1))
+
+    def test_old_backup_is_reported_while_a_slow_disk_makes_progress(self) -> None:
+        self.pass_time(70)
+        self.wall += 2 * HOUR + 60
+        self.bench.clock.advance(1)
+        self.assertIn("no backup was completed for 73", self.status()["problem"])
+        self.work()
+        self.assertIsNone(self.status()["problem"])
+
+    def test_health_report_and_doctor_show_the_failure(self) -> None:
+        self.assertEqual(self.findings(), {})
+        self.path.rmdir()
+        self.failed()
+        self.assertIn("no such directory", self.findings()[Kind.FAILING_BACKUPS].text)
+
     def test_state_replaced(self) -> None:
         """While a snapshot takes the state's place there is no backup, and afterwards there is."""
         self.bench.node.context.installing = True
         self.assertIn("not caught up", self.failed())
         self.bench.node.context.installing = False
-        self.pass_time(RETRY_SECONDS + 10)
+        self.pass_time(20)
         self.assertEqual(len(self.names()), 1)
 
     def test_stopped(self) -> None:

@@ -4,6 +4,7 @@ import re
 import socket
 import subprocess
 import sys
+import threading
 from pathlib import Path
 
 import treq
@@ -17,6 +18,8 @@ from tests.integration.base import free_ports
 from tests.selection import slow
 from uring.client import Client
 from uring.errors import NodeFailure, Unavailable, stops_node_on_error
+from uring.node.backup.directory import Archive
+from uring.server import service
 from uring.server.embedded import EmbeddedNode, StartFailed
 
 HOST_STATE = """
@@ -79,6 +82,28 @@ class EmbeddedNodeTests(TestCase):
     async def start(self):
         self.node.startService()
         await self.node.wait_until_ready()
+
+    @slow
+    async def test_node_stops_while_the_disk_of_its_backups_hangs(self):
+        hanging, released = Deferred(), threading.Event()
+        self.addCleanup(released.set)
+
+        def kept(archive):
+            reactor.callFromThread(hanging.callback, None)
+            released.wait()
+            return []
+
+        self.patch(Archive, "kept", kept)
+        self.patch(service, "ARCHIVE_STOP_SECONDS", 0.1)
+        node = EmbeddedNode(
+            *("-b", "-e", self.endpoint, "-d", str(self.path / "data"), "--journal-mb=16"),
+            *("--backup-dir", str(self.path), "--backup-interval-s=1"),
+            on_failure=self.failed.callback,
+        )
+        node.startService()
+        await hanging
+        await node.stopService()
+        await self.start()  # the port and the data directory are free
 
     def run_program(self, text, *arguments):
         done = subprocess.run(

@@ -144,6 +144,37 @@ class FileTests(TestCase):
         path.write_text(json.dumps({"rule_files": [rules], "tests": tests}))
         await self.checked("promtool", "test", "rules", str(path))
 
+    async def test_old_and_foreign_backups_fire_alerts(self) -> None:
+        def case(interval: int, last: str, foreign: int = 0, alert: str = "") -> dict[str, object]:
+            series = {
+                "uptime_seconds": "0+60x30",
+                "backup_interval_seconds": f"{interval}x30",
+                "backup_last_timestamp_seconds": last,
+                "backup_foreign_clusters": f"{foreign}x30",
+            }
+            firing = 'group by (alertname) (ALERTS{alertstate="firing"})'
+            expected = [{"labels": f'{{alertname="{alert}"}}', "value": 1}] if alert else []
+            return {
+                "interval": "1m",
+                "input_series": [
+                    {"series": f'uring_{name}{{job="uring", instance="a"}}', "values": values}
+                    for name, values in series.items()
+                ],
+                "promql_expr_test": [{"expr": firing, "eval_time": "30m", "exp_samples": expected}],
+            }
+
+        tests = [
+            case(0, "0x30"),
+            case(3600, "0x30"),
+            case(60, "1+60x30"),
+            case(60, "1x30", alert="UringBackupOld"),
+            case(60, "0x30", alert="UringBackupOld"),
+            case(60, "1+60x30", 1, "UringBackupsOfAnotherCluster"),
+        ]
+        path, rules = Path(self.mktemp()), str(DEPLOYMENT / "prometheus" / "uring.rules.yml")
+        path.write_text(json.dumps({"rule_files": [rules], "tests": tests}))
+        await self.checked("promtool", "test", "rules", str(path))
+
     async def test_alerts_about_work(self) -> None:
         """Each problem has one alert that names it, also while the leader changes."""
         cases = [

@@ -13,9 +13,9 @@ import click
 from uring.cli import exit_codes
 from uring.cli.doctor.probe import probe_all
 from uring.cli.exit_codes import Stop
-from uring.cli.output import show
+from uring.cli.output import fields, local_time, show, show_text
 from uring.cli.parameters import UserPath
-from uring.cli.progress import progress_bar
+from uring.cli.progress import progress_bar, warn
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_twisted_client
 from uring.client import Client
@@ -23,6 +23,7 @@ from uring.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.errors import Conflict, NotSupported, Unauthorized, Unavailable, UringError
 from uring.inputs.addresses import without_scheme
 from uring.node.backup.backup_file import MAGIC, BackupDamaged, Manifest
+from uring.node.backup.contents import Contents, find_fuller, read_contents
 from uring.node.backup.directory import Draft
 from uring.server import restore as restoring
 from uring.store.failures import DirectoryError
@@ -169,20 +170,50 @@ def restore(
     data_dir: Path | None,
     check: bool,
 ) -> None:
-    """Create the data of a new cluster, with one node, from the backup FILE."""
+    """Create the data of a new cluster, with one node, from the backup FILE.
+
+    It first shows the backup's cluster, time and number of keys, and warns if another backup in the
+    same directory is much fuller.  With --check, it does only that.
+    """
     with _file_errors(file):
         if check:
-            manifest, done = restoring.check(file), f"{file}: complete; cluster"
+            contents = _preview(settings, file)
+            manifest, done = contents.manifest, f"{file}: complete; cluster"
+            keys: int | None = contents.keys
         elif node_id is None or advertise is None:
             raise click.UsageError("name the new node: --id 1 --advertise HOST:PORT")
         else:
             directory = data_dir or Path(f"raft-leveldb-{node_id}")
             address = without_scheme(advertise)
+            # A pipe can be read only once.
+            keys = _preview(settings, file).keys if file.is_file() else None
             with progress_bar("restoring", file.stat().st_size, "bytes") as progress:
                 manifest = restoring.restore_file(file, directory, node_id, address, progress)
             if time.time() < manifest.taken - CLOCK_SECONDS:
                 click.echo(WRONG_CLOCK, err=True)
             done = f"{directory}: restored from a backup of cluster"
-    cluster, revision = manifest.cluster, manifest.revision
-    text = f"{done} {cluster}, revision {revision}"
-    show(settings, {"file": str(file), "cluster": cluster, "revision": revision}, text)
+    result = {"file": str(file), **fields(manifest, "cluster", "revision", "taken"), "keys": keys}
+    show(settings, result, f"{done} {manifest.cluster}, revision {manifest.revision}")
+
+
+def _preview(settings: Settings, file: Path) -> Contents:
+    """Verify a backup, show what it contains, and warn if it is probably the wrong one."""
+    with progress_bar("checking", file.stat().st_size, "bytes") as progress:
+        contents = read_contents(file, progress)
+    if not settings.json:
+        show_text(_describe(contents))
+    if fuller := find_fuller(contents):
+        warn(
+            f"this backup {'has far fewer keys than' if contents.keys else 'is empty, unlike'} "
+            f"{_describe(fuller)}.  A node that loses its disk can found a new cluster, and back "
+            "that up.  If you need those keys, restore that file into an empty directory instead."
+        )
+    return contents
+
+
+def _describe(contents: Contents) -> str:
+    manifest, keys = contents.manifest, f"{contents.keys:,} key{'' if contents.keys == 1 else 's'}"
+    return (
+        f"{contents.path}: {keys} of cluster {manifest.cluster[:8]}, backed up by node "
+        f"{manifest.node} at {local_time(manifest.taken)}"
+    )

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from statistics import median
 from typing import Any
 
+from uring.diagnosis.backups import check_backups
 from uring.diagnosis.certificates import check_certificates
 from uring.diagnosis.cluster_view import ClusterView, Outcome, ProbeResult, plain
 from uring.diagnosis.etcd import check_etcd, check_etcd_without_token
@@ -33,6 +34,7 @@ def diagnose(view: ClusterView) -> list[Finding]:
     found: list[Finding | None] = [*_check_addresses(view), *refused.findings]
     found.append(_several_clusters(view, refused.founders))
     found += check_work(view.results)
+    found += check_backups(view)
     found += check_certificates(view)
     found += check_etcd(view.results)
     for cluster in view.named:

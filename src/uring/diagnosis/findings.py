@@ -53,6 +53,8 @@ class Kind(StrEnum):
     LAGGING = "lagging member"
     MEMBER_DOWN = "member down"
     NOT_RUNNING = "not running"
+    FOREIGN_BACKUPS = "backups of another cluster"
+    FAILING_BACKUPS = "backup fails"
     CERTIFICATE = "certificate expires"
     EXPOSED = "data readable by others"
     CLOCK = "clock far off"

@@ -6,12 +6,38 @@ from bisect import bisect_left
 from collections import Counter, deque
 
 from attrs import define, field
+from msgspec import Struct
 
 SECONDS = (1e-4, 2.5e-4, 5e-4, 1e-3, 2.5e-3, 5e-3, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0)
 """Bounds of durations, from the sync of a fast disk to the time-out of a request."""
 SIZES = (1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048)
 """Bounds of batch sizes."""
 RECENT_SECONDS = 60.0
+
+
+class OtherCluster(Struct, frozen=True):
+    """Another cluster that has backups in a node's --backup-dir."""
+
+    cluster: str
+    """The first eight digits of its ID."""
+    last: str
+    """The name of its newest backup."""
+    replaced: bool
+    """Whether the node's cluster was restored or recovered after that backup."""
+
+
+class BackupStatus(Struct, frozen=True):
+    """The state of a node's periodic backups, as /status and health reports show it."""
+
+    interval_seconds: float
+    last: str | None = None
+    last_taken: float | None = None
+    last_bytes: int | None = None
+    last_seconds: float = 0.0
+    """The duration of the last backup of this process."""
+    problem: str | None = None
+    """Why the last attempt failed, or else that the last backup is too old."""
+    other_clusters: tuple[OtherCluster, ...] = ()
 
 
 @define
@@ -104,3 +130,5 @@ class Measures:
     """When the files of certificates that are in use expire, in seconds since 1970."""
     backups: int = 0
     backup_failures: int = 0
+    backup: BackupStatus | None = None
+    """None if the node makes no periodic backups."""

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, TypeVar, cast
 
+import msgspec
 from attrs import define, field
 from twisted.internet.defer import Deferred, DeferredLock, fail
 
@@ -13,7 +14,7 @@ from uring.auth.permissions import Permission
 from uring.auth.tokens import Access
 from uring.engine.callbacks import Check, Done, one_by_one, with_refusals
 from uring.engine.interface import Position
-from uring.engine.metrics import Measures
+from uring.engine.metrics import BackupStatus, Measures
 from uring.errors import Unavailable, UringError
 from uring.keyspace import idempotency, keys, leases
 from uring.keyspace.commands import (
@@ -36,7 +37,6 @@ from uring.keyspace.state import Readable
 from uring.keyspace.state_machine import RULES
 from uring.keyspace.validation import only_reads
 from uring.node.backup.running import Backup
-from uring.node.backup.schedule import PeriodicBackups
 from uring.node.components import Components
 from uring.node.context import Context
 from uring.node.members import joins
@@ -61,8 +61,6 @@ class NodeEngine:
     context: Context
     warnings: Callable[[float], dict[str, Any]]
     probe: DiskProbe | None
-    schedule: PeriodicBackups | None = field(default=None, init=False)
-    """The periodic backups, if the node makes any."""
     is_stopping: bool = field(default=False, init=False)
     """Whether new commands are refused, because the node stops when the others are answered."""
     access: Access = field(init=False)
@@ -343,12 +341,11 @@ class NodeEngine:
             "fault_codes": sorted(context.faults),
             "reactor_delay_max_ms": round(context.measures.recent_delays.largest * 1000, 1),
             "version": settings.version,
-            "backup": None if self.schedule is None else self.schedule.shown(),
+            "backup": msgspec.to_builtins(context.measures.backup),
         }
 
     def gauges(self) -> dict[str, float]:
-        facts, backups = self.context.facts(), self.schedule
-        last = None if backups is None else backups.last
+        facts, backup = self.context.facts(), self.context.measures.backup or BackupStatus(0)
         database = self.context.directory.state.database
         return {
             "journal_bytes": self.context.directory.log.journal.used,
@@ -358,9 +355,11 @@ class NodeEngine:
             "waiting_bytes": self.node.proposals.waiting_bytes,
             "waiting_reads": self.node.reads.waiting + self.node.renewals.waiting,
             "leases": self.node.leases.measured,
-            "backup_last_timestamp_seconds": 0 if last is None else last.taken,
-            "backup_last_bytes": 0 if last is None else last.bytes,
-            "backup_last_duration_seconds": 0 if backups is None else backups.seconds,
+            "backup_last_timestamp_seconds": backup.last_taken or 0,
+            "backup_last_bytes": backup.last_bytes or 0,
+            "backup_last_duration_seconds": backup.last_seconds,
+            "backup_interval_seconds": backup.interval_seconds,
+            "backup_foreign_clusters": sum(not each.replaced for each in backup.other_clusters),
             "disk_free_bytes": facts.get("disk_free", -1),
             "uptime_seconds": facts.get("uptime", 0),
             "reactor_delay_max_seconds": self.context.measures.recent_delays.largest,

@@ -6,10 +6,12 @@ import os
 import random
 import shutil
 import time
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
 
+from twisted.internet import defer
 from twisted.internet.defer import DeferredList
 
 from uring.api.etcd.server import Publication
@@ -37,6 +39,8 @@ from uring.store.disk import DiskThread
 from uring.store.permissions import is_exposed
 
 HAND_OVER_SECONDS = 1.0
+ARCHIVE_STOP_SECONDS = 5.0
+"""How long a stopping node waits for the disk of its backups, which may hang."""
 
 
 class NodeService(ApiService):
@@ -72,8 +76,10 @@ class NodeService(ApiService):
         settings, directory, reactor = self.settings, self._directory, self.reactor
         threads = {
             name: DiskThread(reactor, f"uring-{name}", reactor.seconds)
-            for name in ("log", "background", "reader", "scanner", "probe", "archive")
+            for name in ("log", "background", "reader", "scanner", "probe")
         }
+        archive = DiskThread(reactor, "uring-archive", reactor.seconds)
+        self._add(stop=partial(self._stop_archive, archive))
         mesh = self._create_mesh()
         node = self._create_node(mesh, threads)
         site = self._create_site(node.engine)
@@ -92,7 +98,7 @@ class NodeService(ApiService):
             self._add(publication.start, publication.stop)
         self._create_formation(node, mesh)
         if settings.backup_dir is not None:
-            backups = self._create_backups(Path(settings.backup_dir), node, threads["archive"])
+            backups = self._create_backups(Path(settings.backup_dir), node, archive)
             self._add(backups.start, backups.stop)
         token = admin_token.read(directory.path)
         if token is not None:
@@ -231,17 +237,19 @@ class NodeService(ApiService):
             reserve = settings.disk_reserve_mb << 20
             return Archive(path, cluster, settings.node_id, settings.backup_keep, reserve)
 
-        backups = PeriodicBackups(
+        return PeriodicBackups(
             node.context,
             node.engine.begin_backup,
             archive,
             thread,
             float(settings.backup_interval_s),
         )
-        node.engine.schedule = backups
-        return backups
 
     # -- stopping --------------------------------------------------------------------------------
+
+    async def _stop_archive(self, thread: DiskThread) -> None:
+        with suppress(defer.TimeoutError):
+            await thread.stop().addTimeout(ARCHIVE_STOP_SECONDS, self.reactor)
 
     async def _stop_node(self, node: Node) -> None:
         """Transfer the leadership and finish the commands; then fail all waiting requests."""

@@ -193,7 +193,7 @@ class SnapshotWriter:
 
     def accept(self, chunk: bytes) -> None:
         """Check a chunk, and keep it in memory.  Raises :exc:`SnapshotRejected`."""
-        items = _split(chunk)
+        items = split_chunk(chunk)
         for key, _ in items:
             if not max(self._last, SNAPSHOT_START) <= key < SNAPSHOT_END or key == self._last:
                 raise SnapshotRejected(f"key {key[:40]!r} is out of order")
@@ -256,7 +256,7 @@ class SnapshotWriter:
         return self._db
 
 
-def _split(chunk: bytes) -> list[Item]:
+def split_chunk(chunk: bytes) -> list[Item]:
     """Return the key and the value of every record of a chunk."""
     found = []
     start = 0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import msgspec
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -27,6 +28,7 @@ from uring.diagnosis.conclusions import HERE
 from uring.diagnosis.findings import Finding, Kind, ordered
 from uring.diagnosis.members import is_nearly_full
 from uring.diagnosis.procfs import Process
+from uring.engine.metrics import BackupStatus
 
 
 class HealthyTests(SynchronousTestCase):
@@ -284,6 +286,20 @@ class StrangerTests(SynchronousTestCase):
         """Old problems with peers are ignored."""
         told = {**problem("cluster", 9), "age": 20.0}
         self.assertEqual(kinds(answer(1, peer_problems=[told])), [])
+
+
+class BackupTests(SynchronousTestCase):
+    FAILING = msgspec.to_builtins(BackupStatus(60, "a.backup", 0.0, problem="the disk is full"))
+
+    def test_failure_is_found_in_the_report_of_another_member(self) -> None:
+        (found,) = findings([answer(1, line(1), line(2, backup=self.FAILING), line(3))])
+        self.assertEqual((found.kind, found.text), (Kind.FAILING_BACKUPS, "the disk is full"))
+        self.assertIn("node 2", found.subject)
+        self.assertIn("1970-01-01 00:00:00 UTC: a.backup", found.evidence[0])
+
+    def test_last_report_of_a_member_that_is_down_is_ignored(self) -> None:
+        seen = answer(1, line(1), line(2), gone(3, backup=self.FAILING))
+        self.assertEqual(kinds(seen, dead(3)), [Kind.MEMBER_DOWN])
 
 
 class AddressTests(SynchronousTestCase):

@@ -83,6 +83,8 @@ _GAUGES = {
     "backup_last_timestamp_seconds": "When the newest periodic backup was taken, or 0",
     "backup_last_bytes": "The size of the newest periodic backup",
     "backup_last_duration_seconds": "How long the last backup of this process has taken",
+    "backup_interval_seconds": "The time between periodic backups, or 0 without --backup-dir",
+    "backup_foreign_clusters": "Unrelated clusters that have backups in --backup-dir",
     "disk_free_bytes": "Bytes left where the data is; -1 if unknown",
     "uptime_seconds": "Seconds since the node started",
     "connections": "Connections of HTTP clients",

@@ -60,6 +60,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} fails to make its periodic backup; GET /status says why"
+      - alert: UringBackupOld
+        expr: (time() - (uring_backup_last_timestamp_seconds > 0) or uring_uptime_seconds) > 2 * (uring_backup_interval_seconds > 0) + 60
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has completed no backup for two intervals; uring doctor says why"
+      - alert: UringBackupsOfAnotherCluster
+        expr: uring_backup_foreign_clusters > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has found backups of another cluster: it may have lost its disk and founded an empty one"
       - alert: UringMemberLags
         expr: max by (job) (uring_applied_index) - on (job) group_right () uring_applied_index > 10000
         for: 2m

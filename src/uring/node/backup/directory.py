@@ -12,6 +12,7 @@ import os
 import re
 import shutil
 import time
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from tempfile import mkstemp
@@ -23,6 +24,7 @@ from uring.node.backup.backup_file import BackupReader, Manifest
 from uring.store.leveldb import sync_directory
 
 _STAMP = "%Y%m%dT%H%M%SZ"
+_NAME = re.compile(r"uring-(\w+)-node(\d+)-(\d{8}T\d{6}Z)-(\d+)\.backup")
 ABANDONED_SECONDS = 3600.0
 """A temporary file that has not changed for this time belongs to a process that was killed."""
 
@@ -61,17 +63,27 @@ class Archive:
 
     def kept(self) -> list[Kept]:
         """Return all complete backups, oldest first.  Raises ArchiveError."""
-        pattern = re.compile(re.escape(self._prefix) + r"(\d{8}T\d{6}Z)-(\d+)\.backup")
-        found = []
+        own = self.cluster[:8], self.node
+        return sorted(kept for cluster, node, kept in self._scan() if (cluster, node) == own)
+
+    def other_clusters(self) -> dict[str, Kept]:
+        """Return the newest backup of each other cluster, by its short ID.  Raises ArchiveError."""
+        found = sorted(self._scan(), key=lambda each: each[2].taken)
+        return {cluster: kept for cluster, _, kept in found if cluster != self.cluster[:8]}
+
+    def _scan(self) -> Iterator[tuple[str, int, Kept]]:
+        """Yield the periodic backups of all clusters and nodes."""
         try:
-            for entry in os.scandir(self.path):
-                match = pattern.fullmatch(entry.name)
-                if match is not None and entry.is_file():
-                    taken = float(calendar.timegm(time.strptime(match[1], _STAMP)))
-                    found.append(Kept(int(match[2]), taken, entry.name, entry.stat().st_size))
+            for entry in list(os.scandir(self.path)):
+                # Another node may have removed its file meanwhile, and a date may be invalid.
+                with suppress(FileNotFoundError, ValueError):
+                    if (match := _NAME.fullmatch(entry.name)) and entry.is_file():
+                        cluster, node, stamp, index = match.groups()
+                        taken = float(calendar.timegm(time.strptime(stamp, _STAMP)))
+                        size = entry.stat().st_size
+                        yield cluster, int(node), Kept(int(index), taken, entry.name, size)
         except OSError as problem:
             raise ArchiveError(self._explain(problem)) from problem
-        return sorted(found)
 
     def begin(self) -> Draft:
         """Begin a backup.  Raises ArchiveError if one of the last size would not fit."""

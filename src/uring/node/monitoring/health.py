@@ -8,6 +8,7 @@ import msgspec
 from attrs import Factory, define, field, frozen
 from msgspec import Struct
 
+from uring.engine.metrics import BackupStatus
 from uring.node.context import Context
 from uring.node.members.older_copies import AppliedByPeers
 from uring.node.monitoring.timeline import Seen, Timeline
@@ -70,6 +71,7 @@ class Health(Struct, frozen=True):
     """When its files of certificates expire, in seconds since 1970."""
     data_exposed: bool = False
     """Whether other users of its machine can read its data directory."""
+    backup: BackupStatus | None = None
 
 
 _ENCODER = msgspec.msgpack.Encoder()
@@ -189,6 +191,7 @@ class HealthReports:
             data_dir=node.settings.data_dir,
             command=node.settings.command,
             certificates=measures.certificates,
+            backup=measures.backup,
             **node.facts(),  # type: ignore[arg-type]
         )
 

@@ -1,0 +1,87 @@
+"""What ``uring restore`` says about a backup before it restores it."""
+
+import json
+import os
+from itertools import count
+from pathlib import Path
+
+from click.testing import CliRunner
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.support.commands import put
+from tests.support.node import make_bench
+from uring.cli.main import main
+
+
+class RestoreTests(SynchronousTestCase):
+    def setUp(self):
+        self.folder, self.hours = Path(self.mktemp()), count(1)
+        self.folder.mkdir()
+
+    def backup(self, name, keys, cluster=b"a"):
+        """Write a backup that is an hour newer than the previous one."""
+        bench, taken = make_bench(self.mktemp()), 3600.0 * next(self.hours)
+        self.addCleanup(bench.close)
+        bench.settle()
+        for number in range(keys):
+            bench.submit(put(f"key {number}", "value"))
+        bench.settle()
+        bench.node.context.facts = lambda: {"wall_time": taken}
+        bench.node.context.directory.set_cluster_id(cluster * 16, replace=True)
+        source, pieces = bench.node.engine.begin_backup(), []
+        while not pieces or pieces[-1]:
+            source.next(pieces.append)
+            bench.background.run_all()
+        (self.folder / name).write_bytes(b"".join(pieces))
+        return self.folder / name
+
+    def restore(self, file, *options):
+        result = CliRunner().invoke(main, ["restore", str(file), *(options or ["--check"])])
+        self.assertEqual(result.exit_code, 0, result.output)
+        return result
+
+    def place(self):
+        return "--id=1", "--advertise=a:1", f"--data-dir={self.mktemp()}"
+
+    def test_contents_are_shown_before_the_result(self):
+        result = self.restore(self.backup("a.backup", 3), "--text", *self.place())
+        first, last = result.stdout.splitlines()
+        self.assertIn("3 keys of cluster 61616161, backed up by node 1 at 19", first)
+        self.assertIn("restored from a backup of cluster", last)
+        self.assertEqual(result.stderr, "")
+
+    def test_json_has_the_keys_and_the_time(self):
+        shown = json.loads(self.restore(self.backup("a.backup", 3), "--check", "--json").stdout)
+        self.assertEqual((shown["keys"], shown["taken"]), (3, 3600))
+
+    def test_warning_for_an_empty_backup_names_the_newest_fuller_one(self):
+        self.backup("older.backup", 5)
+        self.backup("good.backup", 1)
+        damaged = self.backup("damaged.backup", 9)
+        damaged.write_bytes(damaged.read_bytes()[:-1])
+        self.backup("also-empty.backup", 0, b"b")
+        (self.folder / "notes").write_text("not a backup")
+        os.mkfifo(self.folder / "pipe")
+        for cluster in (b"a", b"b"):
+            empty = self.backup("empty.backup", 0, cluster)
+            for options in (["--check"], self.place()):
+                warning = self.restore(empty, *options).stderr
+                self.assertIn(f"is empty, unlike {self.folder.resolve()}/good.backup: 1", warning)
+
+    def test_few_keys_beside_a_much_fuller_cluster_get_a_warning(self):
+        self.backup("good.backup", 5)
+        self.assertIn("far fewer keys", self.restore(self.backup("new.backup", 2, b"b")).stderr)
+
+    def test_ordinary_choices_get_no_warning(self):
+        self.assertEqual(self.restore(self.backup("empty.backup", 0)).stderr, "")
+        files = [self.backup("old", 3), self.backup("new", 7), self.backup("restored", 6, b"b")]
+        self.assertEqual([self.restore(each).stderr for each in files], [""] * 3)
+
+    def test_backup_is_restored_from_a_pipe(self):
+        reading, writing = os.pipe()
+        self.addCleanup(os.close, reading)
+        with open(writing, "wb") as pipe:
+            pipe.write(self.backup("a.backup", 1).read_bytes())
+        self.assertIn(
+            "restored", self.restore(f"/dev/fd/{reading}", "--text", *self.place()).stdout
+        )
