@@ -8,24 +8,24 @@ from contextlib import suppress
 from datetime import timedelta
 from importlib.metadata import PackageNotFoundError, distribution
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 from urllib.parse import unquote
 
 import msgspec
 from attrs import frozen
 
-from uring.cli.init import templates
+from uring.cli.init import compose_file, templates
 from uring.cli.init.addresses import DEFAULT_PORT, Address
 from uring.cli.init.folders import ClusterFolder
 from uring.cli.init.writing import replace_file, write_files
-from uring.inputs.files import read_text
+from uring.inputs.files import read_bytes, read_text
 
 CONTAINERFILE = "contrib/container/Containerfile"
 SHARED_NAME = "uring"
 """The name of all nodes in the network of the project."""
 _FILE = "compose.yaml"
-_VOLUMES = "\nvolumes:\n"
-_PUBLISHED_PORT = re.compile(rf':([0-9]+):{DEFAULT_PORT}"')
+_FILES = (_FILE, "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+"""The names that Compose looks for, in its order."""
 
 
 def addresses(count: int) -> tuple[Address, ...]:
@@ -42,20 +42,21 @@ class ComposeFolder(ClusterFolder):
     """For a new project: its image, or None to build it."""
     aliases: Sequence[str] = ()
     """For a new project: further names of all nodes."""
+    file_name: str = _FILE
 
     @classmethod
     def at(cls, path: Path) -> Self | None:
         """Return the project at ``path``, unless ``uring init`` has written none there."""
-        with suppress(ValueError):
-            text = read_text(path / _FILE)
-            if "\nx-uring-node:" in text:
-                first = _PUBLISHED_PORT.search(text)
-                return cls(path, int(first[1]) if first else DEFAULT_PORT)
+        for name in _FILES:
+            with suppress(ValueError):
+                text = read_text(path / name)
+                if "x-uring-node" in text:
+                    return cls(path, _first_port(text), file_name=name)
         return None
 
     @property
     def file(self) -> Path:
-        return self.path / _FILE
+        return self.path / self.file_name
 
     def endpoints(self, members: Mapping[int, Address]) -> list[Address]:
         return [Address("127.0.0.1", self._published(node_id)) for node_id in members]
@@ -67,6 +68,8 @@ class ComposeFolder(ClusterFolder):
             raise ValueError(f"{address} cannot be a service; write a name such as uring-2")
         node_id = node_id or max(self.node_ids(), default=0) + 1
         text = self._with_service(read_text(self.file), node_id, address)
+        if b"\r\n" in read_bytes(self.file):
+            text = text.replace("\n", "\r\n")
         super().add_node(address, node_id, names, lifetime)
         _share_key(self.node(node_id))
         replace_file(self.file, text.encode())
@@ -98,24 +101,38 @@ class ComposeFolder(ClusterFolder):
 
     def _with_service(self, text: str, node_id: int, address: Address) -> str:
         """Return the project ``text`` with one more node, and with all changes of the user."""
-        services, found, volumes = text.partition(_VOLUMES)
-        if not found or "\nservices:\n" not in services:
-            raise ValueError(f"{self.file} must have the key volumes directly after services")
         if self._published(node_id) > 65535:
             raise ValueError(f"there is no port {self._published(node_id)}; choose a lower --id")
-        return f"""\
-{services}\
-  "{address.host}":
-    <<: *node
-    ports: ["127.0.0.1:{self._published(node_id)}:{DEFAULT_PORT}"]
-    volumes:
-      - ./node-{node_id}:/etc/uring:ro,z
-      - data-{node_id}:/data
-      - backups-{node_id}:/backups
-{_VOLUMES}\
-  data-{node_id}:
-  backups-{node_id}:
-{volumes}"""
+        service = f"""\
+"{address.host}":
+  <<: *node
+  ports: ["127.0.0.1:{self._published(node_id)}:{DEFAULT_PORT}"]
+  volumes:
+    - ./node-{node_id}:/etc/uring:ro,z
+    - data-{node_id}:/data
+    - backups-{node_id}:/backups
+"""
+        additions = {"services": service, "volumes": f"data-{node_id}:\nbackups-{node_id}:\n"}
+        return compose_file.add_entries(text, str(self.file), additions)
+
+
+def _first_port(text: str) -> int:
+    """Return the port of node 1 on the host, judging by the first node that publishes one."""
+    # An invalid file matters only when a node is added, which reports it.
+    with suppress(ValueError, AttributeError, TypeError):
+        for service in compose_file.load(text, _FILE).get("services", {}).values():
+            node = re.search(r"\bnode-([0-9]+)\b.*/etc/uring", str(service.get("volumes")))
+            ports = [port for port in map(_host_port, service.get("ports", ())) if port]
+            if node and ports:
+                return ports[0] - int(node[1]) + 1
+    return DEFAULT_PORT
+
+
+def _host_port(entry: str | Mapping[str, Any]) -> int | None:
+    """Return the port that an entry of ``ports`` publishes the node at, or its default value."""
+    text = entry if isinstance(entry, str) else f"{entry.get('published')}:{entry.get('target')}"
+    found = re.search(rf"(?:^|:-?)([0-9]+)\}}?:{DEFAULT_PORT}(?:/tcp)?$", text)
+    return int(found[1]) if found else None
 
 
 def _share_key(node: Path) -> None:
