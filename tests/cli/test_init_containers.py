@@ -1,9 +1,12 @@
 """The files of ``uring init --compose`` and ``--kubernetes``; ``tests.containers`` runs them."""
 
 import os
+import re
 import stat
+import subprocess
 import tomllib
 from base64 import b64decode
+from operator import methodcaller
 from pathlib import Path
 
 import yaml
@@ -109,6 +112,64 @@ class ComposeTests(FolderTestCase):
         for name in ("admin", "client-app"):
             self.assertEqual(self.endpoints(name), [f"https://127.0.0.1:700{n}" for n in range(2)])
 
+    def edit(self, change):
+        """Write a project of one node, and edit its file.  Return the file."""
+        self.setUp()
+        self.init("--compose", "--nodes=1", "--port=7000")
+        file = self.folder / "compose.yaml"
+        before = file.read_text()
+        self.assertNotEqual(change(before), before)
+        file.write_text(change(before), newline="")
+        return file
+
+    def test_node_is_added_to_an_edited_file(self):
+        networks, ports = "networks:\n  default:\n    name: shared\n", '["127.0.0.1:7000:8080"]'
+        app = 'services:\n  app:\n    image: app\n    ports: !override ["0.0.0.0:80:8080"]\n'
+        for change in (
+            lambda text: text.replace("\nvolumes:", f"\n# Ours.\n{networks}\nvolumes:"),
+            lambda text: text + networks.rstrip(),
+            lambda text: text.replace("\nvolumes:", "\n'volumes':  # keep these"),
+            lambda text: "volumes:\n  data-1:\n" + text.partition("\nvolumes:")[0],
+            lambda text: text.partition("\nvolumes:")[0],
+            lambda text: text.partition("\n")[2],
+            lambda text: re.sub(r"(?m)^ +", r"\g<0>\g<0>", text),
+            lambda text: f"---\n{text}...\n".replace("\n", "\r\n"),
+            lambda text: text.replace("services:\n", app),
+            lambda text: text.replace(ports, "\n      - 7000:8080/tcp"),
+            lambda text: text.replace(ports, "[{target: 8080, published: 7000}]"),
+            lambda text: text.replace(":7000:", ":${PORT:-7000}:"),
+        ):
+            file = self.edit(change)
+            before = file.read_bytes().splitlines()
+            self.init("--add", "uring-2")
+            project = yaml.load(file.read_text(), yaml.BaseLoader)
+            self.assertEqual(project["services"]["uring-2"]["ports"], ["127.0.0.1:7001:8080"])
+            self.assertLessEqual({"data-2", "backups-2"}, project["volumes"].keys())
+            after = iter(file.read_bytes().splitlines())
+            self.assertTrue(all(line in after for line in before))
+            self.assertIn(file.read_bytes().count(b"\r"), (0, file.read_bytes().count(b"\n")))
+
+    def test_file_that_cannot_take_the_node_is_unchanged(self):
+        for old, new, reason in (
+            ("services:\n", "services:\n  uring-2: {image: a}\n", "already has uring-2"),
+            ("  data-1:\n", "  data-1:\n  data-2:\n", "already has data-2"),
+            ("\n  data-1:\n  backups-1:", " {data-1: , backups-1: }", "without braces"),
+            ("node\n", "common\n", "anchor &node"),
+            ("  read_only", "\tread_only", "line 9: invalid YAML"),
+        ):
+            file = self.edit(methodcaller("replace", old, new))
+            before = file.read_bytes()
+            self.assertIn(reason, self.init("--add", "uring-2", code=FAILED))
+            self.assertEqual(file.read_bytes(), before)
+            self.assertFalse((self.folder / "node-2").exists())
+            self.init("--renew")
+
+    def test_renamed_file_is_found(self):
+        self.init("--compose", "--nodes=1")
+        file = (self.folder / "compose.yaml").rename(self.folder / "docker-compose.yml")
+        self.assertIn(f"-f {file} up", self.init("--add", "uring-2"))
+        self.assertIn("uring-2", yaml.safe_load(file.read_text())["services"])
+
     def test_without_a_checkout(self):
         self.patch(compose, "_possible_checkouts", list)
         self.assertIn("--image", self.init("--compose", code=FAILED))
@@ -162,6 +223,22 @@ class KubernetesTests(FolderTestCase):
         self.assertEqual(authority, (self.folder / "admin/ca.pem").read_text())
         self.assertEqual(self.mode("kubernetes/secrets.yaml"), 0o600)
         self.assert_mounts_the_folders()
+
+    def test_only_evictions_stop_pods_and_no_machine_gets_two(self):
+        self.init(*KUBERNETES)
+        spec = self.objects()["StatefulSet", "uring"]["spec"]
+        self.assertEqual(spec["updateStrategy"], {"type": "OnDelete"})
+        rules = spec["template"]["spec"]["affinity"]["podAntiAffinity"]
+        self.assertEqual(
+            rules["requiredDuringSchedulingIgnoredDuringExecution"],
+            [{"topologyKey": "kubernetes.io/hostname", "labelSelector": spec["selector"]}],
+        )
+
+    def test_printed_commands_leave_nothing_that_deletes_the_volumes(self):
+        (move,) = re.findall(r"(?m)^  (mv .*)", self.init(*KUBERNETES))
+        subprocess.run(move, shell=True, check=True)
+        kinds = {kind for kind, _ in self.objects()}
+        self.assertEqual(kinds & {"Namespace", "PersistentVolumeClaim"}, set())
 
     def test_secret_follows_the_folders(self):
         self.init(*KUBERNETES, "--namespace=123")

@@ -12,6 +12,7 @@ from urllib.request import HTTPSHandler, ProxyHandler, build_opener
 
 from attrs import define
 
+from tests.containers import disruptions
 from tests.containers.checks import Cluster, passed, uring
 from tests.containers.engine import PATIENCE, Container, Engine
 from tests.etcd_clients import servers
@@ -168,3 +169,4 @@ def check(engine):
         with controller_manager(plane, server, "serviceaccount,statefulset"):
             _apply(server, folder)
         _run(engine, server, folder)
+        disruptions.check(plane, server, folder)

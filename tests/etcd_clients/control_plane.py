@@ -146,7 +146,12 @@ def api_server(directory: Path, stores: list[Server], *options: str) -> Iterator
         yield server
 
 
+def scheduler(directory: Path, server: ApiServer):
+    command = [find("kube-scheduler"), f"--kubeconfig={server.kubeconfig}", "--secure-port=0"]
+    return _running(command, directory / "kube-scheduler.log")
+
+
 def controller_manager(directory: Path, server: ApiServer, controllers: str = CONTROLLERS):
     command = [find("kube-controller-manager"), f"--kubeconfig={server.kubeconfig}"]
-    command += [f"--controllers={controllers}", "--secure-port=0"]
+    command += [f"--controllers={controllers}", "--secure-port=0", "--leader-elect=false"]
     return _running(command, directory / "kube-controller-manager.log")

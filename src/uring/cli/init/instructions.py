@@ -30,9 +30,18 @@ def _containers_created(folder: ComposeFolder | KubernetesFolder, has_settings: 
         start = f"{_compose(folder)} up --wait"
     else:
         kubectl = f"kubectl -n {folder.namespace}"
-        start = f"""kubectl apply -f {_quoted(folder.manifests)}
-  {kubectl} rollout status statefulset/uring
-  {kubectl} port-forward service/uring {folder.endpoints({})[0].port}:8080 &"""
+        commands = [f"kubectl apply -f {_quoted(folder.manifests)}"]
+        if folder.creates_namespace:
+            commands.append(
+                f"mv {_quoted(folder.manifests / 'namespace.yaml')} {_quoted(folder.path)}  "
+                '# or "kubectl delete -f" would delete the backups'
+            )
+        commands += [
+            f"{kubectl} wait --for=jsonpath='{{.status.availableReplicas}}'=3 --timeout=5m "
+            "statefulset/uring  # needs three machines",
+            f"{kubectl} port-forward service/uring {folder.endpoints({})[0].port}:8080 &",
+        ]
+        start = "\n  ".join(commands)
     click.echo(f"""\
 Wrote {folder.path}.  It has the keys and the admin token, so only you can open it.
 Start the cluster:

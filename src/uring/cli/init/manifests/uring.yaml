@@ -49,8 +49,12 @@ spec:
   # The ordinal is the ID of the node.
   ordinals:
     start: 1
-  # No node is ready without the others.  Updates still replace one pod at a time.
+  # No node is ready without the others.
   podManagementPolicy: Parallel
+  # A rolling update would stop a pod while another one is down, because it ignores the disruption
+  # budget.  After a change, evict the pods in turn, as docs/operations/kubernetes.md shows.
+  updateStrategy:
+    type: OnDelete
   minReadySeconds: 10
   selector:
     matchLabels:
@@ -71,14 +75,16 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
+      # A machine with two pods would take the quorum with it, so a pod waits for one of its own.
+      # For a trial on fewer than three machines, remove this key.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: uring
       topologySpreadConstraints:
-        - topologyKey: kubernetes.io/hostname
-          maxSkew: 1
-          whenUnsatisfiable: DoNotSchedule
-          nodeTaintsPolicy: Honor
-          labelSelector:
-            matchLabels:
-              app.kubernetes.io/name: uring
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
