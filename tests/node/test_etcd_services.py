@@ -12,6 +12,7 @@ from uring.errors import BadRequest, Unavailable
 from uring.etcd_protocol import messages as m
 from uring.keyspace.commands import Grant, Txn
 from uring.node.members import bootstrap
+from uring.recipes.locks import is_lock_key
 
 
 class ServicesTestCase(BenchClusterTestCase):
@@ -115,6 +116,15 @@ class LeaseTests(ServicesTestCase):
         self.assertEqual({each.ID for each in listed}, {-1, -(2**63)})
         self.pass_time(8)
         self.assertEqual(self.left(2, -1), -1)
+
+
+class LeaseIdTests(ServicesTestCase):
+    def test_numbered_key_is_not_taken_for_a_lock_of_the_first_leases(self):
+        self.found(3)
+        for node_id in (2, 1, 3):
+            granted = self.call(node_id, lease.grant, m.LeaseGrantRequest(TTL=60)).ID
+            keys = (b"customer/%d" % number for number in range(1000))
+            self.assertEqual([key for key in keys if is_lock_key(key, granted)], [])
 
 
 class EarlierVersionTests(ServicesTestCase):

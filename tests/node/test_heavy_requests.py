@@ -182,7 +182,7 @@ class LargeLeaseTests(LeaderTestCase):
         super().setUp()
         self.patch(state_machine, "DELETED_BYTES_MAX", 1000)
         self.patch(state_machine, "LEASE_PART_BYTES", 1)
-        self.do(Grant(60_000), *(put(key, "x" * 600, 1) for key in "abcd"))
+        self.do(Grant(60_000, 1), *(put(key, "x" * 600, 1) for key in "abcd"))
 
     def test_answer_after_the_last_key(self):
         answers = self.do(Revoke(1))
@@ -266,7 +266,7 @@ class RevokeTests(LeaderTestCase):
         """A token cannot delete a key that is attached while its revocation is on its way."""
         self.add_token(ADMIN)
         guard = self.add_token(Token("1" * 16, tokens.digest("w"), "write", ("mine/",)))
-        self.do(Grant(60_000))
+        self.do(Grant(60_000, 1))
         answers = []
         self.bench.submit(put("theirs", "1", 1))
         guard.submit([Revoke(1)], answers.extend)

@@ -96,7 +96,7 @@ class NodeTests(SynchronousTestCase):
         bench.pass_time(2)
 
         def lock(lease: int) -> None:
-            bench.submit(Grant(60_000))
+            bench.submit(Grant(60_000, lease))
             bench.settle()
             bench.submit(Put(CLIENT + lock_key(b"jobs", lease), b"me", lease))
             bench.settle()

@@ -5,6 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.node.bench_cluster import BenchClusterTestCase
 from tests.support.node import ELECTION, TICK
 from uring.errors import Forbidden, NoLeader, OutcomeUnknown
+from uring.keyspace import leases
 from uring.keyspace.commands import (
     Expire,
     ExpireInTerm,
@@ -28,6 +29,7 @@ RENEWED = Lease(1, 2000, True)
 
 class RenewalTestCase(BenchClusterTestCase):
     def begin(self, size):
+        self.patch(leases, "RESERVED_IDS", 0)  # so that the lease has the ID 1
         self.leader = self.found(size)
         self.pass_time(0.5)
         self.leader.submit(Grant(2000))

@@ -162,6 +162,9 @@ class Compact(_Entry, frozen=True, tag="C"):
     revision: int
 
 
+RAISE_COUNTERS_VERSION = 2
+
+
 class RaiseCounters(_Entry, frozen=True, tag="N"):
     """Continue with ``revision``, and with lease IDs after ``lease``, unless they are reached.
 

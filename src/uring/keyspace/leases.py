@@ -51,6 +51,9 @@ LARGER_IDS_VERSION = 3
 """From this cluster version on, the upper half of the IDs stands for etcd's negative ones."""
 UNLOGGED_RENEWALS_VERSION = 4
 """From this cluster version on, renewals need no entry, and the end of a lease names its term."""
+RESERVED_IDS = 0xA00000
+"""Nodes skip the IDs up to this one.  A key that ends with its lease in hexadecimal is a lock, so
+with the lease 1, ``customer/1`` would be taken for one."""
 ID_STEPS = (1,) * 16 + (1000,) * 128
 """How the search for a free ID proceeds, if clients have chosen up to 100,000 of the next ones."""
 OTHER_KEYS = "the lease has keys that this token does not have access to"
@@ -283,6 +286,12 @@ def end(transaction: Transaction, lease: Lease, revision: int) -> Lease:
     transaction.put(_COUNTERS, _PAIR.pack(last, max(0, count - 1)))
     transaction.delete(_record(lease.id))
     return Lease(lease.id, lease.ttl_ms, False, lease.renewals, revision)
+
+
+def last_id(state: Readable) -> int:
+    """Return the ID after which the next one is assigned."""
+    last: int = _PAIR.unpack(state.get(_COUNTERS) or bytes(16))[0]
+    return last
 
 
 def skip_ids(transaction: Transaction, up_to: int) -> None:

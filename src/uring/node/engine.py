@@ -18,12 +18,15 @@ from uring.engine.metrics import BackupStatus, Measures
 from uring.errors import Unavailable, UringError
 from uring.keyspace import idempotency, keys, leases
 from uring.keyspace.commands import (
+    RAISE_COUNTERS_VERSION,
     Call,
     Command,
     GetLease,
+    Grant,
     KeepAlive,
     Once,
     Query,
+    RaiseCounters,
     Range,
     Revoke,
     RevokeWithin,
@@ -105,11 +108,20 @@ class NodeEngine:
                 done(())
                 return
         version = self.node.cluster_version.current
+        if Grant in kinds and version >= RAISE_COUNTERS_VERSION:
+            self._skip_reserved_lease_ids(commands, client or done)
         if kinds == {KeepAlive} and version >= leases.UNLOGGED_RENEWALS_VERSION:
             self.node.renewals.add(cast("Sequence[KeepAlive]", commands), done, check, client)
         else:
             self.node.proposals.add(commands, done, check, client)
             self.context.schedule_turn()
+
+    def _skip_reserved_lease_ids(self, commands: Sequence[Command], client: object) -> None:
+        """Raise the counter of lease IDs before the first command that takes an ID from it."""
+        takes_id = any(type(each) is Grant and not each.id for each in map(unwrapped, commands))
+        if takes_id and leases.last_id(self.context.directory.state) < leases.RESERVED_IDS:
+            skip = RaiseCounters(0, leases.RESERVED_IDS)
+            self.node.proposals.add([skip], lambda results: None, None, client)
 
     def _refusals(self, commands: Sequence[Command]) -> Sequence[UringError | None]:
         """Return for each command why it must not be proposed, or nothing if all can be."""
