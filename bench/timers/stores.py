@@ -10,7 +10,7 @@ from bench.cluster import NODES
 from bench.uring import Uring
 from uring.client.schedules.writes import OPERATIONS_MAX
 from uring.client.sync import Client
-from uring.client.timers.worker import as_operations
+from uring.client.timers.changes import as_operations
 from uring.recipes.schedules.timetable import Timetable
 from uring.recipes.timers import Keys, Record
 

@@ -174,7 +174,8 @@ _FINDINGS = {
     ),
     Kind.CLOCK: (
         f"The clock of a machine differs by more than {CLOCK_SECONDS:g} s from most others. This "
-        "affects certificates and the times in logs, but not the cluster.",
+        "affects certificates and the times in logs, but not the cluster. Or a worker's "
+        "[clock](schedules.md#clocks) is more than a minute ahead.",
         "Use `timedatectl` or `chronyc`.",
     ),
     Kind.TLS: (

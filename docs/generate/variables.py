@@ -14,6 +14,8 @@ _OF_CLIENTS = {
     "URING_CERT": "A file with the client's certificate",
     "URING_KEY": "A file with the private key of this certificate",
     "URING_TIMEOUT": "The time limit of a call",
+    "URING_TRUST_CLOCK": "`1` lets a worker start jobs by its own [clock](schedules.md#clocks), "
+    "even if that is far ahead of the cluster's",
     "URING_UP_DIR": "The directory in which `uring up` registers its cluster, in place of "
     "`/tmp/uring-UID`",
     "URING_OUTPUT": "Only for the command: `text` or `json`",

@@ -1,5 +1,7 @@
 """The routes of schedules and timers, and the findings and metrics that follow from them."""
 
+import json
+
 from tests.support.commands import put
 from tests.support.http import SiteTestCase
 from tests.support.jobs import at, crashing_schedule, schedule_keys, timer_keys
@@ -181,6 +183,17 @@ class TimerTests(JobsTestCase):
             self.assertEqual((found["running"], found["waiting"], found["late"]), (0, 1, 1))
             lease = await self.worker()
         self.assertEqual(lease, 2)
+
+    async def test_doctor_names_a_worker_whose_clock_is_ahead(self):
+        await self.store(timer_keys("mail", "a", 60) | schedule_keys("report", 60))
+        offers = {"report": ["digest", 0]}
+        value = json.dumps({"process": "host 7", "schedules": offers, "clock_ahead": 90})
+        await self.store({"timers/mail/worker/1": value, "schedules/live/worker/1": value})
+        timers, schedules = await self.read("/timers"), await self.read("/schedules")
+        found = [
+            (it.kind, it.subject) for it in (*check_timers(timers), *check_schedules(schedules))
+        ]
+        self.assertEqual(found, [("clock far off", "worker host 7")] * 2)
 
     async def test_other_keys(self):
         """Programs may have used the prefix for something else."""

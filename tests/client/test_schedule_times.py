@@ -1,6 +1,7 @@
 """The due times of schedules, and which of them run."""
 
 from datetime import datetime
+from unittest import TestCase
 
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
@@ -71,6 +72,22 @@ class TimetableTests(SynchronousTestCase):
     def test_seconds(self):
         timetable = make_timetable("*/20 * * * * *", None, "UTC", 0)
         self.assertEqual([timetable.after(it) for it in (60_000, 100_000)], [80_000, 120_000])
+
+    def test_range_of_days_can_end_on_sunday(self):
+        for days, stored in (("SAT-SUN", "SAT-7"), ("mon,5-0/2", "mon,5-7/2"), ("0-0", "0-0")):
+            self.assertEqual(make_timetable(f"0 9 * * {days}", None, "UTC", 0).cron[8:], stored)
+
+    def test_zone_is_case_insensitive(self):
+        zones = [make_timetable(None, 1, each, 0).zone for each in ("utc", "europe/berlin")]
+        self.assertEqual(zones, ["UTC", "Europe/Berlin"])
+
+    def test_misleading_expressions_get_a_warning(self):
+        with TestCase().assertLogs("uring.client", "WARNING") as logs:
+            for cron in ("*/91 * * * *", "1 */49 * * *", "* */14 * * * *", "*/60 */24 * * *"):
+                make_timetable(cron, None, "UTC", 0)
+        expected = ("the minute field", "the hour field", "every second")
+        for text, line in zip(expected, logs.output, strict=True):
+            self.assertIn(text, line)
 
     def test_refused(self):
         for cron, seconds, zone, reason in (

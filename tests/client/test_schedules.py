@@ -144,7 +144,7 @@ class EarlierReleaseTests(SchedulesTestCase):
 
     def test_state(self):
         again = json.loads(encode(State.decode(self.STORED)))
-        self.assertEqual(again, json.loads(self.STORED) | {"external": False})
+        self.assertEqual(again, json.loads(self.STORED) | {"external": False, "uncounted": 0})
         self.put(STATE + "job", self.STORED)
         self.process("a", cron="0 3 * * *", zone="Europe/Berlin", missed="all")
         self.pass_time(5)

@@ -6,8 +6,8 @@ from datetime import UTC, datetime, timedelta
 from tests.client.test_bad_jobs import FleetTestCase
 from tests.selection import slow
 from uring.client import put_op
+from uring.client.timers.changes import as_operations
 from uring.client.timers.upcoming import PAGE
-from uring.client.timers.worker import as_operations
 from uring.keyspace.commands import Compact
 from uring.recipes.schedules.timetable import Timetable
 from uring.recipes.timers import Claim, Keys, Record

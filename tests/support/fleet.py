@@ -18,13 +18,13 @@ class Process:
 
     def __init__(self, cluster: Nearby, name, skew=0.0, delay=lambda: 0.002):
         self.name, self.is_dead, self.is_cut_off = name, False, False
-        self.loses_answer = lambda: False
+        self.skew, self.loses_answer = skew, lambda: False
         self._cluster, self._clock, self._delay = cluster, cluster.clock, delay
         self._postponed = None
         self._sockets = []
         self.client = Client(ADDRESS, reactor=self, http=self)
         self.client._context.connect_websocket = self._connect_websocket
-        self.now = self.client._context.runtime.wall_time = lambda: self.seconds() + skew
+        self.now = self.client._context.runtime.wall_time = lambda: self.seconds() + self.skew
 
     # -- faults ----------------------------------------------------------------------------------
 

@@ -15,7 +15,7 @@ from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.task import Clock, LoopingCall
 
 from tests.support.fake_engine import FakeEngine
-from tests.support.rest import as_command, as_message, as_response
+from tests.support.rest import Response, as_command, as_message, as_response
 from uring.api.client_limits import Limits
 from uring.api.websocket.session import Session
 from uring.client import Client
@@ -68,6 +68,8 @@ class Nearby:
         """Whether nobody can reach the cluster."""
         self.hangs = False
         """Whether requests are not answered at all."""
+        self.skews = [0.001]
+        """The seconds by which the clock of each node is ahead."""
         self._answers: dict[str, Any] = {}
         self._sockets: list[WebSocketSession] = []
 
@@ -91,6 +93,9 @@ class Nearby:
             return fail(error.ConnectionRefusedError())
         if self.hangs:
             return Deferred()
+        if url.endswith(b"/cluster"):
+            members = [{"wall_time": self.clock.seconds() + it, "age": 0} for it in self.skews]
+            return succeed(Response(200, json.dumps(members).encode()))
         name, fields = as_command(method, url.decode(), options.get("data"))
         if name != "Stamp":
             self.asked.append(name)

@@ -5,7 +5,8 @@ The classes of results are imported when they are needed, because attrs takes lo
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from itertools import count
 from typing import TYPE_CHECKING, Any, Literal, overload
 
 from uring.client.arguments import check_flag, check_number, check_text, check_ttl
@@ -15,7 +16,7 @@ from uring.client.transport.commands import Command
 from uring.client.transport.failover import Limits, Transport
 from uring.client.transport.requests import Answer
 from uring.client.values import Value, from_json, key_from_json, to_json
-from uring.errors import NotFound, NotSupported
+from uring.errors import NotFound, NotSupported, Unavailable
 
 if TYPE_CHECKING:
     from uring.client.results import Item, Page, Swap, TxnResult
@@ -227,6 +228,21 @@ class KeyCalls:
         if name == "Revoke" and answer.is_repeated:
             return None  # an earlier attempt, whose answer was lost, has ended it
         raise NotFound("the lease does not exist, or has expired")
+
+    def _tries(self, subject: str) -> Iterator[KeyCalls]:
+        """Yield calls for each try of a compare-and-swap loop; all tries share one timeout.
+
+        Raises Unavailable when there is no time for another try.
+        """
+        transport, limits = self._transport, self._limits
+        began, spent = transport.seconds(), 0.0
+        for tries in count(1):
+            yield KeyCalls(transport, limits.after(spent))
+            spent = transport.seconds() - began
+            # The outcome of a try that the timeout cuts short would be unknown.
+            if spent + (2 * spent / tries if tries > 2 else 0) >= limits.timeout:
+                break
+        raise Unavailable(f"{subject} kept changing for {limits.timeout:g} s; try again")
 
     async def _run(self, command: Command) -> Answer:
         """Return any reply to a command."""

@@ -19,6 +19,20 @@ def check_schedules(schedules: Iterable[Mapping[str, Any]]) -> Iterator[Finding]
             yield _overdue_schedule(each)
         if not each["paused"]:
             yield from _bad_schedule(each)
+        yield from _wrong_clocks(each)
+
+
+def _wrong_clocks(found: Mapping[str, Any]) -> Iterator[Finding]:
+    for process, seconds in found.get("clocks_ahead", {}).items():
+        yield Finding(
+            Kind.CLOCK,
+            f"worker {process}",
+            f"its clock is {seconds} s ahead of the cluster's",
+            next=[
+                "timedatectl set-ntp true  # on the worker's machine",
+                "if the nodes' clocks are wrong instead, set URING_TRUST_CLOCK=1 for the worker",
+            ],
+        )
 
 
 def _overdue_schedule(found: Mapping[str, Any]) -> Finding:
@@ -66,6 +80,7 @@ def check_timers(sets: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
     """Yield the findings in an answer to GET /timers."""
     for each in sets:
         yield from _check_set(each)
+        yield from _wrong_clocks(each)
 
 
 def _check_set(found: Mapping[str, Any]) -> Iterator[Finding]:

@@ -8,7 +8,7 @@ the end of a worker cannot lose a timer.  Times are in milliseconds since 1970.
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import Any, Literal, Self
+from typing import Any, Literal, Protocol, Self
 
 import msgspec
 from msgspec.structs import replace
@@ -30,6 +30,11 @@ DATA_BYTES_MAX = 64 << 10
 _TIME_DIGITS = 15
 
 
+class HasValue(Protocol):
+    @property
+    def value(self) -> str | bytes: ...
+
+
 class _Json(msgspec.Struct, frozen=True, omit_defaults=True):
     def encode(self) -> str:
         return msgspec.json.encode(self).decode()
@@ -41,12 +46,19 @@ class _Json(msgspec.Struct, frozen=True, omit_defaults=True):
             return msgspec.json.decode(value, type=cls)
         return None
 
+    @classmethod
+    def of(cls, item: HasValue | None) -> Self | None:
+        """Decode a key that may be missing."""
+        return None if item is None else cls.decode(item.value)
+
 
 class Entry(_Json, frozen=True):
     """The value of a key in the index of due times."""
 
     id: str
     crashes: int = 0
+    zone: str = "UTC"
+    """Workers that do not know the zone leave the timer to the others."""
 
 
 class Failure(_Json, frozen=True):
@@ -69,13 +81,23 @@ class Claim(_Json, frozen=True):
     """Tells the claims of one worker apart."""
     is_alone: bool = False
     """Whether the client runs no other job; only stored if a crash can end the run."""
+    merges: bool = False
+    """Whether the worker preserves changes to the record during the run; 0.4 overwrites them."""
+
+
+class Worker(_Json, frozen=True):
+    """The value of a worker's key."""
+
+    process: str
+    clock_ahead: int = 0
+    """The seconds by which its clock is ahead of the cluster's, if that is too much."""
 
 
 class Record(_Json, frozen=True):
     """A timer."""
 
     id: str
-    """Differs each time that the timer is set."""
+    """Changes when the timer is replaced, but not when it is set again with the same timetable."""
     due: int
     start: int
     """The time of the next attempt."""
@@ -93,10 +115,20 @@ class Record(_Json, frozen=True):
     """The error of the last attempt."""
     failed: bool = False
     """Whether a timer for one time is given up."""
+    uncounted: int = 0
+    """The number of attempts for ``due`` that do not count towards ``max_attempts``."""
 
     @property
     def is_recurring(self) -> bool:
         return self.timetable.cron is not None or self.timetable.every is not None
+
+    @property
+    def counted_attempts(self) -> int:
+        return self.attempts - self.uncounted
+
+    @property
+    def entry(self) -> Entry:
+        return Entry(self.id, self.crashes, self.timetable.zone)
 
     @property
     def run_id(self) -> str:
@@ -109,12 +141,28 @@ class Record(_Json, frozen=True):
         except (msgspec.DecodeError, RecursionError) as error:
             raise InvalidValue(f"the data of the timer cannot be read: {error}") from None
 
+    def continues(self, old: Record | None) -> bool:
+        """Return whether setting this timer keeps the state of ``old``."""
+        if old is None or old.failed or not self.is_recurring:
+            return False
+        return self.timetable.has_same_times(old.timetable)
+
+    def with_options_of(self, other: Record) -> Self:
+        """Return this state, with the options and the data of ``other``."""
+        return replace(self, timetable=other.timetable, missed=other.missed, data=other.data)
+
     def begin(self, now: int) -> Self:
-        """Count an attempt that starts ``now``.  Raises InvalidValue for an unknown zone."""
+        """Count an attempt that starts ``now``.  Raises InvalidValue for an unusable timetable."""
         due = self.due
-        if self.is_recurring and self.missed == "last" and not self.attempts:
-            due = latest_due(self.timetable.after, due, now)
+        if self.is_recurring:
+            self.timetable.after(due)  # raise now, and not after the job has run
+            if self.missed == "last" and not self.attempts:
+                due = latest_due(self.timetable.after, due, now)
         return replace(self, due=due, attempts=self.attempts + 1)
+
+    def interrupt(self) -> Self:
+        """Record that the worker has given the attempt back, for example at its shutdown."""
+        return replace(self, uncounted=self.uncounted + 1)
 
     def end(self, now: int, error: str | None, rules: Rules, ends_process: bool) -> Self | None:
         """Record the end of the attempt; return None if nothing is left of the timer."""
@@ -122,14 +170,14 @@ class Record(_Json, frozen=True):
             return None
         crashes, failures = self.crashes + 1 if ends_process else 0, self.failures + 1
         ended = replace(self, error=error, crashes=crashes, failures=failures)
-        if error is not None and rules.allows_retry(failures):
+        if error is not None and rules.allows_retry(failures, self.counted_attempts):
             return replace(ended, start=now + max(retry_pause(failures), crash_pause(crashes)))
         return ended._leave_due(now)
 
     def crash(self, now: int, rules: Rules, was_alone: bool) -> Self:
         """Record that the process of the attempt has died, or has lost its lease."""
         crashed = replace(self, crashes=self.crashes + 1, error=INTERRUPTED)
-        if rules.gives_up(self.attempts, crashed.crashes, was_alone):
+        if rules.gives_up(self.counted_attempts, was_alone):
             return replace(crashed, error=GIVEN_UP)._leave_due(now)
         return replace(crashed, start=crashed._after_pause(self.start, now))
 
@@ -137,7 +185,9 @@ class Record(_Json, frozen=True):
         if not self.is_recurring:
             return replace(self, failed=True)
         due = self.timetable.after(self.due)
-        return replace(self, due=due, start=self._after_pause(due, now), attempts=0, failures=0)
+        # A timer that is catching up queues behind those that are due already.
+        start = self._after_pause(max(due, now), now)
+        return replace(self, due=due, start=start, attempts=0, failures=0, uncounted=0)
 
     def _after_pause(self, time: int, now: int) -> int:
         pause = crash_pause(self.crashes)
@@ -183,7 +233,7 @@ class Keys:
         if old is not None and old.error is not None:
             changes[self.failed + name] = None
         if new is not None and not (new.failed or is_running):
-            changes[self.due_key(name, new.start)] = Entry(new.id, new.crashes).encode()
+            changes[self.due_key(name, new.start)] = new.entry.encode()
         if new is not None and new.error is not None:
             changes[self.failed + name] = Failure(new.error, new.crashes, new.failed).encode()
         return changes
@@ -192,5 +242,5 @@ class Keys:
         """Return the changes that delete the claim of a timer, and replace the timer."""
         changes = self.changes(name, old, new, is_running=True) | {self.run + name: None}
         if new is not None and not new.failed:
-            changes[self.due_key(name, new.start)] = Entry(new.id, new.crashes).encode()
+            changes[self.due_key(name, new.start)] = new.entry.encode()
         return changes

@@ -20,10 +20,13 @@ class StandardLog:
     def warn(self, text: str, /, **fields: Any) -> None:
         _emit(logging.WARNING, text, fields)
 
-    def failure(self, text: str, /, **fields: Any) -> None:
+    def error(self, text: str, /, **fields: Any) -> None:
         _emit(logging.ERROR, text, fields)
 
+    def failure(self, text: str, /, **fields: Any) -> None:
+        _emit(logging.ERROR, text, fields, exc_info=True)
 
-def _emit(level: int, text: str, fields: dict[str, Any]) -> None:
+
+def _emit(level: int, text: str, fields: dict[str, Any], exc_info: bool = False) -> None:
     if _logger.isEnabledFor(level):
-        _logger.log(level, text.format(**fields), exc_info=level == logging.ERROR, stacklevel=3)
+        _logger.log(level, text.format(**fields), exc_info=exc_info, stacklevel=3)

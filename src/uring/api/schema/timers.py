@@ -22,7 +22,7 @@ from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT, KeyValue
 from uring.recipes.schedules.attempts import INTERRUPTED, SUSPECT_CRASHES, TIMED_OUT
 from uring.recipes.schedules.views import OVERDUE_SECONDS
-from uring.recipes.timers import PREFIX, Claim, Failure, Keys, Record
+from uring.recipes.timers import PREFIX, Claim, Failure, Keys, Record, Worker
 
 SETS_MAX = 1000
 EXAMINED_MAX = 10_000
@@ -67,7 +67,7 @@ async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
         _range(keys.due, limit=EXAMPLES_MAX, keys_only=True),
         replace(due, end=late_end),
         replace(due, key=late_end),
-        _range(keys.worker, keys_only=True),
+        _range(keys.worker),
         _range(keys.run, limit=EXAMINED_MAX, count_all=True),
         _range(keys.failed, limit=EXAMINED_MAX, count_all=True),
         stale=is_stale,
@@ -96,11 +96,17 @@ async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
         "failed": failed.count - harmless,
         "crashing": len(problems["crashing"]),
         "hanging": len(problems["hanging"]),
+        "clocks_ahead": _clocks_ahead(workers),
         "examples": {
             kind: [{"timer": timer, "detail": found[timer]} for timer in [*found][:EXAMPLES_MAX]]
             for kind, found in problems.items()
         },
     }
+
+
+def _clocks_ahead(workers: RangeResult) -> dict[str, int]:
+    decoded = (Worker.decode(item.value) for item in workers.items)
+    return {each.process: each.clock_ahead for each in decoded if each and each.clock_ahead}
 
 
 def _is_late(start: int, now: int) -> bool:

@@ -98,9 +98,9 @@ class EtcdTransport(failover.Transport):
             return await self._operate(request, limit)
         connection = self._shared
         if connection is None or not connection.socket.is_open:
-            began = self._seconds()
+            began = self.seconds()
             connection = await self._connect(limit)
-            limit = max(limit / 4, limit - (self._seconds() - began))
+            limit = max(limit / 4, limit - (self.seconds() - began))
         connection.closes_when_idle |= self._is_closed
         return await connection.call(request, request.fields, limit)
 

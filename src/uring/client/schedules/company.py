@@ -5,13 +5,15 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypeAlias
 
-from uring.runtime.base import Condition, Runtime
+from uring.runtime.base import Cancellable, Condition, Runtime
 
 if TYPE_CHECKING:
     from uring.client.context import Context
 
 Mark: TypeAlias = Callable[[bool], Awaitable[object]]
 """Stores in the cluster whether an attempt is the only one of its client."""
+DRAIN_SECONDS = 10.0
+"""The longest time that an isolated job waits for the jobs that are running already."""
 
 
 class Company:
@@ -20,6 +22,9 @@ class Company:
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
         self._has_suspect = False
+        self._isolated: object = None
+        """The member that keeps other jobs from starting."""
+        self._isolation_timer: Cancellable | None = None
         self._waiting: dict[Callable[[], None], None] = {}
         self._members: dict[object, Mark | None] = {}
         self._marked: object = None
@@ -29,6 +34,25 @@ class Company:
     @classmethod
     def of(cls, context: Context) -> Company:
         return context.state.shared(cls).setdefault(None, cls(context.runtime))
+
+    def is_open(self, wake: Callable[[], None]) -> bool:
+        """Return whether a job may be claimed now; if not, call ``wake`` when it can ask again."""
+        if self._isolated is not None:
+            self._waiting[wake] = None
+        return self._isolated is None
+
+    async def isolate(self, member: object, seconds: float) -> None:
+        """Let no other job be claimed for ``seconds``, and give the running ones time to finish."""
+        self._end_isolation()
+        self._isolated = member
+        self._isolation_timer = self._runtime.call_later(seconds, self._end_isolation)
+        await self._changed.until(lambda: not self._members, DRAIN_SECONDS)
+
+    def _end_isolation(self) -> None:
+        if self._isolation_timer is not None:
+            self._isolation_timer.cancel()
+            self._isolated = self._isolation_timer = None
+            self._runtime.call_soon(self._wake_waiting)
 
     def admit_suspect(self, wake: Callable[[], None]) -> bool:
         """Return whether a suspect may run now; if not, call ``wake`` when it can ask again."""
@@ -40,6 +64,9 @@ class Company:
 
     def dismiss_suspect(self) -> None:
         self._has_suspect = False
+        self._wake_waiting()
+
+    def _wake_waiting(self) -> None:
         waiting, self._waiting = self._waiting, {}
         for wake in waiting:
             wake()
@@ -60,6 +87,9 @@ class Company:
             self._marked = None
         if self._alone() is not None:
             self._runtime.spawn(self._update_marks())
+        if self._isolated is member:
+            self._end_isolation()
+        self._changed.notify()
 
     def _alone(self) -> object:
         """Return the member that should be marked, if any."""

@@ -34,7 +34,7 @@ async def history(calls: KeyCalls, name: str) -> list[PastRun]:
     stored, *items = (await calls.txn(then=reads, repeatable=True)).results
     state = State.decode(_existing(name, stored).value)
     attempts = past_attempts(state, [None if item is None else item.value for item in items])
-    local = state.timetable.as_datetime
+    local = state.timetable.for_display
     return [
         PastRun(
             local(each.due),
@@ -73,12 +73,12 @@ async def remove(calls: KeyCalls, name: str) -> None:
 
 
 async def _change(calls: KeyCalls, name: str, change: Callable[[State], State]) -> None:
-    key = STATE + name
-    item = await calls.get(key, detail=True)
-    while True:
+    key, tries = STATE + name, calls._tries(f"the schedule {name!r}")
+    item = await next(tries).get(key, detail=True)
+    for limited in tries:
         item = _existing(name, item)
         put = put_op(key, encode(change(State.decode(item.value))))
-        done = await calls.txn([compare(key, "revision", item.revision)], [put], [get_op(key)])
+        done = await limited.txn([compare(key, "revision", item.revision)], [put], [get_op(key)])
         if done.succeeded:
             return
         item = done.results[0]

@@ -16,7 +16,6 @@ from attrs import evolve
 from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
 from uring.client.results import Item
 from uring.client.schedules.presence import Presence
-from uring.client.schedules.timetable import now_ms
 from uring.client.schedules.turns import Turns, digest, encode_offers
 from uring.client.schedules.writes import Outcome
 from uring.client.transactions import compare, delete_op, put_op
@@ -86,7 +85,7 @@ class ExternalSchedules(Presence):
 
     async def offer(self, timetables: Mapping[str, Timetable]) -> None:
         """Tell the other processes which schedules this one has, until :meth:`close`."""
-        offers, now = {}, now_ms(self._runtime)
+        offers, now = {}, self.clock.now_ms()
         for name, timetable in timetables.items():
             new, old = Offer(digest(repr(timetable)), now), self._offers.get(name)
             offers[name] = old if old is not None and old.digest == new.digest else new
@@ -102,10 +101,14 @@ class ExternalSchedules(Presence):
     async def own(self) -> list[str]:
         """Return the schedules for which this process has the newest timetable.
 
-        There are none while the cluster cannot be reached.  Raises the errors that will not pass.
+        There are none while the cluster cannot be reached, or while the clock by which the other
+        scheduler computes due times is wrong.  Raises the errors that will not pass.
         """
         if self.error is not None:
             raise self.error
+        self.clock.now_ms()  # reports a jump of the clock
+        if self.clock.is_wrong:
+            return []
         key = self.key
         orders = ((name, self._turns.order(name, key)) for name in self._offers)
         return [name for name, it in orders if it and it.newest == self._offers[name].digest]
@@ -216,7 +219,7 @@ class ExternalSchedules(Presence):
         return worker_key(lease)
 
     def _value(self) -> str:
-        return encode_offers(self._offers)
+        return encode_offers(self._offers, self.clock)
 
     def _joined(self) -> None:
         self._check_key(self._keys, self._revision)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import math
 import os
 import signal
@@ -16,7 +17,7 @@ from uring.client.errors import InvalidValue
 from uring.client.schedules.company import Company, Mark
 from uring.client.schedules.run import Run
 from uring.client.witness.program import MARGIN
-from uring.recipes.schedules.attempts import TIMED_OUT, Rules
+from uring.recipes.schedules.attempts import TIMED_OUT, Rules, isolation_time
 from uring.runtime.base import Task
 
 if TYPE_CHECKING:
@@ -91,6 +92,8 @@ class Job:
         on_free: Callable[[], None],
     ) -> None:
         context.runtime.check_work(function)
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError(f"{function!r} cannot be a job, because it contains `yield`")
         self.options, self.company = options, Company.of(context)
         self.runs: dict[Run, None] = {}
         """The runs for which the job is being called."""
@@ -105,17 +108,23 @@ class Job:
         for run in list(self.runs):
             run._lose("its process is stopping")
 
-    async def attempt(self, run: Run, mark: Mark, record: Record) -> None:
+    async def attempt(
+        self, run: Run, counted: int, crashes: int, mark: Mark, record: Record
+    ) -> None:
         """Call the job, and then ``record``; with None if the run was lost and must be repeated."""
         assert run._lease is not None
+        is_last = self.options.rules.is_last(counted)
         with run._lease.in_use():
-            await self._attempt(run, mark, record)
+            isolation = isolation_time(crashes) / 1000 if is_last else 0
+            await self._attempt(run, isolation, mark if is_last else None, record)
 
-    async def _attempt(self, run: Run, mark: Mark, record: Record) -> None:
+    async def _attempt(self, run: Run, isolation: float, mark: Mark | None, record: Record) -> None:
         self.runs[run] = None
         call: Task[BaseException | None] | None = None
         try:
-            await self.company.enter(run, mark if self.options.rules.is_last(run.attempt) else None)
+            if isolation:
+                await self.company.isolate(run, isolation)
+            await self.company.enter(run, mark)
             if self._is_interrupted:
                 run._lose("its process is stopping")
             began = self._runtime.seconds()
@@ -147,7 +156,12 @@ class Job:
         """Return the error of the job, so that asyncio does not end its loop for SystemExit."""
         try:
             run._raise_loss()  # the process may have been stopped since its claim
-            await self._runtime.call_work(self._function, run)
+            if self._runtime.has_blocking_work:
+                result = await self._runtime.call_work(self._function, run)
+            elif inspect.isawaitable(result := self._function(run)):
+                result = await result
+            if inspect.isgenerator(result) or inspect.isasyncgen(result):
+                raise TypeError(f"{self._function!r} has not run, because it contains `yield`")
         except BaseException as error:
             return error
         return None
@@ -193,7 +207,7 @@ class Job:
         kills = self.options.kills and not call.is_done
         ending = None
         if run._is_overdue:
-            runtime.log.warn("{loss}", loss=run._loss)
+            runtime.log.error("{run} has failed: it has exceeded its time limit", run=run.title)
             ending = Ending(seconds, f"{TIMED_OUT} of {self.options.time_limit:g} s", kills)
         elif run._loss is not None:
             runtime.log.warn("{loss}; it will be repeated", loss=run._loss)
@@ -207,7 +221,7 @@ class Job:
             self.company.keep(run)
             runtime.spawn(self._outlast(run, call))
         if kills:
-            runtime.log.warn("{run} is stuck, so this process is killed", run=run.title)
+            runtime.log.error("{run} is stuck, so this process is killed", run=run.title)
             if ending is not None:
                 await runtime.start(record(ending)).wait(RECORD_SECONDS)
             kill_process()

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.leases import RENEWALS, HeldLease
 from uring.client.locks.lock import RELEASE_SECONDS
+from uring.client.schedules.clock import JobClock
 from uring.client.schedules.writes import Outcome, Writer
 from uring.client.transactions import put_op
 from uring.errors import Conflict, UringError
@@ -30,6 +31,7 @@ class Presence:
     def __init__(self, context: Context, ttl: float, silent_for: float | None) -> None:
         self.calls = context.lease_calls(ttl)
         self.writer = Writer(self.calls, context.runtime)
+        self.clock = JobClock(context, self._publish_soon)
         self.lease: HeldLease | None = None
         self.error: BaseException | None = None
         """Why the work cannot continue."""
@@ -65,7 +67,7 @@ class Presence:
     def _open(self, *works: Awaitable[None]) -> None:
         """Begin, with ``works`` that last until the end."""
         self._state.resources[self] = None
-        for work in (*works, self._stay_joined()):
+        for work in (*works, self.clock.follow(), self._stay_joined()):
             self._tasks.append(self._runtime.start(work, self._check_tasks))
         self._check_tasks()
 
@@ -124,6 +126,9 @@ class Presence:
             )
             await lease.begin()
             self.lease = lease
+            await self.clock.compare(self._ttl)
+            if self.lease is not lease:
+                return
         self._is_published = True
         own_key = self.key, self._value()
         put = put_op(*own_key, lease.id)

@@ -75,7 +75,7 @@ class Runner:
                 try:
                     wait = await self._step()
                 except InvalidValue as error:  # a foreign value, or a zone that is unknown here
-                    self._runtime.log.warn(
+                    self._runtime.log.error(
                         "{name} cannot run: {error}", name=self.name, error=error
                     )
                     wait = LOOK_SECONDS
@@ -96,7 +96,7 @@ class Runner:
 
         After a write, the watch tells of this change, or of a faster one.
         """
-        scheduler, now = self._scheduler, now_ms(self._runtime)
+        scheduler, now = self._scheduler, self._scheduler.clock.now_ms()
         order = self._order = self._find_order()
         if order is None:
             return LOOK_SECONDS
@@ -122,7 +122,7 @@ class Runner:
         return None
 
     async def _run_if_due(self, item: Item | None, state: State, order: Order) -> float:
-        scheduler, now, current = self._scheduler, now_ms(self._runtime), state.current
+        scheduler, now, current = self._scheduler, self._scheduler.clock.now_ms(), state.current
         noted = scheduler.keys.get(self._crashes_key)
         crashes = Crashes.of(state, None if noted is None else noted.value)
         rank = (order.rank - state.failures) % order.processes  # a retry goes to the next one
@@ -135,6 +135,8 @@ class Runner:
                 await self._record_crash(item, state, current, crashes)
             return LOOK_SECONDS
         if (start := state.pending) is None:
+            return LOOK_SECONDS
+        if not self._job.company.is_open(self._wake):
             return LOOK_SECONDS
         if not rank and now < start and noted is None and (lead := self._lead(state)):
             if now < start - lead:
@@ -165,22 +167,25 @@ class Runner:
     async def _record_crash(
         self, item: Item | None, state: State, crashed: Attempt, before: Crashes
     ) -> None:
-        now = now_ms(self._runtime)
+        now = self._scheduler.clock.now_ms()
         crashes, crashed = before.one_more(now), evolve(crashed, error=INTERRUPTED)
-        if self._job.options.rules.gives_up(crashed.attempt, crashes.crashes, before.is_alone):
+        if self._job.options.rules.gives_up(state.counted_attempts, before.is_alone):
             crashed = evolve(crashed, ended=max(now, crashed.started), error=GIVEN_UP)
             state = state.end(crashed, is_repeated=False)
-        await self._store(
+        is_stored = await self._store(
             item,
             state,
             put_op(self._crashes_key, encode(crashes)),
             put_op(history_key(self.name, state.count), encode(crashed)),
         )
+        if is_stored and crashed.error == GIVEN_UP:
+            self._runtime.log.error("a run of {name!r} is {error}", name=self.name, error=GIVEN_UP)
 
-    async def _store(self, read: Item | None, state: State, *changes: dict[str, Any]) -> None:
-        """Replace the state, unless another process was faster."""
-        put = put_op(self._state_key, encode(state))
-        await self._scheduler.writer.write(self.name, [self._unchanged(read)], [put, *changes])
+    async def _store(self, read: Item | None, state: State, *changes: dict[str, Any]) -> bool:
+        """Replace the state; return False if another process was faster."""
+        writes = [put_op(self._state_key, encode(state)), *changes]
+        done = await self._scheduler.writer.write(self.name, [self._unchanged(read)], writes)
+        return done.revision > 0
 
     def _unchanged(self, read: Item | None) -> dict[str, Any]:
         return compare(self._state_key, "revision", 0 if read is None else read.revision)
@@ -204,9 +209,11 @@ class Runner:
                 await self._take_back(run, state)
                 return
             self._check(run)
-            attempt = evolve(attempt, started=now_ms(self._runtime))
+            attempt = evolve(attempt, started=self._scheduler.clock.now_ms())
             await self._job.attempt(
                 run,
+                state.counted_attempts,
+                crashes.crashes,
                 partial(self._mark, run, crashes),
                 partial(self._record, run, state, attempt, crashes),
             )
@@ -238,7 +245,7 @@ class Runner:
     async def _until_due(self, run: Run, due: int) -> bool:
         """Wait after an early claim; return whether the job should start."""
         run._prepare_thread(EARLY_MS / 1000)
-        while (left := due - now_ms(self._runtime)) > 0:
+        while (left := due - self._scheduler.clock.now_ms()) > 0:
             if self._job.is_stopping or left > EARLY_MS:  # the clock was set back
                 return False
             await self._changed.wait(left / 1000)
@@ -279,12 +286,17 @@ class Runner:
         if ending is None:
             interrupted = put_op(history, encode(evolve(attempt, error=INTERRUPTED)))
             no_crash = put_op(self._crashes_key, encode(replace(crashes, is_over=True)))
-            await self._insist([run.fence], [delete_op(run.key), interrupted, no_crash], run._lease)
+
+            def give_back(state: State, revision: int) -> list[dict[str, Any]]:
+                return [put_op(self._state_key, encode(state.interrupt())), interrupted, no_crash]
+
+            await self._end_claim(run, state, give_back, needs_lease=True)
             return
+        counted = state.counted_attempts
         ended = attempt.started + round(ending.seconds * 1000)
         attempt = evolve(attempt, ended=ended, error=ending.error)
-        is_repeated = ending.error is not None and rules.allows_retry(state.failures + 1)
-        is_noted = self._crashes_key in self._scheduler.keys or rules.is_last(run.attempt)
+        is_repeated = ending.error is not None and rules.allows_retry(state.failures + 1, counted)
+        is_noted = self._crashes_key in self._scheduler.keys or rules.is_last(counted)
 
         def changes(state: State, revision: int) -> list[dict[str, Any]]:
             found = [
@@ -321,7 +333,10 @@ class Runner:
             found = done.found.get(self._state_key)  # it was paused, for example
             if found is None:
                 break
-            state, revision = State.decode(found.value), found.revision
+            try:
+                state, revision = State.decode(found.value), found.revision
+            except InvalidValue:
+                break
         await self._insist([run.fence], [delete_op(run.key)], run._lease)
 
     async def _insist(

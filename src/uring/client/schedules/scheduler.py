@@ -159,7 +159,8 @@ class Scheduler(Presence):
                 for name, named in self._participants.items()
                 for each, is_offered in named.items()
                 if is_offered
-            }
+            },
+            self.clock,
         )
 
     def _joined(self) -> None:

@@ -55,8 +55,10 @@ class Service:
     ) -> None:
         """Begin to ``serve``; without a ``waiter``, in the background."""
         job = Job(self._context, function, options, self._exit, self._wake)
-        if self._job is not None:
-            raise RuntimeError("this object was started before; ask the client for another one")
+        if self._serving is not None:
+            if not (self._serving.is_done or self._is_stopping):
+                raise RuntimeError(f"{self.name!r} is running already; call stop() first")
+            self._serving, self._waiter, self._is_stopping = None, None, False
         state = self._context.state
         self._job, job.is_stopping, state.workers[self] = job, self._is_stopping, None
         if waiter := waiter or state.shared(Waiter).get(None):

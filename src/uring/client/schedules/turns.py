@@ -13,7 +13,8 @@ from typing import NamedTuple
 
 from uring.client.context import process_name
 from uring.client.results import Item
-from uring.recipes.schedules.state import Offer, Worker, decode_offers, encode
+from uring.client.schedules.clock import JobClock
+from uring.recipes.schedules.state import Offer, Worker, encode
 
 TURN_SECONDS = 1.0
 """The time that each process has for starting a run, before the next one tries as well."""
@@ -51,7 +52,7 @@ class Turns:
         self._orders.clear()
         self._offers.pop(key, None)
         if item is not None:
-            self._offers[key] = decode_offers(item.value)
+            self._offers[key] = Worker.decode(item.value).schedules
 
     def order(self, name: str, own: str) -> Order | None:
         """Return the order of a schedule; None until the process with the key ``own`` is in it.
@@ -82,8 +83,13 @@ class Turns:
         return 0 if self._stand_ins <= STAND_INS_MAX else min(late, STAND_IN_WAIT_MAX)
 
 
-def encode_offers(offers: dict[str, Offer]) -> str:
-    return encode(Worker(process_name(), offers))
+def encode_offers(offers: dict[str, Offer], clock: JobClock | None = None) -> str:
+    """Return the value of a worker's key, and correct offers that a wrong clock has postdated."""
+    if clock is None or not clock.ahead:
+        return encode(Worker(process_name(), offers))
+    for each in offers.values():
+        each.since = min(each.since, clock.now_ms())
+    return encode(Worker(process_name(), offers, clock.ahead))
 
 
 def digest(text: str) -> str:

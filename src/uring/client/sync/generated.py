@@ -713,10 +713,12 @@ class Timers(Facade, core="uring.client.timers.timers.Timers"):
         missed: Literal["all", "last"] = "last",
         data: Any = None,
     ) -> Timer:
-        """Set the timer ``name``, in place of any former one, and return it.
+        """Set the timer ``name``, replacing any existing one, and return it.
 
-        It is due once, ``after`` some seconds or ``at`` a time, or again and again as a schedule
-        is.  The job gets ``data``, which is JSON of a limited size (docs/reference/limits.md).
+        It is due once, ``after`` some seconds or ``at`` a time, or recurs like a schedule.  A
+        recurring timer that is set again with the same ``cron`` or ``every`` keeps its due time and
+        its retries.  The job gets ``data``, which is JSON of a limited size
+        (docs/reference/limits.md).
         Raises ValueError or TypeError for an invalid argument.
         """
         return self._wait(

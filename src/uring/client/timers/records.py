@@ -13,9 +13,9 @@ from attrs import frozen
 
 from uring.client.arguments import KEY_BYTES_MAX, check_length, check_seconds, check_text
 from uring.client.errors import InvalidType, InvalidValue
-from uring.client.schedules.timetable import TIME_MAX, check_time, check_zone, make_timetable
+from uring.client.schedules.timetable import check_time, check_zone, make_timetable
 from uring.client.transport import json_text
-from uring.recipes.schedules.timetable import Timetable
+from uring.recipes.schedules.timetable import TIME_MAX, Timetable
 from uring.recipes.timers import DATA_BYTES_MAX, Record
 
 
@@ -39,12 +39,16 @@ class Timer:
 
 
 def as_timer(name: str, record: Record) -> Timer:
-    timetable = record.timetable
+    timetable, error = record.timetable, record.error
+    try:
+        data = record.decode_data()
+    except InvalidValue as problem:
+        data, error = None, str(problem)
     return Timer(
         name,
-        timetable.as_datetime(record.due),
-        record.decode_data(),
-        record.error,
+        timetable.for_display(record.due),
+        data,
+        error,
         timetable.cron,
         timetable.every and timetable.every / 1000,
         timetable.zone,

@@ -10,13 +10,12 @@ from zoneinfo import ZoneInfo
 
 from uring.client.arguments import CONCURRENCY, check_number, check_text, check_ttl
 from uring.client.errors import InvalidValue
-from uring.client.results import Item
 from uring.client.schedules.job import Job, Options
 from uring.client.schedules.run import Run
 from uring.client.schedules.service import Service, Waiter
+from uring.client.timers.changes import change_timer
 from uring.client.timers.records import Timer, as_timer, check_name, make_record
-from uring.client.timers.worker import Worker, as_operations
-from uring.client.transactions import compare, get_op
+from uring.client.timers.worker import Worker
 from uring.recipes.timers import NAME_BYTES_MAX, SET_NAME_BYTES_MAX, Keys, Record
 
 if TYPE_CHECKING:
@@ -49,16 +48,18 @@ class Timers(Service):
         missed: Literal["all", "last"] = "last",
         data: Any = None,
     ) -> Timer:
-        """Set the timer ``name``, in place of any former one, and return it.
+        """Set the timer ``name``, replacing any existing one, and return it.
 
-        It is due once, ``after`` some seconds or ``at`` a time, or again and again as a schedule
-        is.  The job gets ``data``, which is JSON of a limited size (docs/reference/limits.md).
+        It is due once, ``after`` some seconds or ``at`` a time, or recurs like a schedule.  A
+        recurring timer that is set again with the same ``cron`` or ``every`` keeps its due time and
+        its retries.  The job gets ``data``, which is JSON of a limited size
+        (docs/reference/limits.md).
         Raises ValueError or TypeError for an invalid argument.
         """
         now = self._runtime.wall_time()
         record = make_record(now, after, at, cron, every, zone, missed, data)
-        await self._replace(_check_name(name), record)
-        return as_timer(name, record)
+        _, stored = await change_timer(self._context.calls, self._keys, _check_name(name), record)
+        return as_timer(name, stored or record)
 
     def check(self, name: str, **arguments: Any) -> None:
         """Raise what :meth:`set` would raise for invalid arguments, without a request."""
@@ -70,7 +71,8 @@ class Timers(Service):
 
     async def cancel(self, name: str) -> bool:
         """Delete the timer ``name``, and return whether there was one.  A running job goes on."""
-        return await self._replace(_check_name(name), None)
+        existed, _ = await change_timer(self._context.calls, self._keys, _check_name(name), None)
+        return existed
 
     async def get(self, name: str) -> Timer | None:
         """Return the timer ``name``, or None."""
@@ -90,23 +92,6 @@ class Timers(Service):
             cursor = page.cursor
             if cursor is None or (most is not None and len(found) >= most):
                 return found[:most]
-
-    async def _replace(self, name: str, new: Record | None) -> bool:
-        """Return whether there was a timer.  The first try assumes that there is none."""
-        keys = self._keys.timer + name, self._keys.run + name
-        timer: Item | None = None
-        claim: Item | None = None
-        while True:
-            old = None if timer is None else Record.decode(timer.value)
-            is_same = [
-                compare(keys[0], "revision", 0 if timer is None else timer.revision),
-                compare(keys[1], "created", 0 if claim is None else claim.created),
-            ]
-            changes = as_operations(self._keys.changes(name, old, new, claim is not None))
-            done = await self._context.calls.txn(is_same, changes, [get_op(it) for it in keys])
-            if done.succeeded:
-                return timer is not None
-            timer, claim = done.results
 
     # -- running ---------------------------------------------------------------------------------
 

@@ -13,6 +13,8 @@ from uring.client.results import Page
 from uring.client.values import Value, from_json, key_from_json
 from uring.client.watches.watch import Change, watch
 from uring.errors import UringError
+from uring.recipes.schedules.attempts import SUSPECT_CRASHES
+from uring.recipes.schedules.timetable import is_known_zone
 from uring.recipes.timers import Entry, Keys
 from uring.runtime.base import Condition
 
@@ -44,6 +46,10 @@ class Upcoming:
         self._context, self._runtime = context, context.runtime
         self._keys, self._on_news = keys, on_news
         self._known: dict[str, Due] = {}
+        self._crashed: set[str] = set()
+        """The known keys of timers that keep crashing.  These start one at a time, so they must
+        not count towards the window, or they would hide the timers behind them."""
+        self._unknown_zones: set[str] = set()
         self._queue: list[Due] = []
         """A heap of the keys that were not taken.  Some may no longer be known."""
         self._last: str | None = ""
@@ -108,6 +114,7 @@ class Upcoming:
         """Keep the keys up to date, until this is cancelled or refused."""
         while True:
             self._known, self._queue, self._last, self._cursor = {}, [], "", None
+            self._crashed.clear()
             start = await self._read() + 1
             reading = self._runtime.start(self._read_when_few())
             try:
@@ -131,8 +138,12 @@ class Upcoming:
             except UringError:  # the watch is refused as well, and reports it
                 await self._runtime.sleep(RETRY_SECONDS)
 
+    @property
+    def _size(self) -> int:
+        return len(self._known) - len(self._crashed)
+
     def _needs_more(self) -> bool:
-        return self._last is not None and len(self._known) < PAGE
+        return self._last is not None and self._size < PAGE
 
     async def _read(self) -> int:
         """Add the next page, and return its revision."""
@@ -172,24 +183,42 @@ class Upcoming:
 
     def _add(self, key: str, value: Value, revision: int) -> None:
         known, entry = self._known.get(key), Entry.decode(value)
-        if entry is not None and (known is None or known.revision < revision):
-            with suppress(InvalidValue):  # somebody has stored something else
-                time, name = self._keys.parse_due(key)
-                due = self._known[key] = Due(
-                    self._turn(name, time), key, revision, time, name, entry
-                )
-                heappush(self._queue, due)
+        if known is not None and known.revision >= revision:
+            return
+        self._remove(key)
+        if entry is None or not self._knows_zone(entry.zone):
+            return
+        with suppress(InvalidValue):  # somebody has stored something else
+            time, name = self._keys.parse_due(key)
+            due = self._known[key] = Due(self._turn(name, time), key, revision, time, name, entry)
+            heappush(self._queue, due)
+            if entry.crashes >= SUSPECT_CRASHES:
+                self._crashed.add(key)
+
+    def _knows_zone(self, zone: str) -> bool:
+        if is_known_zone(zone):
+            return True
+        if zone not in self._unknown_zones:
+            self._unknown_zones.add(zone)
+            self._runtime.log.error(
+                "this worker leaves the timers in the time zone {zone!r} to other workers, because "
+                "it does not know the zone; upgrade the package tzdata, and restart it",
+                zone=zone,
+            )
+        return False
 
     def _remove(self, key: str) -> None:
+        self._crashed.discard(key)
         if self._known.pop(key, None) is not None and self._needs_more():
             self._changed.notify()
 
     def _shrink(self) -> None:
-        has_too_many = len(self._known) > 2 * PAGE and self._during_read is None
+        has_too_many = self._size > 2 * PAGE and self._during_read is None
         if has_too_many:
-            first = sorted(self._known)[:PAGE]
-            self._known = {key: self._known[key] for key in first}
-            self._last, self._cursor = first[-1], None  # the next read begins at the first key
+            last = sorted(self._known.keys() - self._crashed)[PAGE - 1]
+            self._known = {key: due for key, due in self._known.items() if key <= last}
+            self._crashed &= self._known.keys()
+            self._last, self._cursor = last, None  # the next read begins at the first key
         # A key that stayed in the queue would be there twice when it is read again.
         if has_too_many or len(self._queue) > 3 * PAGE + len(self._known):
             self._queue = sorted(filter(self._is_known, self._queue))

@@ -2,30 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine
 from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-import msgspec
 from msgspec.structs import replace
 
 from uring.client.context import process_name
 from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
 from uring.client.leases import HeldLease
 from uring.client.results import Item
-from uring.client.schedules.job import STUCK_MAX, Ending, Job
+from uring.client.schedules.job import STUCK_MAX, Ending, Job, describe_error
 from uring.client.schedules.presence import Presence
 from uring.client.schedules.run import Run
 from uring.client.schedules.service import LOOK_SECONDS
-from uring.client.schedules.timetable import now_ms
 from uring.client.schedules.writes import Outcome
+from uring.client.timers.changes import as_operations
 from uring.client.timers.upcoming import Due, Upcoming
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import UringError
-from uring.recipes.schedules.attempts import SUSPECT_CRASHES
-from uring.recipes.timers import Claim, Keys, Record
+from uring.recipes import timers
+from uring.recipes.schedules.attempts import GIVEN_UP, INTERRUPTED, SUSPECT_CRASHES
+from uring.recipes.schedules.timetable import is_known_zone
+from uring.recipes.timers import Claim, Entry, Keys, Record
 from uring.runtime.base import Cancellable, Condition
 from uring.runtime.threads import ReusedThreads
 
@@ -33,10 +34,6 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 Transition: TypeAlias = Callable[[Record], Record | None]
-
-
-def as_operations(changes: Mapping[str, str | None]) -> list[dict[str, Any]]:
-    return [delete_op(key) if it is None else put_op(key, it) for key, it in changes.items()]
 
 
 class Worker(Presence):
@@ -100,7 +97,7 @@ class Worker(Presence):
         return self._keys.worker_key(lease)
 
     def _value(self) -> str:
-        return msgspec.json.encode({"process": self._process}).decode()
+        return timers.Worker(self._process, self.clock.ahead).encode()
 
     def _joined(self) -> None:
         self._check_key(self._workers, self._workers_revision)
@@ -139,13 +136,26 @@ class Worker(Presence):
         if 0 < joined < item.created:
             return
 
-        def crash(record: Record) -> Record:
-            now, rules = now_ms(self._runtime), self._job.options.rules
-            return record.begin(claim.started).crash(now, rules, claim.is_alone)
-
         name = item.key.removeprefix(self._keys.run)
         is_orphan = [compare(item.key, "revision", item.revision), compare(key, "created", joined)]
-        self._spawn(self._release(name, claim, is_orphan, None, crash))
+        self._spawn(self._record_crash(name, claim, is_orphan))
+
+    async def _record_crash(self, name: str, claim: Claim, is_orphan: list[dict[str, Any]]) -> None:
+        def crash(record: Record) -> Record:
+            now, rules = self.clock.now_ms(), self._job.options.rules
+            return record.begin(claim.started).crash(now, rules, claim.is_alone)
+
+        try:
+            stored = await self._release(name, claim, is_orphan, None, crash, INTERRUPTED)
+        except InvalidValue as error:  # the claim remains for a worker that can use the record
+            self._log_error(name, f"cannot be retried by this worker: {error}")
+            return
+        if stored is not None and stored.error == GIVEN_UP:
+            self._log_error(name, f"is {GIVEN_UP}")
+
+    def _log_error(self, name: str, text: str) -> None:
+        message = "the timer {timer!r} of {name!r} {text}"
+        self._runtime.log.error(message, timer=name, name=self._name, text=text)
 
     # -- waiting for a due time ------------------------------------------------------------------
 
@@ -155,7 +165,7 @@ class Worker(Presence):
             return
         self._is_dispatching = True
         try:
-            now, upcoming = now_ms(self._runtime), self._upcoming
+            now, upcoming = self.clock.now_ms(), self._upcoming
             while (lease := self._lease_for_claim()) and (due := upcoming.peek()):
                 if due.turn > now:
                     self._set_alarm(due.turn)
@@ -165,8 +175,9 @@ class Worker(Presence):
                 if is_suspect and not self._job.company.admit_suspect(self.wake):
                     self._suspects.append(due)
                     continue
-                claim = Claim(due.entry.id, lease.id, self._process, now, next(self._numbers))
-                self._busy.add(claim.number)
+                number = next(self._numbers)
+                claim = Claim(due.entry.id, lease.id, self._process, now, number, merges=True)
+                self._busy.add(number)
                 self._spawn(self._handle(due, claim, lease), partial(self._handled, due, claim))
         finally:
             self._is_dispatching = False
@@ -176,7 +187,7 @@ class Worker(Presence):
         busy = len(self._busy) + max(0, self._job.stuck - STUCK_MAX)
         if busy >= self._concurrency or self._job.is_stopping or not self._joined_at:
             return None
-        return self.lease
+        return self.lease if self._job.company.is_open(self.wake) else None
 
     def _set_alarm(self, time: int | None) -> None:
         if self._alarm is not None:
@@ -185,7 +196,7 @@ class Worker(Presence):
             self._alarm.cancel()
             self._alarm = None
         if time is not None:
-            wait = min(time / 1000 - self._runtime.wall_time(), LOOK_SECONDS)
+            wait = min((time - self.clock.now_ms()) / 1000, LOOK_SECONDS)
             self._alarm_at = time
             self._alarm = self._runtime.call_later(max(wait, 0.001), self._ring)
 
@@ -250,7 +261,7 @@ class Worker(Presence):
         # An earlier request, whose answer was lost, may have created the key.
         found = done.found.get(key)
         if found is None or found.value != value:
-            self._upcoming.step_back(due, claim.started, now_ms(self._runtime))
+            self._upcoming.step_back(due, claim.started, self.clock.now_ms())
             return 0, None
         read = await self._insist(due.name, [], [get_op(timer)], lease)
         return found.created, None if read is None else read.found.get(timer)
@@ -261,17 +272,20 @@ class Worker(Presence):
         key, rules = self._keys.run + due.name, self._job.options.rules
         is_own = compare(key, "created", token)
         release = partial(self._release, due.name, claim, [is_own], item)
-        record = item and Record.decode(item.value)
-        if not record or (record.id, record.start, record.failed) != (claim.id, due.time, False):
-            await release(lambda unchanged: unchanged)  # the key of the index was out of date
+        record = Record.of(item)
+        if (
+            record is None
+            or (record.id, record.start, record.failed) != (claim.id, due.time, False)
+            or not is_known_zone(record.timetable.zone)
+        ):
+            await release(lambda unchanged: unchanged)  # this corrects the key in the index
             return
         try:
             begun = record.begin(claim.started)
             time, data = begun.timetable.as_datetime(begun.due), begun.decode_data()
-        except InvalidValue as error:  # its zone is unknown on this machine
-            self._runtime.log.warn("{name} cannot run: {error}", name=due.name, error=error)
-            later = now_ms(self._runtime) + round(LOOK_SECONDS * 1000)
-            await release(partial(replace, start=later, error=str(error)))
+        except InvalidValue as error:
+            self._log_error(due.name, f"cannot run: {error}")
+            await release(partial(replace, start=self._later(), error=describe_error(error)))
             return
 
         async def mark(is_alone: bool) -> None:
@@ -281,16 +295,16 @@ class Worker(Presence):
         async def end(ending: Ending | None) -> None:
             self._free(claim)  # so that the next claim shares the transaction
             if ending is None:
-                await release(lambda _: begun)
-            else:
-                now = now_ms(self._runtime)
-                await release(lambda _: begun.end(now, ending.error, rules, ending.ends_process))
+                await release(begun.interrupt().with_options_of)
+                return
+            ended = begun.end(self.clock.now_ms(), ending.error, rules, ending.ends_process)
+            await release(lambda current: ended and ended.with_options_of(current), ending.error)
 
         run = Run(self._context, lease, key, self._name, begun.run_id, time, begun.attempts, token)
         run.timer, run.data, run._threads = due.name, data, self._threads.run
         if lease is not self.lease:
             run._lose("its lease has ended")
-        await self._job.attempt(run, mark, end)
+        await self._job.attempt(run, begun.counted_attempts, begun.crashes, mark, end)
 
     async def _release(
         self,
@@ -299,21 +313,34 @@ class Worker(Presence):
         conditions: list[dict[str, Any]],
         item: Item | None,
         transition: Transition,
-    ) -> None:
-        """Delete a claim, and change its timer, unless that was cancelled or set again.
+        error: str | None = None,
+    ) -> Record | None:
+        """Delete a claim and change its timer; return the new record if this call has stored it.
 
-        ``item`` is the key of the timer as far as it is known.
+        ``item`` is the timer's key as far as it is known.  A timer that was replaced in the
+        meantime only gets the ``error``.
         """
-        timer = self._keys.timer + name
+        keys = self._keys
         while True:
-            old = None if item is None else Record.decode(item.value)
-            new = transition(old) if old is not None and old.id == claim.id else old
-            is_same = compare(timer, "revision", 0 if item is None else item.revision)
-            changes = as_operations(self._keys.release(name, old, new))
-            done = await self._insist(name, [*conditions, is_same], changes)
+            old = new = Record.of(item)
+            if old is not None and old.id == claim.id:
+                new = transition(old)
+            elif old is not None and error is not None:
+                new = replace(old, error=error)
+            changes = keys.release(name, old, new)
+            if item is not None and old is None:  # a later release may be able to run it
+                self._log_error(name, "cannot run: this release cannot read its record")
+                later = keys.due_key(name, self._later())
+                changes = {keys.run + name: None, later: Entry(claim.id).encode()}
+            is_same = compare(keys.timer + name, "revision", 0 if item is None else item.revision)
+            done = await self._insist(name, [*conditions, is_same], as_operations(changes))
             if done is None or done.revision or not done.holds(conditions):
-                return
-            item = done.found.get(timer)
+                return new if done is not None and done.revision else None
+            item = done.found.get(keys.timer + name)
+
+    def _later(self) -> int:
+        """Return the time at which a timer that cannot run is tried again."""
+        return self.clock.now_ms() + round(LOOK_SECONDS * 1000)
 
     async def _insist(
         self,

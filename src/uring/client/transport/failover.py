@@ -57,6 +57,11 @@ class Limits(NamedTuple):
         """The time after which a connection or a renewal is tried at the next node as well."""
         return min(DELAY_SECONDS, self.ttl / 12)
 
+    def after(self, seconds: float) -> Limits:
+        """Return the limits for the rest of a call that has taken ``seconds`` so far."""
+        patience = self.patience and max(0.0, self.patience - seconds)
+        return self._replace(timeout=max(PAUSE_SECONDS, self.timeout - seconds), patience=patience)
+
 
 class Transport(ABC):
     """Sends requests to one of ``endpoints``, and to the next when that one cannot serve.
@@ -68,7 +73,7 @@ class Transport(ABC):
     def __init__(
         self, runtime: Runtime, endpoints: Sequence[str], limits: Limits, token: str | None
     ) -> None:
-        self._runtime, self._seconds = runtime, runtime.seconds
+        self._runtime, self.seconds = runtime, runtime.seconds
         self.on_wait: Callable[[], None] | None = None
         """Called once, when no node can answer, before all of them are tried again."""
         self.endpoints = list(dict.fromkeys(map(addresses.endpoint, endpoints)))
@@ -179,12 +184,12 @@ class Transport(ABC):
         All attempts have the same stamp, which ``read_stamp`` gets from the cluster.  Earlier
         releases and etcd have none.
         """
-        began = self._seconds()
+        began = self.seconds()
         while True:
             left = limits
-            if self._seconds() >= self._stamp_until:
-                await self._read_stamp(read_stamp, _spent(limits, self._seconds() - began))
-                left = _spent(limits, self._seconds() - began)
+            if self.seconds() >= self._stamp_until:
+                await self._read_stamp(read_stamp, limits.after(self.seconds() - began))
+                left = limits.after(self.seconds() - began)
             if self._stamp is None:
                 return await self.ask(request, left)
             answer = await self.ask(request.stamped(self.idempotency_key(), self._stamp), left)
@@ -192,7 +197,7 @@ class Transport(ABC):
                 return answer
             # No attempt is in doubt, or ``ask`` would have raised OutcomeUnknown.
             self._stamp_until = float("-inf")
-            if self._seconds() - began >= limits.timeout:
+            if self.seconds() - began >= limits.timeout:
                 raise Overloaded("the cluster is too busy to recognise this call; try again later")
 
     async def _read_stamp(self, request: Call, limits: Limits) -> None:
@@ -202,19 +207,19 @@ class Transport(ABC):
         # Other refusals are those of earlier releases, and of proxies that do not know the route.
         found = answer.data.get("stamp") if isinstance(answer.data, Mapping) else answer.data
         self._stamp = found if type(found) is int else None
-        self._stamp_until = self._seconds() + STAMP_SECONDS
+        self._stamp_until = self.seconds() + STAMP_SECONDS
 
     async def ask(self, request: Call, limits: Limits | None = None) -> Answer:
         """Return the answer, or raise UringError if no node could serve the request in time."""
         limits = limits or self.limits
-        began, left = self._seconds(), limits.timeout
+        began, left = self.seconds(), limits.timeout
         pause, is_in_doubt = PAUSE_SECONDS, False
         failures: dict[str, UringError] = {}
         while True:
             for _ in self.endpoints:
                 if not self._has_node(request):
                     refusals = await self._find_node(request, limits._replace(timeout=left))
-                    left = began + limits.timeout - self._seconds()
+                    left = began + limits.timeout - self.seconds()
                     if refusals:
                         _raise_final(refusals, is_in_doubt)
                         failures |= refusals
@@ -229,13 +234,13 @@ class Transport(ABC):
                 is_in_doubt = is_in_doubt or not (request.is_read or error.definite)
                 self._runtime.log.debug("{node} has failed: {error}", node=endpoint, error=error)
                 self.move_on_after(moves)
-                left = began + limits.timeout - self._seconds()
+                left = began + limits.timeout - self.seconds()
                 if left <= 0:
                     break
             if left <= PAUSE_SECONDS or not _is_worth_another_round(failures, limits, left):
                 raise _failure(failures, is_in_doubt)
             await self._pause(min(pause, left / 2))
-            left = began + limits.timeout - self._seconds()
+            left = began + limits.timeout - self.seconds()
             pause = min(2 * pause, PAUSE_SECONDS_MAX, limits.ttl / 12)
 
     async def _pause(self, seconds: float) -> None:
@@ -258,12 +263,6 @@ class Transport(ABC):
             reason = f"{endpoint} did not answer as a node does ({answer.exception()})"
             return None, request.unanswered(reason)
         return answer, answer.exception() if answer.code >= 400 else None
-
-
-def _spent(limits: Limits, seconds: float) -> Limits:
-    """Return the limits for the rest of a call that has taken ``seconds`` so far."""
-    patience = limits.patience and max(0.0, limits.patience - seconds)
-    return limits._replace(timeout=max(PAUSE_SECONDS, limits.timeout - seconds), patience=patience)
 
 
 def _raise_final(refusals: Mapping[str, UringError], is_in_doubt: bool) -> None:

@@ -12,11 +12,10 @@ from celery.beat import DEFAULT_MAX_INTERVAL, ScheduleEntry, Scheduler  # type: 
 from uring.client.context import process_name
 from uring.client.schedules.external import ExternalSchedules, Stored
 from uring.client.schedules.job import describe_error
-from uring.client.schedules.timetable import TIME_MAX
 from uring.integrations.celery import entries
 from uring.integrations.celery.entries import from_ms, last_run_ms, to_ms
 from uring.recipes.schedules.state import Attempt, State
-from uring.recipes.schedules.timetable import Timetable
+from uring.recipes.schedules.timetable import TIME_MAX, Timetable
 from uring.runtime.threaded import run
 
 POLL = timedelta(seconds=0.2)

@@ -61,13 +61,15 @@ class State:
     """The number of attempts that were started; it selects the key in the history."""
     external: bool = False
     """Whether another scheduler, such as Celery's, sets ``next``.  ``cron`` is then any text."""
+    uncounted: int = 0
+    """The number of attempts of the current run that do not count towards ``max_attempts``."""
 
     @classmethod
     def decode(cls, value: str | bytes) -> Self:
         """Ignores the fields of later releases.  Raises InvalidValue."""
         try:
             return msgspec.json.decode(value, type=cls)
-        except (msgspec.DecodeError, UnicodeError) as error:
+        except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
             raise InvalidValue(f"this is not the state of a schedule: {value!r:.100}") from error
 
     @property
@@ -81,6 +83,10 @@ class State:
             return 0
         pause = retry_pause(self.failures)
         return self.current.ended + (min(pause, EXTERNAL_RETRY_MS_MAX) if self.external else pause)
+
+    @property
+    def counted_attempts(self) -> int:
+        return 0 if self.current is None else self.current.attempt - self.uncounted
 
     def pause(self) -> Self:
         return evolve(self, paused=True)
@@ -144,8 +150,14 @@ class State:
 
     def end(self, ended: Attempt, is_repeated: bool) -> Self:
         """Record that the current attempt has returned, has raised, or is given up."""
-        current, failures = (ended, self.failures + 1) if is_repeated else (None, 0)
-        return evolve(self, current=current, is_early=False, failures=failures, last=ended)
+        state = evolve(self, is_early=False, last=ended)
+        if is_repeated:
+            return evolve(state, current=ended, failures=self.failures + 1)
+        return evolve(state, current=None, failures=0, uncounted=0)
+
+    def interrupt(self) -> Self:
+        """Record that the process has given the attempt back, for example at its shutdown."""
+        return evolve(self, is_early=False, uncounted=self.uncounted + 1)
 
     def _unused(self, time: int) -> int:
         """Return the due time of a triggered run, which must not be that of another run."""
@@ -182,7 +194,7 @@ class Crashes(msgspec.Struct, frozen=True, omit_defaults=True):
     @classmethod
     def of(cls, state: State, value: str | bytes | None) -> Self:
         """Return what applies to ``state``, given the value of the key."""
-        with suppress(msgspec.DecodeError, UnicodeError):
+        with suppress(msgspec.DecodeError, UnicodeError, RecursionError):
             if value and (found := msgspec.json.decode(value, type=cls)).count == state.count:
                 return found
         return cls(state.count)
@@ -193,18 +205,27 @@ class Crashes(msgspec.Struct, frozen=True, omit_defaults=True):
         return Crashes(self.count, crashes, pause and now + pause, is_over=True)
 
 
-class Offer(msgspec.Struct, array_like=True, frozen=True, gc=False):
+class Offer(msgspec.Struct, array_like=True, gc=False):
     """A process runs a schedule ``since`` some time, with the timetable that has this digest."""
 
     digest: str
     since: int
 
 
-class Worker(msgspec.Struct):
+class Worker(msgspec.Struct, omit_defaults=True):
     """A process, and its offers by the name of the schedule."""
 
     process: str
     schedules: dict[str, Offer]
+    clock_ahead: int = 0
+    """The seconds by which its clock is ahead of the cluster's, if that is too much."""
+
+    @classmethod
+    def decode(cls, value: str | bytes) -> Self:
+        """Return a worker without schedules for a foreign value."""
+        with suppress(msgspec.DecodeError, UnicodeError, RecursionError):
+            return msgspec.json.decode(value, type=cls)
+        return cls("", {})
 
 
 def run_id(name: str, due: int) -> str:
@@ -216,14 +237,17 @@ def encode(value: State | Attempt | Crashes | Worker) -> str:
     return msgspec.json.encode(value).decode()
 
 
-def decode_attempt(value: str | bytes) -> Attempt:
-    return msgspec.json.decode(value, type=Attempt)
+def decode_attempt(value: str | bytes) -> Attempt | None:
+    """Return None for a foreign value."""
+    with suppress(msgspec.DecodeError, UnicodeError, RecursionError):
+        return msgspec.json.decode(value, type=Attempt)
+    return None
 
 
 def past_attempts(state: State, history: Sequence[str | bytes | None]) -> list[Attempt]:
     """Return the attempts that are over, the newest first, given the values of ``history_keys``."""
     values = (history[(state.count - back) % HISTORY_LENGTH] for back in range(HISTORY_LENGTH))
-    attempts = [decode_attempt(each) for each in values if each is not None]
+    attempts = [attempt for each in values if each and (attempt := decode_attempt(each))]
     current = state.current
     if current is None or len(attempts) < HISTORY_LENGTH:
         return attempts
@@ -231,21 +255,14 @@ def past_attempts(state: State, history: Sequence[str | bytes | None]) -> list[A
     return attempts if is_over else attempts[1:]  # the key of a running attempt has the oldest one
 
 
-def decode_offers(value: str | bytes) -> dict[str, Offer]:
-    """Return the offers of a :class:`Worker`; none if somebody has stored something else."""
-    with suppress(msgspec.DecodeError, UnicodeError):
-        return msgspec.json.decode(value, type=Worker).schedules
-    return {}
-
-
 def progress(key: str, value: str | bytes) -> tuple[int, ...] | None:
     """Return how far a schedule has come by a key of its state or history; None for other keys.
 
     A value must not replace one with a greater result, or runs that are over would be repeated.
     """
-    with suppress(ValueError, msgspec.DecodeError):
-        if key.startswith(HISTORY):
-            return (decode_attempt(value).started,)
+    with suppress(InvalidValue):
+        if key.startswith(HISTORY) and (attempt := decode_attempt(value)):
+            return (attempt.started,)
         if key.startswith(STATE):
             state = State.decode(value)
             has_ended = state.current is None or state.current.ended is not None

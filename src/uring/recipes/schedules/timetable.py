@@ -11,6 +11,9 @@ from attrs import frozen
 
 from uring.recipes.errors import InvalidValue
 
+EPOCH = datetime.fromtimestamp(0, UTC)
+TIME_MAX = int(datetime(9999, 1, 1, tzinfo=UTC).timestamp()) * 1000
+
 
 @frozen
 class Timetable:
@@ -22,18 +25,44 @@ class Timetable:
 
     def after(self, time: int) -> int:
         """Return the first due time after ``time``.  Raises InvalidValue if there is none."""
-        if self.every is not None:
+        if self.every is not None and self.every > 0:
             return (time // self.every + 1) * self.every
-        assert self.cron is not None
-        return _cron_after(self.cron, self.zone, time // 1000) * 1000
+        if self.cron is None:
+            raise InvalidValue(f"{self} has no due times")
+        from cronsim import CronSimError  # every blocking client imports this module
+
+        try:
+            return _cron_after(self.cron, self.zone, time // 1000) * 1000
+        except CronSimError as error:
+            raise InvalidValue(
+                f"the cron expression {self.cron!r} is not valid: {str(error).lower()}; its fields "
+                "are minute, hour, day of the month, month and day of the week, as in "
+                "'0 3 * * MON-FRI'"
+            ) from None
+        except (OverflowError, OSError, ValueError) as error:
+            raise InvalidValue(str(error)) from None
+
+    def has_same_times(self, other: Timetable) -> bool:
+        """Return whether both have the same due times.  The zone does not affect an interval."""
+        return self == other or (self.every is not None and self.every == other.every)
 
     def as_datetime(self, time: int) -> datetime:
         """Return the local time with a fixed offset.
 
-        With a ZoneInfo, the two times 02:30 of a night in autumn would compare as equal.
+        With a ZoneInfo, the two times 02:30 of a night in autumn would compare as equal.  Raises
+        InvalidValue for an unknown zone, or a time that is out of range.
         """
-        exact = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=time)
+        if not 0 <= time <= TIME_MAX:
+            raise InvalidValue(f"{time} ms is not a time in the years from 1970 to 9998")
+        exact = EPOCH + timedelta(milliseconds=time)
         return exact.astimezone(_offset(find_zone(self.zone), time // 1000))
+
+    def for_display(self, time: int) -> datetime:
+        """Like :meth:`as_datetime`, but fall back to UTC, so that any record can be listed."""
+        try:
+            return self.as_datetime(time)
+        except InvalidValue:
+            return EPOCH + timedelta(milliseconds=min(max(time, 0), TIME_MAX))
 
 
 def latest_due(after: Callable[[int], int], first: int, now: int) -> int:
@@ -67,7 +96,7 @@ def _cron_after(cron: str, zone: str, time: int) -> int:
 
 
 def _first_match(cron: str, zone: tzinfo, time: int) -> int:
-    from cronsim import CronSim  # every blocking client imports this module
+    from cronsim import CronSim
 
     # cronsim runs a job once on the days on which clocks change, but only with five fields.
     before = datetime.fromtimestamp(time // 60 * 60 - 1, zone)
@@ -84,6 +113,15 @@ def _offset(zone: tzinfo, time: float) -> timezone:
     return timezone(datetime.fromtimestamp(time, zone).utcoffset() or timedelta())
 
 
+@lru_cache(maxsize=1024)  # looking for a missing zone searches several directories
+def is_known_zone(name: str) -> bool:
+    try:
+        find_zone(name)
+    except InvalidValue:
+        return False
+    return True
+
+
 def find_zone(name: str) -> tzinfo:
     """Return the time zone with this name.  Raises InvalidValue."""
     if name == "UTC":  # which needs no database
@@ -92,6 +130,6 @@ def find_zone(name: str) -> tzinfo:
         return ZoneInfo(name)
     except (ZoneInfoNotFoundError, ValueError, OSError):
         raise InvalidValue(
-            f"the time zone {name!r} is unknown; use a name such as 'Europe/Berlin', and install "
-            "the package tzdata if this machine has no time zones"
+            f"the time zone {name!r} is unknown; use a name such as 'Europe/Berlin', or upgrade "
+            "the package tzdata if the zone is new"
         ) from None

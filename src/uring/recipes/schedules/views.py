@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Any
-
-import msgspec
 
 from uring.recipes.schedules.attempts import SUSPECT_CRASHES, TIMED_OUT
 from uring.recipes.schedules.keys import CRASHES, RUN, STATE, WORKER
@@ -15,8 +13,7 @@ from uring.recipes.schedules.state import (
     Attempt,
     Crashes,
     State,
-    decode_attempt,
-    decode_offers,
+    Worker,
     past_attempts,
 )
 
@@ -28,7 +25,7 @@ def view_all(live: Iterable[tuple[bytes, bytes]], now: float) -> list[dict[str, 
     """Return all schedules, from the live keys with their values; ``now`` is the wall clock."""
     states: dict[str, State] = {}
     crashes: dict[str, bytes] = {}
-    running, processes = set[str](), Counter[str]()
+    running, processes = set[str](), defaultdict[str, list[Worker]](list)
     for name, value in live:
         with suppress(ValueError):  # somebody has stored something else
             key = name.decode()
@@ -39,7 +36,9 @@ def view_all(live: Iterable[tuple[bytes, bytes]], now: float) -> list[dict[str, 
             elif key.startswith(RUN):
                 running.add(key.removeprefix(RUN))
             elif key.startswith(WORKER):
-                processes.update(decode_offers(value).keys())
+                worker = Worker.decode(value)
+                for offered in worker.schedules:
+                    processes[offered].append(worker)
     return [
         _view(name, it, Crashes.of(it, crashes.get(name)), name in running, processes[name], now)
         for name, it in states.items()
@@ -48,18 +47,11 @@ def view_all(live: Iterable[tuple[bytes, bytes]], now: float) -> list[dict[str, 
 
 def view_history(state: State, history: Sequence[bytes | None]) -> list[dict[str, Any] | None]:
     """Return the attempts that are over, the newest first, given the values of their keys."""
-    values = [each if each and _is_attempt(each) else None for each in history]
-    return [_attempt(each) for each in past_attempts(state, values)]
-
-
-def _is_attempt(value: bytes) -> bool:
-    with suppress(msgspec.DecodeError, UnicodeError):
-        return decode_attempt(value) is not None
-    return False
+    return [_attempt(each) for each in past_attempts(state, history)]
 
 
 def _view(
-    name: str, state: State, crashes: Crashes, is_running: bool, processes: int, now: float
+    name: str, state: State, crashes: Crashes, is_running: bool, workers: list[Worker], now: float
 ) -> dict[str, Any]:
     timetable, current = state.timetable, state.current
     next_due = state.next
@@ -80,7 +72,7 @@ def _view(
         "every": timetable.every and timetable.every / 1000,
         "zone": timetable.zone,
         "paused": state.paused,
-        "processes": processes,
+        "processes": len(workers),
         "next": next_due / 1000,
         "overdue": overdue,
         "running": _attempt(current) if is_running else None,
@@ -90,6 +82,7 @@ def _view(
         "crashes": crashes.crashes,
         "crashing": crashes.crashes >= SUSPECT_CRASHES,
         "hanging": bool(overdue and is_blocking) or error.startswith(TIMED_OUT),
+        "clocks_ahead": {it.process: it.clock_ahead for it in workers if it.clock_ahead},
     }
 
 

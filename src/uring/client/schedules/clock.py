@@ -1,0 +1,128 @@
+"""The time by which a worker starts jobs."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable
+from statistics import median_high
+from typing import TYPE_CHECKING
+
+from uring.client.configuration import TESTING_VARIABLE
+from uring.client.errors import is_transient
+from uring.client.transport.operations import Operation
+from uring.errors import UringError
+from uring.inputs.environment import getenv
+from uring.runtime.base import Condition
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+TRUST_VARIABLE = "URING_TRUST_CLOCK"
+AHEAD_SECONDS_MAX = 60
+CHECK_SECONDS, RECHECK_SECONDS, RETRY_SECONDS = 3600, 10, 1
+"""The interval between comparisons of the clocks: normally, while they differ, after an error."""
+
+
+class JobClock:
+    """The wall clock, or the cluster's time while the wall clock is far ahead of it.
+
+    The cluster's time is extrapolated with the monotonic clock, so a jump of the wall clock is
+    noticed without a request.  ``on_change`` is called when :attr:`ahead` has changed.
+    """
+
+    def __init__(self, context: Context, on_change: Callable[[], None]) -> None:
+        self.ahead = 0
+        """The seconds by which the wall clock is ahead; 0 if that is within the tolerance."""
+        self._context, self._runtime, self._on_change = context, context.runtime, on_change
+        self._origin: float | None = None
+        """The cluster's time when the monotonic clock was zero."""
+        self._was_compared = self._is_wanted = False
+        self._changed = Condition(self._runtime)
+
+    @property
+    def is_wrong(self) -> bool:
+        """Whether the wall clock is too far ahead.  Any thread can read this."""
+        return self._excess() > 0
+
+    def now_ms(self) -> int:
+        """Return the milliseconds since 1970."""
+        excess = self._excess()
+        if bool(excess) != bool(self.ahead):
+            self._request_comparison()
+        return int((self._runtime.wall_time() - excess) * 1000)
+
+    async def compare(self, timeout: float) -> None:
+        """Compare the clocks again, and wait for the first comparison.
+
+        The wait is limited, because a proxy may let only the WebSocket through.
+        """
+        self._request_comparison()
+        await self._changed.until(lambda: self._was_compared, timeout)
+
+    async def follow(self) -> None:
+        """Make the comparisons, until this is cancelled."""
+        await self._changed.until(lambda: self._is_wanted)
+        while True:
+            try:
+                self._origin = None if self._is_trusted() else await self._read_origin()
+            except UringError as error:
+                if is_transient(error):
+                    await self._runtime.sleep(RETRY_SECONDS)
+                    continue
+            self._report(round(self._excess()))
+            self._was_compared, self._is_wanted = True, False
+            self._changed.notify()
+            wait = RECHECK_SECONDS if self.ahead else CHECK_SECONDS
+            await self._changed.until(lambda: self._is_wanted, wait)
+
+    def _request_comparison(self) -> None:
+        self._is_wanted = True
+        self._runtime.call_soon(self._changed.notify)
+
+    def _excess(self) -> float:
+        if self._origin is None:
+            return 0
+        ahead = self._runtime.wall_time() - (self._origin + self._runtime.seconds())
+        return ahead if ahead > AHEAD_SECONDS_MAX and not self._is_trusted() else 0
+
+    def _is_trusted(self) -> bool:
+        if self._context.configuration.etcd or getenv(TESTING_VARIABLE):
+            return True
+        trusts = (getenv(TRUST_VARIABLE) or "").lower()
+        return trusts in ("1", "true", "yes", "on") or _is_time_mocked()
+
+    async def _read_origin(self) -> float | None:
+        """The median keeps one node with a wrong clock from misleading the workers."""
+        answer = await self._context.transport.ask(Operation("GetCluster", {}))
+        members = answer.expect(200).data
+        times = [
+            each["wall_time"] + each.get("age", 0)
+            for each in (members if isinstance(members, list) else ())
+            if isinstance(each, dict) and each.get("wall_time")
+        ]
+        return median_high(times) - self._runtime.seconds() if times else None
+
+    def _report(self, ahead: int) -> None:
+        if bool(ahead) == bool(self.ahead):
+            return
+        self.ahead = ahead
+        if ahead:
+            self._runtime.log.error(
+                "this machine's clock is {seconds} s ahead of the cluster's, so no job starts "
+                "before the cluster's time; correct the clock, or set {variable}=1 if the nodes' "
+                "clocks are wrong",
+                seconds=ahead,
+                variable=TRUST_VARIABLE,
+            )
+        else:
+            self._runtime.log.info("this machine's clock agrees with the cluster's again")
+        self._on_change()
+
+
+def _is_time_mocked() -> bool:
+    """Return whether a test has moved the clock with freezegun or time-machine."""
+    time_machine = sys.modules.get("time_machine")
+    if time_machine is not None and time_machine.escape_hatch.is_travelling():
+        return True
+    return getattr(time.time, "__module__", "") == "freezegun.api"
