@@ -1,0 +1,64 @@
+# docs/internals/testing.md describes these runs.
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  tox:
+    name: ${{ matrix.environment }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        environment:
+          - py311 # the quick and the slow tests, against the wheel
+          - oldest
+          - package
+          - docs
+          - tutorial
+          - celery
+          - etcd-faults
+          - examples
+          - failover
+          - flood
+          - fuzz
+          - limits
+          - partitions
+          - placement
+          - recipes
+          - schema
+          - shop
+          - soak
+          - upgrade
+          - watching
+        include:
+          - environment: sim
+            # Each night has new seeds.
+            arguments: -- --seeds 1000 --start ${{ github.run_number }}000
+          - environment: faults
+            root: true
+          - environment: protections
+            root: true
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # "upgrade" installs the releases from the history
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - name: Install tox and the programs that the runs start
+        run: |
+          sudo apt-get update -qq
+          sudo apt-get install -qq --no-install-recommends haproxy nginx postgresql redis-server
+          python -m pip install tox
+      - name: Run tox
+        run: >-
+          ${{ matrix.root && 'sudo' || '' }} "$(command -v tox)"
+          -e ${{ matrix.environment }} ${{ matrix.arguments }}
