@@ -1,4 +1,4 @@
-"""The seed's client: one node's REST routes and WebSocket commands under short names."""
+"""A client for the demos: one node's REST routes and WebSocket commands under short names."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Test clusters that are described in a file, with a client of the seed's kind for each node."""
+"""Test clusters that are described in a file, with a client of clients.py for each node."""
 
 from __future__ import annotations
 

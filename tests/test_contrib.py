@@ -65,7 +65,7 @@ class ParseTests(SynchronousTestCase):
             self.assertRaises(FileError, parse, document)
 
     def test_our_own_file(self) -> None:
-        """contrib/3u-test.yml is read whole, and holds the status lines the seed asked for."""
+        """contrib/3u-test.yml is read whole, and holds the expected status lines."""
         suite = load(ROOT / "contrib" / "3u-test.yml")
         entries = [entry for group in suite.groups for entry in group.entries]
         texts = {wanted.text for entry in entries for wanted in entry.expectations}

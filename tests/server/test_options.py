@@ -36,8 +36,8 @@ class DefaultTests(SynchronousTestCase):
         self.assertEqual(parse("-i7", "-d", "elsewhere").data_dir, "elsewhere")
 
 
-class SeedTests(SynchronousTestCase):
-    """The command lines of the seed's README."""
+class OriginalCommandLineTests(SynchronousTestCase):
+    """The command lines of the README of tremor-rs/uring."""
 
     def test_first_node(self) -> None:
         """The line that founds a cluster is taken with its peers in order."""

@@ -90,7 +90,7 @@ class Settings:
             raise Stop(
                 exit_codes.BAD_USE,
                 "only uring timers and uring schedules can use etcd directly; start a process with"
-                " `twistd -n --pidfile= uring --engine etcd://... -e 127.0.0.1:8080`, and name that"
+                " `twist uring --engine etcd://... -e 127.0.0.1:8080`, and name that"
                 " endpoint",
             )
         found = self.endpoints or discovery.default_node()

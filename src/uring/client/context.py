@@ -206,7 +206,7 @@ def _prepare_etcd(runtime: Runtime, given: Configuration) -> Callable[[], Transp
         raise ImportError(
             "an etcd:// address needs the whole package uring, and only the client is "
             "installed; install uring from its repository or its wheel, or use nodes that "
-            "store their data in etcd (twistd uring --engine etcd://...)"
+            "store their data in etcd (twist uring --engine etcd://...)"
         ) from error
     return prepare(runtime, given)
 

@@ -1,4 +1,4 @@
-"""The replicated state: keys and values, leases, tokens, and the ring.
+"""The replicated state: keys with their values and history, leases, and transactions.
 
 Start with ``state_machine.py``, which applies the commands of the log.  All code here is
 deterministic, because every node runs it.

@@ -30,7 +30,7 @@ class StartFailed(Exception):
 
 
 class EmbeddedNode(Service):
-    """A node as a Twisted service, with the options of ``twistd uring`` as ``arguments``.
+    """A node as a Twisted service, with the options of ``twist uring`` as ``arguments``.
 
     It leaves the reactor, the log, signals, the garbage collector and the limits of the process as
     they are, and never ends the process.  It can be started again after it has stopped.

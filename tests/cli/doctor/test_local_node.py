@@ -80,7 +80,7 @@ class SettingsTests(SynchronousTestCase):
         """A data directory alone is refused: the defaults would be those of another node."""
         result = CliRunner().invoke(doctor, ["--data-dir", "/srv/uring-3"])
         self.assertEqual(result.exit_code, 2)
-        self.assertIn("twistd -n uring -e HOST:PORT -i ID -d DIR", result.output)
+        self.assertIn("twist uring -e HOST:PORT -i ID -d DIR", result.output)
 
     def test_listening(self) -> None:
         """Where a node listens, whatever its endpoint looks like."""

@@ -44,13 +44,13 @@ def doctor(
     """Look at the whole cluster, name what is wrong, and say what to type.
 
     Asks every endpoint, and every member that they know of.  With a node's options (as in
-    "uring doctor twistd -n uring -e HOST:PORT -i 2", or by --config) it looks at this machine as
+    "uring doctor twist uring -e HOST:PORT -i 2", or by --config) it looks at this machine as
     well: port, directory, disk and files, whether the node runs or not.
     """
     if data_dir and not (words or config):
         raise click.UsageError(
             "--data-dir does not tell the ID and the address of the node: write its other options "
-            "as well, as in: uring doctor twistd -n uring -e HOST:PORT -i ID -d DIR"
+            "as well, as in: uring doctor twist uring -e HOST:PORT -i ID -d DIR"
         )
     given = [*words]
     given += ["--config", config] if config else []
