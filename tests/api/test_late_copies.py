@@ -1,7 +1,10 @@
 """Copies of requests that arrive after their call has ended, and after it was undone."""
 
 from tests.api.test_session import SessionTestCase
+from uring.api.schema import ring
+from uring.api.schema.calls import run_once
 from uring.keyspace import idempotency
+from uring.keyspace.commands import Call, Step, Txn
 
 
 class LateCopyTests(SessionTestCase):
@@ -33,13 +36,50 @@ class LateCopyTests(SessionTestCase):
     def test_refused_call(self):
         self.assertEqual(self.send("RemoveNode", node="a", **self.call)["code"], 404)
         self.send("AddNode", node="a")
-        self.send("RemoveNode", node="a", **self.call)
+        self.assertEqual(self.send("RemoveNode", node="a", **self.call)["code"], 409)
         self.assertEqual(self.nodes(), ["a"])
+
+    def test_key_of_another_request_is_refused(self):
+        self.send("AddNode", node="a", **self.call)
+        for name, fields in (
+            ("AddNode", {"node": "b"}),
+            ("AddNode", {"node": "a", "weight": 2}),
+            ("RemoveNode", {"node": "a"}),
+            ("Abandon", {"node": "a"}),
+            ("Limit", {"per_node": 1, "in_all": 1}),
+        ):
+            self.assertEqual(self.send(name, **fields, **self.call)["code"], 422, name)
+        self.assertEqual(self.nodes(), ["a"])
+
+    def test_key_of_a_write_is_refused(self):
+        self.select("KV")
+        self.send("Put", key="a", store="", **self.call)
+        self.select("MRing")
+        self.assertEqual(self.send("AddNode", node="a", **self.call)["code"], 422)
+
+    def test_key_of_a_call_without_a_claim_confirms_nothing(self):
+        """A node of release 0.4 has finished the call."""
+        self.engine.submit([Step("call", Txn((), ()), self.call["stamp"])], lambda results: None)
+        for _ in range(2):
+            reply = self.send("AddNode", node="a", **self.call)
+            self.assertEqual((reply["error"]["code"], self.nodes()), ("outcome_unknown", []))
+
+    def test_key_with_a_forgotten_claim_confirms_nothing(self):
+        self.patch(idempotency, "ONCE_KEPT_MAX", 1)
+        self.send("AddNode", node="a", **self.call)
+        call = {**self.call, "stamp": self.send("Stamp")["data"]}
+        reply = self.send("AddNode", node="b", **call)
+        self.assertEqual((reply["error"]["code"], self.nodes()), ("outcome_unknown", ["a"]))
+
+    def test_request_can_be_retried_through_rest(self):
+        self.send("AddNode", node="a", **self.call)
+        retry = run_once(self.engine, ring.AddNode("a"), Call("call", self.call["stamp"]))
+        self.assertEqual(self.successResultOf(retry)[0], 200)
 
     def test_forgotten_call(self):
         self.patch(idempotency, "ONCE_KEPT_MAX", 1)
         self.send("AddNode", node="a", **self.call)
-        self.send("RemoveNode", node="a", idempotency_key="other", stamp=self.call["stamp"])
+        self.send("RemoveNode", node="a", idempotency_key="other", stamp=self.send("Stamp")["data"])
         reply = self.send("AddNode", node="a", **self.call)
         self.assertEqual((reply["error"]["code"], self.nodes()), ("stamp_expired", []))
 

@@ -5,7 +5,15 @@ from twisted.internet.defer import Deferred
 from tests.node.bench_cluster import BenchClusterTestCase
 from uring.api.schema import members
 from uring.api.schema.calls import Stamp, run_once
-from uring.errors import Conflict, NotFound, NotMember, StampExpired, Unavailable
+from uring.api.schema.tokens import AddToken, RemoveToken
+from uring.errors import (
+    Conflict,
+    IdempotencyKeyReused,
+    NotFound,
+    NotMember,
+    StampExpired,
+    Unavailable,
+)
 from uring.keyspace import idempotency
 from uring.keyspace.commands import Call, Grant, Stamped
 from uring.node.members.cluster_version import VERSION
@@ -62,6 +70,17 @@ class LateChangeTests(BenchClusterTestCase):
         self.failureResultOf(self.run_at(2, members.RemoveNode(4), self.call), NotFound)
         self.add_learner()
         self.failureResultOf(self.run_at(3, members.RemoveNode(4), self.call), Conflict)
+
+    def test_reused_key_does_not_confirm_the_removal_of_another_token(self):
+        _, first, second = (
+            self.successResultOf(self.run_at(1, AddToken(role)))[1]["id"]
+            for role in ("admin", "write", "write")
+        )
+        self.successResultOf(self.run_at(2, RemoveToken(first), self.call))
+        self.failureResultOf(self.run_at(3, RemoveToken(second), self.call), IdempotencyKeyReused)
+        self.failureResultOf(self.run_at(3, RemoveToken(first), self.call), NotFound)
+        transfer = self.run_at(3, members.TransferLeader(2), self.call)
+        self.failureResultOf(transfer, IdempotencyKeyReused)
 
     def test_expired(self):
         self.add_learner()

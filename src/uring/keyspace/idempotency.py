@@ -80,7 +80,7 @@ STAMP_EXPIRED = Refused(
     "the cluster cannot tell any more whether a copy of this request was carried out; if there was "
     "none, send it again with a new stamp",
 )
-_UNKNOWN = Refused(
+RESULT_UNKNOWN = Refused(
     "outcome_unknown",
     "a request with this idempotency key was applied, but its result is not kept; read the keys",
 )
@@ -145,11 +145,11 @@ def _earlier_result(transaction: Transaction, data: bytes | None, batch: Batch) 
     if data and data.startswith(_LARGE):  # an encoded result begins with another byte
         data = transaction.get(data)
     if not data:
-        return _UNKNOWN
+        return RESULT_UNKNOWN
     batch.work.size += len(data)
     earlier: Any = _DECODER.decode(data)
     if isinstance(earlier, _OtherResult):
-        return earlier.lease or earlier.refused or _UNKNOWN
+        return earlier.lease or earlier.refused or RESULT_UNKNOWN
     result: Result = earlier
     return result
 
