@@ -17,8 +17,6 @@ from uring.net.fair_share import FairShare
 from uring.node.runner import ProgramTooOld
 from uring.peers.mesh import SWEEP_SECONDS, Mesh
 from uring.raft.invariants import InvariantViolation
-from uring.server.file_descriptors import PORTS, RESERVED, fit_limits
-from uring.server.limit_options import AllLimits
 from uring.server.log_observers import UnhandledErrors
 from uring.store.failures import StoreDamaged, StoreFailed
 
@@ -123,17 +121,3 @@ class RecurringTests(SynchronousTestCase):
         self.assertRaises(ZeroDivisionError, clock.advance, 0)
         clock.advance(0)
         self.assertEqual(served, ["b"])
-
-
-class DescriptorTests(SynchronousTestCase):
-    """How many connections clients may have."""
-
-    def test_some_are_kept(self) -> None:
-        """Clients, and silent connections to each port, leave some files to the node."""
-        self.assertEqual(fit_limits(AllLimits(), 100_000), AllLimits())
-        for descriptors, reserved in ((4096, RESERVED), (1024, RESERVED), (40, 20)):
-            limits = fit_limits(AllLimits(), descriptors)
-            used = limits.clients.connections + PORTS * limits.peers.undecided
-            self.assertEqual(used, descriptors - reserved)
-        limits = fit_limits(AllLimits(), 1)
-        self.assertEqual((limits.clients.connections, limits.peers.undecided), (1, 1))

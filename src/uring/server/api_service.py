@@ -22,7 +22,7 @@ from uring.net.fair_share import FairShare
 from uring.peers.address import advertised, canonical
 from uring.ring.rings import Rings
 from uring.server.certificate_checks import objections
-from uring.server.file_descriptors import fit_limits, present_limit
+from uring.server.file_descriptors import Reserve, fit_limits, present_limit
 from uring.server.log_observers import RecentWarnings
 from uring.server.options import Settings
 from uring.server.security import secure
@@ -152,11 +152,12 @@ class ApiService(MultiService):
             (settings.http, None, ProbesFactory(site) if settings.client_ca else site),
             (settings.etcd, None, EtcdFactory(site, settings.etcd_progress_ms / 1000)),
         ]
+        reserve = Reserve(present_limit(), reactor)
         for endpoint, others, clients in served:
             if endpoint is not None:
                 https, limits = self.security.https.get(endpoint), self._limits.peers
                 factory = PeerOrHttpFactory(
-                    others, clients, reactor, https, limits, self._turns, site.overflow
+                    others, clients, reactor, https, limits, self._turns, site.overflow, reserve
                 )
                 self._ports.append(listen(reactor, endpoint, factory))
 

@@ -15,6 +15,7 @@ from uring.errors import BadRequest, TlsRequired
 from uring.net.fair_share import FairShare
 from uring.peers.framing import PeerLimits
 from uring.peers.hello import MAGIC
+from uring.server.file_descriptors import Reserve
 
 TLS_HANDSHAKE = b"\x16"
 """The first byte of a TLS connection."""
@@ -51,7 +52,8 @@ class ProtocolDetector(Protocol):
     def connectionMade(self) -> None:
         factory = self._factory
         self._timeout = factory.clock.callLater(factory.limits.silence_seconds, self.time_out)
-        factory.add_undecided(self)
+        if factory.reserve is None or factory.reserve.admit(self.transport):
+            factory.add_undecided(self)
 
     def time_out(self) -> None:
         """Close a connection whose protocol is still unknown."""
@@ -158,6 +160,7 @@ class PeerOrHttpFactory(Factory):
         limits: PeerLimits | None = None,
         turns: FairShare | None = None,
         overflow: Any = None,
+        reserve: Reserve | None = None,
     ) -> None:
         self.peers = peers
         self.http = http
@@ -168,6 +171,7 @@ class PeerOrHttpFactory(Factory):
         if https is not None and overflow is not None:
             self._overflow = HttpsFactory(https, False, overflow, clock=clock)
         self.clock = clock
+        self.reserve = reserve
         self.limits = limits or PeerLimits()
         self.turns = turns or FairShare(clock)
         self.undecided: dict[ProtocolDetector, None] = {}

@@ -1,0 +1,56 @@
+"""Clients cannot use up the files that the store needs."""
+
+import os
+import socket
+
+from twisted.internet import reactor
+from twisted.internet.protocol import Factory
+from twisted.internet.task import Clock, deferLater
+from twisted.logger import capturedLogs, formatEvent
+from twisted.trial.unittest import SynchronousTestCase, TestCase
+
+from uring.peers.framing import PeerLimits
+from uring.server.file_descriptors import NEVER_ACCEPTED, PORTS, RESERVED, Reserve, fit_limits
+from uring.server.limit_options import AllLimits
+from uring.server.shared_port import PeerOrHttpFactory
+
+
+class DescriptorTests(SynchronousTestCase):
+    """How many connections clients may have."""
+
+    def test_some_are_kept(self) -> None:
+        """Clients, and silent connections to each port, leave some files to the node."""
+        self.assertEqual(fit_limits(AllLimits(), 100_000), AllLimits())
+        for descriptors, reserved in ((4096, RESERVED), (1024, RESERVED), (40, 20)):
+            limits = fit_limits(AllLimits(), descriptors)
+            used = limits.clients.connections + PORTS * limits.peers.undecided
+            self.assertEqual(used, descriptors - reserved)
+        limits = fit_limits(AllLimits(), 1)
+        self.assertEqual((limits.clients.connections, limits.peers.undecided), (1, 1))
+
+
+class ReserveTests(TestCase):
+    def free_descriptors(self, count):
+        found = [os.open(os.devnull, os.O_RDONLY) for _ in range(count)]
+        for each in found:
+            os.close(each)
+        return found
+
+    def test_burst_of_connections_takes_no_reserved_descriptor(self):
+        """This includes connections that are aborted, and closed only in the next iteration."""
+        for _ in range(RESERVED * 2):  # so that the limit can have the full reserve
+            self.addCleanup(os.close, os.open(os.devnull, os.O_RDONLY))
+        factory = PeerOrHttpFactory(None, Factory(), Clock(), limits=PeerLimits(undecided=2))
+        port = reactor.listenTCP(0, factory, interface="127.0.0.1")
+        self.addCleanup(port.stopListening)
+        for _ in range(30):
+            self.addCleanup(socket.create_connection(("127.0.0.1", port.getHost().port)).close)
+        reserved = self.free_descriptors(15)[10:]
+        factory.reserve = Reserve(reserved[0] + int(NEVER_ACCEPTED * RESERVED), factory.clock)
+        with capturedLogs() as events:
+            port.doRead()
+        self.assertEqual(self.free_descriptors(5), reserved)
+        self.assertEqual(len(factory.undecided), 2)
+        self.assertEqual(sum("ulimit -n" in formatEvent(each) for each in events), 1)
+        factory.clock.advance(PeerLimits().silence_seconds)
+        return deferLater(reactor, 0)
