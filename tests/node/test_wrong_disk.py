@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from tests.node.bench_cluster import BenchClusterTestCase
 from tests.support.commands import get, put
 from tests.support.disk import copy_live
@@ -37,6 +39,12 @@ class OlderCopyTests(BenchClusterTestCase):
         (reason,) = self.restart(self.copy).stopped
         self.assertIn("has lost entries that it had acknowledged", reason)
 
+    def test_noticed_after_its_hello_has_gained_the_cluster_id(self):
+        hellos = self.leader.node.context.hellos
+        hellos[2] = replace(hellos[2], cluster_id=b"c" * 16)
+        (reason,) = self.restart(self.copy).stopped
+        self.assertIn("has lost entries that it had acknowledged", reason)
+
     def test_own_directory(self):
         bench = self.restart(self.benches[2].directory.path)
         self.pass_time(2)
@@ -65,3 +73,19 @@ class OlderCopyTests(BenchClusterTestCase):
         node.peers.receive(1, [Heartbeat(to=2, from_=1, term=term)])
         bench.pass_time(5)
         self.assertEqual((bench.mesh.sent, bench.stopped), ([], []))
+
+
+class RecoveredClusterTests(BenchClusterTestCase):
+    def test_spare_forgets_what_a_node_has_applied_in_another_cluster(self):
+        member = self.found(1)
+        spare, instance = self.start(2), member.directory.identity.instance_id
+        spare.node.admission.on_hello(Hello(1, b"c" * 16, 1, instance, "host:1"))
+        self.pass_time(1.5)
+        applied = member.directory.state.applied_index
+        self.assertGreater(applied, 0)
+        for cluster, expected in ((b"c" * 16, applied), (b"r" * 16, 0)):
+            spare.node.admission.on_hello(Hello(1, cluster, 1, instance, "host:1"))
+            spare.mesh.sent.clear()
+            spare.pass_time(1.5)
+            reports = [each for to, each in spare.mesh.sent if to == 1]
+            self.assertEqual({each.seen_applied for each in reports}, {expected})

@@ -7,27 +7,38 @@ Therefore, every node also remembers how far each directory has applied the log,
 
 from __future__ import annotations
 
+from typing import TypeAlias
+
 from attrs import define, field
 
 from uring.node.context import Context
 from uring.raft.divergence import lost_entries
 
+_LogId: TypeAlias = tuple[bytes, bytes]
+"""The IDs of a cluster and of an instance.  ``uring recover`` changes only the first."""
+
 
 @define(eq=False)
 class AppliedByPeers:
     context: Context
-    _highest: dict[int, tuple[bytes, int]] = field(factory=dict, init=False)
-    """By member: its instance, and the highest applied index that this instance has reported."""
+    _highest: dict[int, tuple[_LogId, int]] = field(factory=dict, init=False)
+    """By member: its log, and the highest applied index that it has reported for this log."""
 
     def record(self, peer: int, applied: int) -> None:
-        if hello := self.context.hellos.get(peer):
-            self._highest[peer] = hello.instance_id, max(applied, self.highest(peer))
+        if log := self._log_id(peer):
+            self._highest[peer] = log, max(applied, self.highest(peer))
 
     def highest(self, peer: int) -> int:
         """Return the highest index that the connected directory of ``peer`` has applied, or 0."""
-        instance, index = self._highest.get(peer, (b"", 0))
+        log, index = self._highest.get(peer, (None, 0))
+        return index if log == self._log_id(peer) else 0
+
+    def _log_id(self, peer: int) -> _LogId | None:
         hello = self.context.hellos.get(peer)
-        return index if hello is not None and hello.instance_id == instance else 0
+        if hello is None:
+            return None
+        # A new member keeps its connection to the node that has added it, and so its first hello.
+        return hello.cluster_id or self.context.directory.identity.cluster_id, hello.instance_id
 
     def check_own(self, applied: int, witness: int) -> None:
         """Raise LogDiverged if the log lacks an entry that ``witness`` has seen this node apply.
