@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from typing import Any
 
 from msgspec.structs import force_setattr
@@ -350,6 +351,53 @@ class LargeRecordTests(TransferTestCase):
         self.assertRegex(problems[0], r"a record of 9\d+ bytes, .* node 2 .* upgrade that node")
         self.assertIn("node 2 has made no progress for 30 s", problems[1])
         self.pass_time(45)
+        self.complete()
+
+
+class SlowLinkTests(TransferTestCase):
+    """The link carries so little that a full chunk takes longer than the timeout for a retry."""
+
+    RATE = 150
+
+    def bench(self, node_id, **options):
+        self.patch(snapshot_transfer, "PART_BYTES_MIN", 10)
+        return super().bench(node_id, **options)
+
+    def test_snapshot_arrives_with_few_duplicates(self):
+        link, clock, sizes = deque(), self.leader.clock, []
+        reader = self.leader.directory.state.snapshot_reader()
+        size = len(reader.read(b"", 1 << 20)[0])
+        reader.close()
+
+        def delay(message):
+            if not isinstance(message, SnapshotChunk):
+                return False
+            begin = link[-1][0] if link else clock.seconds()
+            link.append((begin + len(message.data) / self.RATE, message))
+            sizes.append(len(message.data))
+            return True
+
+        while not self.newcomer.directory.state.applied_index:
+            self.assertLess(sum(sizes), 1.3 * size)
+            self.pass_time(0.1, delay)
+            while link and link[0][0] <= clock.seconds():
+                self.newcomer.node.peers.receive(1, [link.popleft()[1]])
+        self.pass_time(5)
+        self.complete()
+        self.assertLessEqual(max(sizes[10:]), self.RATE)  # heartbeats wait for less than a second
+
+    def test_duplicate_acknowledgement_requests_nothing(self):
+        positions = []
+
+        def duplicate(message):
+            if isinstance(message, SnapshotChunk):
+                self.assertNotIn(message.position, positions)
+                positions.append(message.position)
+            elif isinstance(message, SnapshotAck):
+                self.leader.node.peers.receive(2, [message])
+                self.leader.settle()
+
+        self.pass_time(5, duplicate)
         self.complete()
 
 

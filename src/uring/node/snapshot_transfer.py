@@ -6,6 +6,9 @@ acknowledgement requests the next, which is read meanwhile.  So a slow follower 
 one chunk.  An acknowledgement promises nothing about the disk, except for the last one.
 
 A chunk has whole records, so it can be larger than a message.  It is then sent in parts.
+
+On a slow link, a chunk that seems lost may still be on its way.  So it is retried with exponential
+backoff, messages become smaller, and the acknowledgement of a duplicate requests nothing.
 """
 
 from __future__ import annotations
@@ -29,11 +32,13 @@ from uring.store.snapshots import SnapshotReader, SnapshotSummary, SnapshotWrite
 
 CHUNK_BYTES = 256 * 1024
 PART_BYTES = 2 << 20
+PART_BYTES_MIN = 4096
 FAST_SECONDS, FAST_FACTOR = 0.05, 8
 """After an acknowledgement within this time, a chunk is so many times as large.  Under load, each
 chunk waits for several iterations of the reactor.  On a slow link, it delays heartbeats."""
 PATIENCE_SECONDS = 30.0
 """A transfer without progress for this time is cancelled; the core then begins another."""
+RETRY_SECONDS_MAX = PATIENCE_SECONDS / 4
 HOLD_SECONDS = 30.0
 """How long the log is kept for a follower that has just received a snapshot."""
 
@@ -65,17 +70,39 @@ class Outgoing:
     acknowledged: float = 0.0
     """When the follower last requested a chunk."""
     sent: float = 0.0
-    _chunk: tuple[bytes, bytes, bytes | None] | None = field(default=None, init=False)
-    """The position and the data of the chunk that was read last, and the next position."""
+    sent_bytes: int = 0
+    retries: int = 0
+    """How often the last part was sent again."""
+    limit: int = field(factory=lambda: PART_BYTES)
+    """The size of a chunk or a part that the link can carry in time."""
+    _chunk: tuple[tuple[bytes, int], bytes, bytes | None] | None = field(default=None, init=False)
+    """The chunk that was read last: its position and limit, its data, and the next position."""
     _expected: bytes | None = field(default=None, init=False)
     """The position after the last part, if this has completed a chunk."""
+
+    def slow_down(self) -> None:
+        self.limit = min(self.limit, max(PART_BYTES_MIN, self.sent_bytes // 2))
+
+    def adapt(self, election: float) -> None:
+        """Adapt the size of messages to the time that the last acknowledgement has taken.
+
+        Heartbeats wait behind a message, so it must arrive within the election timeout.
+        """
+        # After a retry, it is not known which copy was acknowledged.
+        seconds = math.nan if self.retries else self.acknowledged - self.sent
+        self.is_fast, self.retries = 0 <= seconds < FAST_SECONDS, 0
+        if seconds > election:
+            self.slow_down()
+        elif seconds < election / 2:
+            self.limit = min(2 * self.limit, PART_BYTES)
 
     def read(self) -> Part:
         """Return the part at the present position and offset.  Runs in a thread."""
         if self._chunk is None and self.limits_history:
             self.reader.select(*snapshot_part(self.reader))
-        data, following = self._load(self.position)
-        end = self.offset + PART_BYTES if self.accepts_parts else len(data)
+        limit = self.limit
+        data, following = self._load(self.position, limit)
+        end = self.offset + limit if self.accepts_parts else len(data)
         more = end < len(data)
         self._expected = None if more else following
         summary = self.reader.summary() if following is None and not more else None
@@ -84,14 +111,14 @@ class Outgoing:
     def read_ahead(self) -> None:
         """Read the chunk that the follower will request next.  Runs in the same thread."""
         if self._expected is not None:
-            self._load(self._expected)
+            self._load(self._expected, self.limit)
 
-    def _load(self, position: bytes) -> tuple[bytes, bytes | None]:
-        if self._chunk is None or self._chunk[0] != position:
+    def _load(self, position: bytes, limit: int) -> tuple[bytes, bytes | None]:
+        if self._chunk is None or self._chunk[0] != (position, limit):
             # Only a single record may need parts.  Otherwise, a chunk that is read again with
             # another size could end before the parts that the follower has.
-            size = min(CHUNK_BYTES * (FAST_FACTOR if self.is_fast else 1), PART_BYTES)
-            self._chunk = position, *self.reader.read(position, size)
+            size = min(CHUNK_BYTES * (FAST_FACTOR if self.is_fast else 1), limit)
+            self._chunk = (position, limit), *self.reader.read(position, size)
         return self._chunk[1:]
 
 
@@ -172,7 +199,7 @@ class SnapshotTransfers:
             )
             outgoing.sent = math.inf  # the next attempt follows when this one has timed out
             return
-        outgoing.sent = self.context.clock.seconds()
+        outgoing.sent, outgoing.sent_bytes = self.context.clock.seconds(), len(part.data)
         chunk = SnapshotChunk(
             to=message.to,
             from_=self.context.id,
@@ -194,6 +221,9 @@ class SnapshotTransfers:
         outgoing = self._outgoing.get(ack.from_)
         if outgoing is None or ack.index != outgoing.message.snapshot.meta.index:
             return
+        is_sent = (ack.position, ack.offset) == (outgoing.position, outgoing.offset)
+        if ack.status == "next" and is_sent:
+            return  # otherwise each duplicate would cause another one
         outgoing.acknowledged = self.context.clock.seconds()
         if ack.status == "refused":
             why = ack.detail
@@ -208,7 +238,7 @@ class SnapshotTransfers:
             self.context.schedule_turn()
         else:
             outgoing.accepts_parts = ack.accepts_parts
-            outgoing.is_fast = 0 <= outgoing.acknowledged - outgoing.sent < FAST_SECONDS
+            outgoing.adapt(self.context.settings.election)
             self._read(outgoing, ack.position, ack.offset)
 
     def _cancel(self, outgoing: Outgoing) -> None:
@@ -225,6 +255,7 @@ class SnapshotTransfers:
     def tick(self, now: float) -> None:
         election = self.context.settings.election
         for outgoing in list(self._outgoing.values()):
+            timeout = max(2 * election, min(2 * election * 2**outgoing.retries, RETRY_SECONDS_MAX))
             if not self.context.raft.is_leader:
                 self._cancel(outgoing)
             elif now - outgoing.acknowledged > PATIENCE_SECONDS:
@@ -235,7 +266,9 @@ class SnapshotTransfers:
                     seconds=PATIENCE_SECONDS,
                 )
                 self._cancel(outgoing)
-            elif now - outgoing.sent > 2 * election:  # the chunk or its answer is lost
+            elif now - outgoing.sent > timeout and not outgoing.reading:
+                outgoing.retries += 1
+                outgoing.slow_down()
                 self._read(outgoing, outgoing.position, outgoing.offset)
         incoming = self._incoming
         if incoming and not incoming.writing and now - incoming.received > 2 * PATIENCE_SECONDS:
