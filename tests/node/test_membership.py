@@ -14,6 +14,7 @@ from tests.support.node import Bench, make_bench
 from uring.errors import Conflict, NotFound, OutcomeUnknown, Unavailable
 from uring.node.members.cluster_version import VERSION
 from uring.node.members.member import Member, decode_member, encode_member, load_member
+from uring.peers.dialler import RETRY_SECONDS_MAX
 from uring.peers.hello import Hello
 from uring.peers.messages import AdminReply, AdminRequest, Announce
 from uring.raft.encoding import seal
@@ -119,6 +120,7 @@ class AddTests(MembershipTestCase):
         """A node that nobody has met and whose address is not given cannot be added."""
         done = self.bench.node.membership.request("add", 2)
         self.bench.settle()
+        self.bench.pass_time(4.5)
         failure = self.failureResultOf(done, Conflict)
         self.assertIn("--peer", str(failure.value))
         self.assertIn('{"address": "', str(failure.value))
@@ -148,6 +150,20 @@ class AddTests(MembershipTestCase):
         for done in both:
             self.assertIsNone(self.successResultOf(done))
         self.assertEqual(self.bench.node.engine.status()["last_index"], before + 1)
+
+    def test_request_waits_for_a_node_that_is_about_to_connect(self):
+        done = self.bench.node.membership.request("add", 2)
+        self.bench.pass_time(RETRY_SECONDS_MAX + 1)
+        self.admission.on_hello(hello(2))
+        self.catch_up(2)
+        self.catch_up(2)
+        self.successResultOf(done)
+
+    def test_waiting_request_gets_the_address_of_a_later_one(self):
+        for address in ("", "host:2"):
+            self.pending(self.bench.node.membership.request("add", 2, address))
+        self.catch_up()
+        self.assertEqual(self.bench.node.engine.members()[2], "host:2")
 
     def test_member_already(self) -> None:
         """Adding a member again succeeds at once and changes nothing."""
@@ -200,7 +216,9 @@ class AddTests(MembershipTestCase):
         self.add(2)
         request = AdminRequest(to=1, from_=2, action="add", node_id=3, address="", age=0)
         self.bench.node.peers.receive(2, [request])
-        self.bench.settle()
+        for _ in range(7):
+            self.catch_up(2)
+        self.bench.pass_time(0.8)  # the other node gives up after five seconds in all
         replies = [each for _, each in self.bench.mesh.sent if isinstance(each, AdminReply)]
         self.assertEqual(
             [(each.action, each.node_id, each.code) for each in replies], [("add", 3, "conflict")]

@@ -41,6 +41,9 @@ from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle
 
 REPEAT_SECONDS = 0.5
 """How often a follower repeats a request to the leader."""
+ADDRESS_WAIT_SHARE = 0.8
+"""The part of the request timeout in which a new member without an address may still connect.  It
+may be starting, or backing off.  In the rest, the refusal reaches the node that was asked."""
 
 
 @define(eq=False)
@@ -84,17 +87,21 @@ class MembershipChanges:
     def _new(
         self, action: Action, node_id: int, address: str, call: Call | None, age: float = 0
     ) -> PendingChange:
-        known = self.admission.connected(node_id) or self.admission.announced.get(node_id)
-        address = address or (known.address if known else "")
+        address = address or self._known_address(node_id)
         deadline = self.context.clock.seconds() - age + self.context.settings.request_timeout
         return PendingChange(action, node_id, address, deadline, call)
+
+    def _known_address(self, node_id: int) -> str:
+        known = self.admission.connected(node_id) or self.admission.announced.get(node_id)
+        return known.address if known else ""
 
     def on_request(self, request: AdminRequest) -> None:
         """As the leader, take over a change that another node was asked for."""
         if self.serving.refuses(request) or not self.context.raft.is_leader:
             return
         action: Action = request.action  # type: ignore[assignment]
-        if (action, request.node_id) in self._pending:
+        if pending := self._pending.get((action, request.node_id)):
+            pending.address = pending.address or request.address
             return  # the next tick advances it
         call = Call(request.idempotency_key, request.stamp) if request.stamp else None
         change = self._new(action, request.node_id, request.address, call, request.age / 1e6)
@@ -112,7 +119,9 @@ class MembershipChanges:
             if change.undoes(each):
                 self._finish(each, None if self._is_done(each) else each.replaced())
         self._recent.append(change)
-        return self._pending.setdefault((change.action, change.node_id), change)
+        kept = self._pending.setdefault((change.action, change.node_id), change)
+        kept.address = kept.address or change.address
+        return kept
 
     def on_reply(self, reply: AdminReply) -> None:
         """Fail a change that the leader has refused, or note that the leader has confirmed it."""
@@ -264,6 +273,7 @@ class MembershipChanges:
     def _advance(self, change: PendingChange) -> None:
         """Take the next step as the leader, or repeat the request to the leader."""
         context = self.context
+        change.address = change.address or self._known_address(change.node_id)
         if context.raft.is_leader:
             if self._is_in_force(change):
                 return  # it only has to become durable
@@ -299,7 +309,7 @@ class MembershipChanges:
             if change.node_id in self.context.raft.conf_state.learners:
                 return None  # _promote_and_update does the rest
             member = self._new_member(change)
-            if isinstance(member, UringError):
+            if not isinstance(member, Member):
                 return member
             self._propose(change.node_id, ConfChangeKind.ADD_LEARNER, member, change.call)
             change.proposed = self.context.clock.seconds()
@@ -343,16 +353,20 @@ class MembershipChanges:
         self.context.schedule_turn()
         return None
 
-    def _new_member(self, change: PendingChange) -> Member | UringError:
+    def _new_member(self, change: PendingChange) -> Member | UringError | None:
         """Return the address of a new member, with its instance only if it is connected now.
 
-        An instance that was announced earlier may belong to a lost disk.
+        An instance that was announced earlier may belong to a lost disk.  Returns None while the
+        request waits for the node to connect.
         """
         present = self.admission.connected(change.node_id)
         if present is not None and change.address == present.address:
             return present
         if change.address:
             return Member(change.address)
+        left = change.deadline - self.context.clock.seconds()
+        if left > (1 - ADDRESS_WAIT_SHARE) * self.context.settings.request_timeout:
+            return None
         return Conflict(
             f"the address of node {change.node_id} is not known; start the node with --peer and "
             "the address of a member, or add it with its address, such as "
