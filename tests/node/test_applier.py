@@ -5,6 +5,10 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.node import make_bench
+from uring.keyspace import leases
+from uring.keyspace.commands import Expire, Grant
+from uring.keyspace.encoding import Proposal, encode
+from uring.node.members import joins
 from uring.node.members.member import Member, encode_member
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change
@@ -43,3 +47,41 @@ class SnapshotTests(SynchronousTestCase):
         node.loop._take_ready()
         self.assertFalse(node.loop._apply())
         self.assertEqual(node.raft.conf_state, members)
+
+
+class ClusterVersionTests(SynchronousTestCase):
+    """A raised cluster version applies to the next entry, also within one slice."""
+
+    def apply_together(self, *contents):
+        """Let a new node apply these configuration changes and commands in one transaction."""
+        bench = make_bench(self.mktemp(), bootstrap=False, node_id=4)
+        self.addCleanup(bench.close)
+        bench.node.admission.clusters[1] = b"c" * 16
+        entries = []
+        for index, each in enumerate(contents, 1):
+            if isinstance(each, ConfChange):
+                entries.append(seal(1, index, EntryKind.CONF_CHANGE_V2, encode_conf_change(each)))
+            else:
+                data = encode(Proposal(1, 1, index, index, [each]))
+                entries.append(seal(1, index, EntryKind.NORMAL, data))
+        head = {"to": 4, "from_": 1, "term": 1, "prev_index": 0, "prev_term": 0}
+        bench.node.peers.receive(1, [Append(**head, entries=tuple(entries))])
+        bench.settle()
+        bench.node.peers.receive(1, [Heartbeat(to=4, from_=1, term=1, commit=len(entries))])
+        bench.settle()
+        self.assertEqual(bench.directory.state.applied_index, len(entries))
+        return bench.directory.state
+
+    def add(self, node_id, version=0):
+        record = encode_member(node_id, Member(f"host:{node_id}", b"i" * 16), version)
+        return ConfChange((ConfChangeSingle(ConfChangeKind.ADD_NODE, node_id),), context=record)
+
+    def test_expiry_without_a_term_has_no_effect_from_version_4_on(self):
+        for version, is_alive in ((3, False), (4, True)):
+            state = self.apply_together(self.add(1, version), Grant(2000), Expire(1, 0))
+            self.assertEqual(leases.load(state, 1).alive, is_alive)
+
+    def test_joins_are_recorded_from_version_3_on(self):
+        for version, recorded in ((2, set()), (3, {1, 2})):
+            state = self.apply_together(self.add(1, version), self.add(2))
+            self.assertEqual(set(joins.load(state)), recorded)

@@ -1,9 +1,10 @@
 """Renewals that the leader confirms without the log, and those that go through it."""
 
+from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.node.bench_cluster import BenchClusterTestCase
-from tests.support.node import ELECTION, TICK
+from tests.support.node import ELECTION, TICK, make_bench
 from uring.errors import Forbidden, NoLeader, OutcomeUnknown
 from uring.keyspace import leases
 from uring.keyspace.commands import (
@@ -21,6 +22,7 @@ from uring.keyspace.leases import ID_END
 from uring.node.members import bootstrap
 from uring.node.members.cluster_version import ClusterVersion
 from uring.node.requests.renewals import Pacing
+from uring.node.requests.serving import ServingStatus
 from uring.peers.codec import decode_messages, encode_messages
 from uring.peers.messages import RenewalReply, RenewalRequest
 
@@ -156,6 +158,20 @@ class ClusterTests(RenewalTestCase):
             handlers[RenewalReply](reply)
         self.assertEqual((first, second, self.follower.node.renewals.waiting), ([RENEWED], [], 1))
 
+    def test_reply_from_before_a_restart_confirms_nothing(self):
+        self.follower.submit(KeepAlive(1))
+        self.follower.settle()
+        (old,) = [each for _, each in self.follower.mesh.sent if type(each) is RenewalRequest]
+        self.follower.close()
+        restarted = self.benches[2] = make_bench(self.follower.directory.path, False, 2)
+        self.addCleanup(restarted.close)
+        self.pass_time(0.5)
+        answer = restarted.submit(KeepAlive(1))
+        restarted.settle()
+        late = RenewalReply(to=2, from_=1, round=old.round, ttls_ms=(2000,))
+        restarted.node.peers.receive(1, [late])
+        self.assertEqual((answer, restarted.node.renewals.waiting), ([], 1))
+
     def test_negative_id(self):
         """etcd's negative IDs are larger than other numbers in the messages between nodes."""
         lease, last = ID_END - 1, self.leader.node.raft.last_index
@@ -213,6 +229,31 @@ class LeaderChangeTests(RenewalTestCase):
         self.assertEqual({each.alive for each in results}, {True})
         self.pass_time(1)
         self.assertFalse(self.is_alive())
+
+    def confirm_after_transfers(self, *leaders):
+        """Return node 1's reply to a round whose read index arrives after these transfers."""
+        node, caught_up = self.leader.node, Deferred()
+        delayed = self.patch(ServingStatus, "catch_up", lambda serving: caught_up)
+        tokens = node.proposals.tokens
+        request = RenewalRequest(to=1, from_=3, round=b"r", tokens=tokens, leases=(1,))
+        node.peers.receive(3, [request])
+        delayed.restore()
+        for leader in leaders:
+            transfer = node.engine.transfer_leadership(leader)
+            self.pass_time(0.6)
+            self.successResultOf(transfer)
+        caught_up.callback(None)
+        (reply,) = [each for _, each in self.leader.mesh.sent if type(each) is RenewalReply]
+        return reply.ttls_ms
+
+    def test_leader_confirms_in_its_term(self):
+        self.assertEqual(self.confirm_after_transfers(), (2000,))
+
+    def test_deposed_leader_confirms_nothing(self):
+        self.assertEqual(self.confirm_after_transfers(2), ())
+
+    def test_reelected_leader_confirms_nothing_from_its_earlier_term(self):
+        self.assertEqual(self.confirm_after_transfers(2, 1), ())
 
     def test_end_in_the_log_of_a_new_leader(self):
         """A new leader confirms nothing before it has applied the ends of its predecessor."""
