@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.api.permissions import COMMANDS
+from tests.auth.permissions import COMMANDS
 from tests.support.fake_engine import FakeEngine
 from uring.api.client_limits import Limits
 from uring.api.websocket.session import Session

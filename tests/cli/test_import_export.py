@@ -7,8 +7,8 @@ import json
 
 from twisted.trial.unittest import TestCase
 
-from tests.client.test_partition_registration import RegistrationTestCase
-from tests.client.test_partitions import TTL
+from tests.client.partitions.test_partitions import TTL
+from tests.client.partitions.test_registration import RegistrationTestCase
 from uring.cli.exit_codes import Stop
 from uring.cli.import_export import Export
 from uring.cli.importing import Import

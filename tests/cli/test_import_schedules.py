@@ -5,7 +5,7 @@ import json
 
 import msgspec
 
-from tests.client.test_schedules import SchedulesTestCase
+from tests.client.jobs.test_schedules import SchedulesTestCase
 from tests.support.jobs import crashing_schedule, timer_keys
 from tests.support.nearby import Nearby
 from uring.cli.import_export import Export

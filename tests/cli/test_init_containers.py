@@ -1,4 +1,4 @@
-"""The files of ``uring init --compose`` and ``--kubernetes``; ``tests.containers`` runs them."""
+"""The files of ``uring init --compose`` and ``--kubernetes``; ``tox -e containers`` runs them."""
 
 import os
 import re
@@ -14,7 +14,7 @@ from click.testing import CliRunner
 from cryptography import x509
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.containers.image import CHECKOUT, instructions
+from tests.long.containers.image import CHECKOUT, instructions
 from uring.cli.exit_codes import FAILED
 from uring.cli.init import compose
 from uring.cli.main import main

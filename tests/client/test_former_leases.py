@@ -2,7 +2,7 @@
 
 from twisted.internet.defer import Deferred
 
-from tests.client.test_locks import TTL, NearbyTestCase
+from tests.client.locks.test_locks import TTL, NearbyTestCase
 from uring.client import former_leases, put_op
 from uring.client.key_calls import KeyCalls
 from uring.client.locks.lock import RELEASE_SECONDS

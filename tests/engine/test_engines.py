@@ -12,7 +12,7 @@ from unittest import SkipTest
 from twisted.trial.unittest import TestCase
 
 from tests.engine.contract import EngineContract, turn
-from tests.etcd_clients.servers import Server, cluster, locate
+from tests.long.etcd_clients.servers import Server, cluster, locate
 from uring.engine.requests import read
 from uring.etcd_engine.address import parse
 from uring.etcd_engine.engine import EtcdEngine

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 
 from tests.integration.base import ProcessTestCase
-from tests.integration.watching import Trial
+from tests.long.watching import Trial
 
 
 class WatchingTests(ProcessTestCase):

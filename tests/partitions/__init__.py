@@ -1,1 +1,1 @@
-"""Workers that share partitions, as real processes: ``python -m tests.partitions``."""
+"""Tests of uring.partitions."""

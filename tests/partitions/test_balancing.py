@@ -4,8 +4,8 @@ from collections import Counter
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.long.partitions.simulated import balance
 from tests.partitions.fleet import Fleet, findings, zipf
-from tests.partitions.simulated import balance
 from tests.selection import slow
 from uring.client.partitions import counting
 from uring.engine.requests import write

@@ -2,8 +2,8 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.long.partitions.simulated import contain, kill_at_random
 from tests.partitions.fleet import Fleet, findings
-from tests.partitions.simulated import contain, kill_at_random
 from tests.selection import slow
 from uring.partitions import actions
 

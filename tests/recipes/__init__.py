@@ -1,1 +1,1 @@
-"""Schedules, timers, locks and elections in real processes that are killed: ``tox -e recipes``."""
+"""Tests of uring.recipes."""

@@ -1,1 +1,1 @@
-"""Tests of the placement of vnodes on nodes."""
+"""Tests of uring.ring."""

@@ -8,8 +8,8 @@ from unittest.mock import patch
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 
-from tests.client.test_partition_registration import RegistrationTestCase
-from tests.client.test_partitions import TTL
+from tests.client.partitions.test_partitions import TTL
+from tests.client.partitions.test_registration import RegistrationTestCase
 from uring.client.partitions.membership import Membership
 from uring.diagnosis.cluster_view import ProbeResult
 from uring.diagnosis.findings import Kind

@@ -10,7 +10,7 @@ from typing import Any
 from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.sim.stores import Crashed, Files, open_files, simulated_files
+from tests.long.sim.stores import Crashed, Files, open_files, simulated_files
 from tests.store.base import sync
 from tests.support.commands import get, put, value
 from tests.support.disk import JOURNAL_BYTES

@@ -12,7 +12,7 @@ import hypothesis.strategies as st
 from hypothesis import given, settings
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.sim.journal import SECTOR
+from tests.long.sim.journal import SECTOR
 from uring.raft.types import HardState
 from uring.store.failures import StoreDamaged
 from uring.store.journal import (

@@ -14,7 +14,7 @@ from click.testing import CliRunner
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.cli.doctor.results import answer, dead, gone, line, silent
+from tests.diagnosis.results import answer, dead, gone, line, silent
 from uring.cli.doctor import local_node as module
 from uring.cli.doctor.command import doctor
 from uring.cli.doctor.local_node import LocalNode, endpoints, parse_command

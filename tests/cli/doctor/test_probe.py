@@ -4,7 +4,7 @@ import socket
 
 from twisted.trial.unittest import TestCase
 
-from tests.client.test_blocking import Server
+from tests.client.transport.test_blocking import Server
 from uring.cli.doctor.probe import probe_all
 from uring.cli.settings import Settings
 from uring.diagnosis.cluster_view import Outcome

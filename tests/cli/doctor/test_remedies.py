@@ -4,7 +4,7 @@ from attrs import evolve
 from click.core import ParameterSource
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.cli.doctor.results import (
+from tests.diagnosis.results import (
     TWO_LEFT,
     address,
     answer,

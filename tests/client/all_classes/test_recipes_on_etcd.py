@@ -1,10 +1,10 @@
 """The recipes with the data in etcd."""
 
-from tests.client import test_blocks as blocks
 from tests.client.all_classes import test_jobs as jobs
 from tests.client.all_classes import test_partitions as partitions
 from tests.client.all_classes import test_recipes as recipes
 from tests.client.all_classes.base import BlockingTestCase, for_all_classes
+from tests.client.locks import test_blocks as blocks
 from tests.engine.test_engines import run_etcd
 from tests.selection import slow
 

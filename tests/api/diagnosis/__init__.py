@@ -1,1 +1,0 @@
-"""The problems of a cluster, and their remedies."""

@@ -1,0 +1,163 @@
+"""Several processes run schedules against a node in memory, in simulated time."""
+
+import json
+from collections import Counter
+
+from tests.client.locks.test_locks import TTL, NearbyTestCase
+from uring.client import compare, put_op
+from uring.client.results import Item
+from uring.client.schedules.timetable import make_timetable
+from uring.client.schedules.turns import Offer, Turns, digest, encode_offers
+from uring.client.schedules.writes import Writer
+from uring.errors import BadRequest
+from uring.recipes.schedules.keys import STATE
+from uring.recipes.schedules.state import State, encode
+
+
+class SchedulesTestCase(NearbyTestCase):
+    def setUp(self):
+        super().setUp()
+        self.clock.advance(0.5)
+        self.runs = []
+        """(name, due, attempt, process, time of the start) for each call of a job."""
+
+    def process(self, process, names=("job",), seconds=0, **options):
+        """Return a client that runs a job of some ``seconds`` for each of the ``names``."""
+        client = self.cluster.client()
+
+        async def job(run):
+            now = round(self.clock.seconds(), 1)
+            self.runs.append((run.name, run.due.timestamp(), run.attempt, process, now))
+            await run.wait_lost(seconds)
+
+        for name in names:
+            client.schedule(name, ttl=TTL, **options).start(job)
+        self.clock.advance(0)  # its watch begins
+        self.addCleanup(lambda: (self.start(client.close()), self.pass_time(2 * TTL)))
+        return client
+
+    def put(self, key, value):
+        self.done(self.client.txn(then=[put_op(key, value)]))
+
+    def dues(self):
+        return [each[1] for each in self.runs]
+
+
+class ScheduleTests(SchedulesTestCase):
+    def test_due_together(self):
+        """200 runs spread over the processes, start on time, and share their transactions."""
+        names = [f"job-{number}" for number in range(200)]
+        for process in "ab":
+            self.process(process, names, every=10)
+        self.pass_time(2)
+        self.cluster.asked.clear()
+        self.pass_time(9)
+        self.assertEqual(sorted(each[0] for each in self.runs), sorted(names))
+        self.assertLess(max(each[4] for each in self.runs), 10.15)
+        self.assertGreater(min(Counter(each[3] for each in self.runs).values()), 60)
+        self.assertLess(self.cluster.asked.count("Txn"), 15)
+
+    def test_job_longer_than_interval(self):
+        expected = {"all": [1, 2, 3, 4], "last": [1, 3, 5, 7], "none": [1, 4, 7]}
+        for missed in expected:
+            for process in "ab":
+                self.process(process, [missed], 2.2, every=1, missed=missed)
+        self.pass_time(8)
+        found = {name: [each[1] for each in self.runs if each[0] == name] for name in expected}
+        self.assertEqual(found, expected)
+
+    def test_cluster_away(self):
+        """The times that were missed run in order, once each."""
+        for process in "ab":
+            self.process(process, seconds=0.1, every=2, missed="all")
+        self.pass_time(2)
+        self.cluster.leave()
+        self.pass_time(8)
+        self.cluster.away = False
+        self.pass_time(4)
+        self.assertEqual([each[1:3] for each in self.runs], [(due, 1) for due in range(2, 16, 2)])
+
+    def test_rolling_deployment(self):
+        """The new expression applies from its appearance, also if an old process restarts."""
+        old = [self.process(name, every=2) for name in "ab"]
+        self.pass_time(4)
+        new = self.process("new", cron="*/3 * * * * *")
+        self.pass_time(3)
+        self.start(old[0].close())
+        self.process("restarted", every=2)
+        self.pass_time(5)
+        self.start(new.close())  # the deployment is undone
+        self.pass_time(4)
+        self.assertEqual(self.dues(), [2, 4, 6, 9, 12, 14, 16])
+        self.assertEqual({each[3] for each in self.runs[2:5]}, {"new"})
+
+    def test_stand_in(self):
+        """A process that is first in the order, but does nothing, delays a run by a second."""
+        names = [f"job-{number}" for number in range(10)]
+        offer = Offer(digest(repr(make_timetable(None, 5, "UTC", 0))), 0)
+        self.put("schedules/live/worker/x", encode_offers(dict.fromkeys(names, offer)))
+        self.process("a", names, every=5)
+        self.pass_time(6)
+        self.assertEqual(sorted(each[0] for each in self.runs), names)
+        self.assertEqual({round(each[4]) for each in self.runs}, {5, 6})
+
+
+class WriterTests(SchedulesTestCase):
+    def write_all(self, *keys):
+        """Create each key, all in the same turn of the loop."""
+        writer, started = Writer(self.client, self.client._context.runtime), []
+
+        async def begin():
+            for key in keys:
+                write = writer.write(key, [compare(key, "created", 0)], [put_op(key, "new")])
+                started.append(self.client._context.runtime.start(write))
+
+        self.done(begin())
+        self.pass_time(1)
+        return started
+
+    def test_failed_comparison(self):
+        """It does not keep the other writes of the transaction from succeeding."""
+        self.put("b", "old")
+        a, b, c, c_again = (each.result() for each in self.write_all("a", "b", "c", "c"))
+        self.assertEqual((b.revision, b.found["b"].value), (0, "old"))
+        self.assertEqual((a.revision, c_again.revision), (c.revision, 0))
+        self.assertEqual(self.keys(), ["a", "b", "c"])
+
+    def test_refusal(self):
+        _, refused, _ = self.write_all("a", "b" * 5000, "c")
+        self.assertIsInstance(refused.error, BadRequest)
+        self.assertEqual(self.keys(), ["a", "c"])
+
+
+class EarlierReleaseTests(SchedulesTestCase):
+    """The stored forms and results of 0.2.0, whose processes may run beside ours."""
+
+    STORED = (
+        '{"timetable":{"cron":"0 3 * * *","every":null,"zone":"Europe/Berlin"},"next":2000,'
+        '"begun":1000,"former":[[{"cron":null,"every":1000,"zone":"UTC"},2500]],"paused":false,'
+        '"requested":null,"current":{"due":1000,"attempt":1,"process":"host 7","started":2600,'
+        '"ended":2700,"error":"OSError: no"},"is_early":false,"failures":1,"last":{"due":1000,'
+        '"attempt":1,"process":"host 7","started":2600,"ended":2700,"error":"OSError: no"},'
+        '"count":1}'
+    )
+
+    def test_state(self):
+        again = json.loads(encode(State.decode(self.STORED)))
+        self.assertEqual(again, json.loads(self.STORED) | {"external": False, "uncounted": 0})
+        self.put(STATE + "job", self.STORED)
+        self.process("a", cron="0 3 * * *", zone="Europe/Berlin", missed="all")
+        self.pass_time(5)
+        self.assertEqual([each[1:3] for each in self.runs], [(1, 2), (2, 1)])
+
+    def test_order(self):
+        timetable = make_timetable("0 3 * * *", None, "Europe/Berlin", 0)
+        self.assertEqual(digest(repr(timetable)), "2ef66103")
+        turns, offers = Turns(), {name: ["2ef66103", 5] for name in "xyz"}
+        value = json.dumps({"process": "host 7", "schedules": offers})
+        for key in "abc":
+            turns.read(key, Item(key, value, 1, 1))
+        ranks = [[turns.order(name, key).rank for key in "abc"] for name in "xyz"]
+        self.assertEqual(ranks, [[1, 2, 0], [0, 1, 2], [1, 0, 2]])
+        own = json.loads(encode_offers({"x": Offer("2ef66103", 5)}))
+        self.assertEqual(own["schedules"], {"x": ["2ef66103", 5]})

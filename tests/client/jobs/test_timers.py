@@ -1,0 +1,209 @@
+"""Timers, with several workers on a simulated clock."""
+
+from collections import Counter
+from datetime import UTC, datetime, timedelta
+
+from tests.client.jobs.test_bad_jobs import FleetTestCase
+from tests.selection import slow
+from uring.client import put_op
+from uring.client.timers.changes import as_operations
+from uring.client.timers.upcoming import PAGE
+from uring.keyspace.commands import Compact
+from uring.recipes.schedules.timetable import Timetable
+from uring.recipes.timers import Claim, Keys, Record
+
+KEYS = Keys("set")
+
+
+class TimersTestCase(FleetTestCase):
+    def setUp(self):
+        super().setUp()
+        self.timers = self.admin.client.timers("set")
+
+    def worker(self, seconds=0.0, **options):
+        process = self.process()
+        process.client.timers("set", ttl=2).start(self.job(process, seconds), **options)
+        return process
+
+    def set(self, name, **arguments):
+        return self.done(self.timers.set(name, **arguments))
+
+    def set_many(self, names, seconds):
+        due, changes = round(seconds * 1000), {}
+        for name in names:
+            changes |= KEYS.changes(
+                name, None, Record(name, due, due, Timetable(None, None, "UTC"))
+            )
+        operations = as_operations(changes)
+        for first in range(0, len(operations), 128):
+            self.done(self.admin.client.txn(then=operations[first : first + 128]))
+
+    def stored(self):
+        return [key for key in self.keys(KEYS.prefix) if not key.startswith(KEYS.worker)]
+
+
+class SettingTests(TimersTestCase):
+    def test_get_and_list(self):
+        at = datetime(2030, 1, 1, 0, 0, 0, 400, UTC)
+        once = self.set("a/1", at=at, zone="Asia/Tokyo", data={"n": [1, None]})
+        self.assertEqual(once.due.isoformat(), "2030-01-01T09:00:00.001000+09:00")
+        self.set("a/2", cron="0 8 * * MON")
+        self.set("b", every=timedelta(minutes=1))
+        self.assertEqual(self.done(self.timers.get("a/1")), once)
+        self.assertIsNone(self.done(self.timers.get("a")))
+        found = self.done(self.timers.list("a/"))
+        self.assertEqual([each.data for each in found], [{"n": [1, None]}, None])
+        self.assertEqual(found[1].due, datetime(1970, 1, 5, 8, tzinfo=UTC))
+        self.assertEqual(self.done(self.timers.list(limit=1)), [once])
+
+    def test_refused(self):
+        """A wrong argument leaves the former timer alone."""
+        former = self.set("a", after=5)
+        for text, name, arguments in [
+            ("exactly one", "a", {}),
+            ("exactly one", "a", {"after": 1, "every": 1}),
+            ("after must be", "a", {"after": -1}),
+            ("after must be", "a", {"after": float("nan")}),
+            ("needs a time zone", "a", {"at": datetime(2030, 1, 1)}),
+            ("must be a datetime", "a", {"at": 5}),
+            ("from 1970", "a", {"at": datetime.max.replace(tzinfo=UTC)}),
+            ("is not valid", "a", {"cron": "61 * * * *"}),
+            ("is unknown", "a", {"after": 1, "zone": "Mars"}),
+            ("missed must be", "a", {"every": 1, "missed": "none"}),
+            ("must be JSON", "a", {"after": 1, "data": {1, 2}}),
+            ("64 KiB", "a", {"after": 1, "data": "x" * 65535}),
+            ("must not be empty", "", {"after": 1}),
+            ("at most 1024 bytes", "ü" * 513, {"after": 1}),
+        ]:
+            with self.assertRaisesRegex((ValueError, TypeError), text):
+                self.timers.check(name, **arguments)
+            with self.assertRaisesRegex((ValueError, TypeError), text):
+                self.set(name, **arguments)
+        self.assertEqual(self.done(self.timers.list()), [former])
+        self.assertRaises(ValueError, self.admin.client.timers, "a/b")
+
+    def test_local_run(self):
+        self.cluster.leave()
+        first, second = (self.timers.local_run("a", {"n": 1}) for _ in range(2))
+        self.assertEqual((first.timer, first.data, first.is_held), ("a", {"n": 1}, True))
+        self.assertNotEqual(first.id, second.id)
+
+
+class RunningTests(TimersTestCase):
+    def test_replaced_and_cancelled(self):
+        self.set("missed", after=0)
+        self.clock.run_for(1)
+        self.worker()
+        for name in ("earlier", "later", "cancelled"):
+            self.set(name, after=5)
+        self.set("earlier", after=2)
+        self.set("later", after=8)
+        self.assertTrue(self.done(self.timers.cancel("cancelled")))
+        self.clock.run_for(20)
+        found = [(each.name, round(each.at)) for each in self.starts]
+        self.assertEqual(found, [("missed", 1), ("earlier", 3), ("later", 9)])
+        self.assertEqual(self.stored(), [])
+
+    def test_set_during_a_run(self):
+        """The new timer is kept, and waits for the run, although another worker is idle."""
+        self.worker(3), self.worker(3)
+        self.set("a", after=1, data=1)
+        self.clock.run_for(2)
+        self.assertTrue(self.done(self.timers.cancel("a")))
+        self.set("a", after=0, data=2)
+        self.clock.run_for(10)
+        self.assertEqual([(it.run.data, round(it.at)) for it in self.starts], [(1, 1), (2, 4)])
+        self.assertEqual(self.stored(), [])
+
+    def test_cancelled_during_a_run(self):
+        worker = self.worker(3)
+        self.set("a", every=1)
+        self.clock.run_for(2)
+        self.done(self.timers.cancel("a"))
+        worker.kill()
+        self.worker()
+        self.clock.run_for(5)
+        self.assertEqual((len(self.starts), self.stored()), (1, []))
+
+    def test_missed_times(self):
+        self.set("all", every=2, missed="all")
+        self.set("last", every=2)
+        self.clock.run_for(7)
+        self.worker()
+        self.clock.run_for(2)
+        self.assertEqual((self.dues("all"), self.dues("last")), ([2, 4, 6, 8], [6, 8]))
+        self.assertEqual(len({each.run.id for each in self.starts}), 6)
+
+    def test_retries(self):
+        """A timer for one time stays with its error, and a recurring one goes on."""
+        self.behaviour = {"once": OSError("no"), "again": OSError("no")}
+        self.worker(retries=2)
+        self.set("once", after=1)
+        self.set("again", every=10)
+        self.clock.run_for(21.5)
+        self.assertEqual(self.attempts("once"), [(1, 1), (2, 2), (3, 4)])
+        self.assertEqual(self.attempts("again"), [(1, 10), (2, 11), (3, 13), (1, 20), (2, 21)])
+        timer = self.done(self.timers.get("once"))
+        self.assertEqual((timer.failed, timer.error, timer.attempts), (True, "OSError: no", 3))
+        self.behaviour = {}
+        self.set("once", after=0)
+        self.done(self.timers.cancel("again"))
+        self.clock.run_for(1)
+        self.assertEqual((self.attempts("once")[-1][0], self.stored()), (1, []))
+
+    def test_killed_worker(self):
+        """Only its running timers start again, and they do so at once."""
+        self.set_many(map(str, range(12)), 1)
+        first = self.worker(2, concurrency=3)
+        self.clock.run_for(2)
+        first.kill()
+        self.worker(2, concurrency=20)
+        self.clock.run_for(0.5)
+        self.assertEqual(Counter(each.run.attempt for each in self.starts), {1: 12, 2: 3})
+
+    def test_busy_worker(self):
+        """Others take the timers of its share."""
+        self.worker(100, concurrency=1), self.worker()
+        self.set_many(map(str, range(30)), 1)
+        self.clock.run_for(1.5)
+        self.assertEqual(len(self.starts), 30)
+
+    @slow
+    def test_many(self):
+        """Workers share the timers, claim them in batches, and are silent while nothing is due."""
+        names = [f"now/{number}" for number in range(2 * PAGE + 100)]
+        workers = [self.worker(concurrency=20) for _ in range(3)]
+        self.set_many((f"later/{number}" for number in range(PAGE + 100)), 1000)
+        self.set_many(names, 5)
+        self.cluster.asked.clear()
+        self.clock.run_for(7)
+        self.assertEqual(sorted(each.name for each in self.starts), sorted(names))
+        shares = Counter(each.process for each in self.starts)
+        self.assertGreater(min(shares[each] for each in workers), 250)
+        self.assertLess(self.cluster.asked.count("Txn"), len(names) / 12)
+        self.cluster.asked.clear()
+        self.clock.run_for(60)
+        self.assertEqual(set(self.cluster.asked), {"KeepAlive"})
+
+    def test_history_is_gone(self):
+        """A worker that cannot resume its watch reads the index again."""
+        worker = self.worker()
+        self.clock.run_for(1)
+        worker.cut_off(3)
+        self.set("a", after=1)
+        self.cluster.engine.submit([Compact(self.put("x", "1"))], list)
+        self.clock.run_for(8)
+        self.assertEqual(len(self.starts), 1)
+
+    def test_keys_of_another_cluster(self):
+        """After a copy, the index can be out of date, and a new worker can have an old lease."""
+        self.set("a", after=5)
+        self.set("b", after=0)
+        stale = put_op(KEYS.due_key("a", 1000), '{"id":"former"}')
+        record = Record.decode(self.done(self.admin.client.get(KEYS.timer + "b")))
+        claim = put_op(KEYS.run + "b", Claim(record.id, 1, "gone", 0).encode())
+        self.done(self.admin.client.txn(then=[stale, claim, put_op(KEYS.due + "x", "foreign")]))
+        self.worker()
+        self.clock.run_for(10)
+        self.assertEqual((self.attempts("a"), self.attempts("b")), ([(1, 5)], [(2, 0)]))
+        self.assertEqual(self.stored(), [KEYS.due + "x"])

@@ -1,0 +1,1 @@
+"""Tests of uring.etcd_engine."""

@@ -1,0 +1,47 @@
+"""Leases behind ``etcd grpc-proxy``, which ends a stream as soon as its requests have ended."""
+
+import socket
+import subprocess
+from functools import partial
+
+from tests.engine.test_engines import EtcdTestCase
+from tests.integration.base import free_ports
+from tests.long.etcd_clients.servers import HOST, find, until
+from tests.selection import slow
+from uring.client.witness.etcd import EtcdLease
+from uring.engine.requests import write
+from uring.keyspace.commands import Grant, KeepAlive
+
+
+def is_listening(port):
+    with socket.socket() as probe:
+        return probe.connect_ex((HOST, port)) == 0
+
+
+@slow
+class ProxyTests(EtcdTestCase):
+    async def setUp(self):
+        super().setUp()
+        (self.port,) = free_ports(1)
+        self.endpoint = f"{HOST}:{self.port}"
+        command = [find("etcd"), "grpc-proxy", "start", f"--listen-addr={self.endpoint}"]
+        command += [f"--endpoints={self.servers[0].endpoint}", f"--data-dir={self.mktemp()}"]
+        proxy = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.addCleanup(proxy.wait)
+        self.addCleanup(proxy.kill)
+        until(partial(is_listening, self.port), "the proxy")
+        self.engine = await self.start_engine(f"etcd://{self.endpoint}/proxy")
+        (self.lease,) = await write(self.engine, Grant(60_000))
+
+    async def test_renewal(self):
+        """The engine renews a lease, and notices when another program has revoked it."""
+        (renewed,) = await write(self.engine, KeepAlive(self.lease.id))
+        self.servers[0].call("lease/revoke", ID=self.lease.id)
+        (ended,) = await write(self.engine, KeepAlive(self.lease.id))
+        self.assertEqual((renewed.alive, ended.alive), (True, False))
+
+    def test_witness(self):
+        lease = EtcdLease(self.lease.id, {"key": b"/proxy/".hex(), "login": None})
+        connect = partial(socket.create_connection, (HOST, self.port), 30)
+        found = [lease.ask(method, connect, self.endpoint) for method in ("POST", "DELETE", "POST")]
+        self.assertEqual(found, [200, 200, 404])

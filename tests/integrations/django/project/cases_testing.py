@@ -1,0 +1,88 @@
+"""The support for tests.  The setting URING names a cluster, which must stay untouched."""
+
+import os
+import pickle
+from unittest import mock
+
+from django.core.exceptions import ImproperlyConfigured
+from django.db import transaction
+from django.test import TestCase, override_settings
+
+from tests.integrations.django.project.jobs import flags, nightly, remind, reminders
+from tests.integrations.django.project.models import effects
+from uring.client.sync import Client
+from uring.errors import NotFound
+from uring.integrations.django import atomic_lock, client
+from uring.integrations.django.testing import UringMixin, run_job
+from uring.testbed.node import fresh_node
+
+
+class MixinTests(UringMixin, TestCase):
+    @classmethod
+    def setUpTestData(cls):
+        client.put("of the class", "")
+        reminders.set("of the class", after=60)
+
+    def assert_fresh(self, value):
+        with Client(self.uring_node.endpoint) as direct:
+            self.assertEqual(list(direct.keys()), [])
+            direct.put("config/limit", f"[{value}]")
+        self.assertEqual(dict(flags), {"limit": [value]})
+        self.apply_timer_changes()
+        self.assertIsNotNone(reminders.get("of the class"))
+
+    def test_fresh_node(self):
+        self.assert_fresh(1)
+
+    def test_another_fresh_node(self):
+        self.assert_fresh(2)
+
+    def test_timer_of_a_view(self):
+        self.client.post("/order")
+        self.assertRaisesRegex(NotFound, "apply_timer_changes", run_job, remind, "order/1")
+        self.apply_timer_changes()
+        run_job(remind, "order/1")
+        self.assertEqual(effects(), ["order/1 ordered"])
+
+    def test_changes_are_applied_once(self):
+        transaction.on_commit(self.fail)
+        reminders.set("a", after=60)
+        self.apply_timer_changes()
+        client.timers("reminders").cancel("a")
+        with transaction.atomic():
+            reminders.set("rolled back", after=60)
+            transaction.set_rollback(True)
+        self.apply_timer_changes()
+        self.assertEqual([timer.name for timer in reminders.list()], ["of the class"])
+
+    def test_djangos_own_capture(self):
+        with self.captureOnCommitCallbacks(execute=True) as hooks, atomic_lock("a"):
+            reminders.set("a", after=60)
+        self.assertEqual((len(hooks), reminders.get("a").name), (1, "a"))
+
+    def test_wrong_order_of_bases(self):
+        with self.assertRaisesRegex(TypeError, "precede"):
+            type("Wrong", (TestCase, UringMixin), {})
+
+
+class WithoutNodeTests(TestCase):
+    def test_cluster_is_refused(self):
+        for call in (lambda: client.put("a", ""), lambda: flags["a"], atomic_lock("a").__enter__):
+            self.assertRaisesRegex(ImproperlyConfigured, "UringMixin", call)
+        client.close()
+
+    def test_jobs(self):
+        self.assertEqual([run_job(nightly), run_job(nightly)], effects())
+        run_job(remind, "a", data=1)
+        self.assertEqual(effects()[2:], ["a 1"])
+        self.assertRaisesRegex(ValueError, "handler", run_job, remind)
+
+    def test_override(self):
+        with fresh_node() as node, mock.patch.dict(os.environ, URING_TESTING=""):
+            with override_settings(URING={"ENDPOINTS": node.endpoint, "TIMEOUT": 33}):
+                client.put("a", "1")
+                self.assertEqual((client.address, client.timeout), (node.endpoint, 33))
+            self.assertRaises(ImproperlyConfigured, client.get, "a")
+
+    def test_pickle(self):
+        self.assertIs(pickle.loads(pickle.dumps(client)), client)

@@ -1,0 +1,153 @@
+"""``manage.py check`` and ``manage.py uring_worker``."""
+
+import signal
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+from tests.integrations.django.manage import PROJECT, ProjectTestCase
+from tests.selection import slow
+from uring.client.sync import Client
+from uring.testbed.node import fresh_node
+
+WRONG_JOBS = """
+from uring.integrations.django import client
+client.schedule("made at import", every=1)
+job = lambda run: None
+async def coroutine(run): ...
+schedule(name="expression", cron="61 * * * *")(job)
+schedule(name="zone", every=1, zone="Mars/Olympus")(job)
+schedule(name="no time")(job)
+schedule(name="typo", every=1, retry=1)(job)
+schedule(name="database", every=1, atomic=True, using="typo")(job)
+schedule(name="no argument", every=1)(lambda: None)
+schedule(name="coroutine", every=1)(coroutine)
+timers("a/b").handler()(job)
+timers("concurrency").handler(concurrency=0)(job)
+timers("option").handler(retry=0)(job)
+reminders.handler()(job)
+class Router:
+    def allow_migrate(self, db, app_label, **hints):
+        return db == "default"
+schedule(name="router", every=1, atomic=True, using="other")(job)
+"""
+WAITING_JOB = """
+import time
+@timers("slow").handler(atomic=True)
+def slow(run):
+    Effect.objects.create(text="finished")
+    print("begun", flush=True)
+    run.wait_lost(run.data)
+"""
+
+
+def read_until(process, text):
+    lines = []
+    for line in process.stdout:
+        if text in line:
+            return line
+        lines.append(line)
+    raise AssertionError(f"no {text!r} in {''.join(lines)}")
+
+
+@slow
+class CheckTests(ProjectTestCase):
+    def test_needs_no_cluster(self):
+        self.assertIn("no issues", self.manage("check"))
+
+    def test_settings(self):
+        for setting, named in [
+            ("127.0.0.1:1", "must be a dict"),
+            ({"ENDPOINT": []}, "unknown key 'ENDPOINT'"),
+            ({"ENDPOINTS": []}, "is empty"),
+            ({"ENDPOINTS": ["127.0.0.1:port"]}, "127.0.0.1:port"),
+            ({"TOKEN": 17}, "URING['TOKEN']"),
+            ({"CA": "missing.pem"}, "missing.pem"),
+            ({"KEEP_DAYS": 0}, "KEEP_DAYS"),
+            ({"PREFIX": "staging/"}, "no slash"),
+            ({"PREFIX": "staging\r"}, "printable"),
+            ({"PREFIX": 1}, "URING['PREFIX']"),
+        ]:
+            self.settings["URING"] = setting
+            output = self.manage("check", code=1)
+            self.assertIn(named, output)
+            self.assertEqual((output.count("uring.E"), "Traceback" in output), (1, False), output)
+
+    def test_jobs(self):
+        self.settings["DATABASE_ROUTERS"] = [f"{PROJECT}.jobs.Router"]
+        output = self.manage("check", jobs=WRONG_JOBS, code=1)
+        for named in (
+            "'expression': .uring.E002.*61",
+            "'zone': .uring.E002.*Mars",
+            "'no time': .uring.E002.*cron",
+            "'typo': .uring.E002.*retry",
+            "'database': .uring.E002.*DATABASES",
+            "'no argument': .uring.E002.*one argument",
+            "'coroutine': .uring.E002.*async def",
+            "'a/b': .uring.E002.*slash",
+            "'concurrency': .uring.E002.*concurrency",
+            "'option': .uring.E002.*retry",
+            "'reminders': .uring.E003",
+            "'router': .uring.E004",
+        ):
+            self.assertRegex(output, named)
+
+
+@slow
+class WorkerTests(ProjectTestCase):
+    def start_job(self, seconds):
+        node = self.enterContext(fresh_node())
+        self.settings["URING"] = {"ENDPOINTS": node.endpoint}
+        self.manage("migrate", "--run-syncdb")
+        self.client = self.enterContext(Client(node.endpoint))
+        worker = self.start("uring_worker", jobs=WAITING_JOB)
+        self.client.timers("slow").set("a", after=0, data=seconds)
+        read_until(worker, "begun")
+        return worker
+
+    def effects(self):
+        with closing(sqlite3.connect(Path(self.environment["DIRECTORY"], "default"))) as database:
+            return database.execute("SELECT text FROM project_effect").fetchall()
+
+    def test_sigterm_waits_for_job(self):
+        worker = self.start_job(1)
+        worker.terminate()
+        self.finish(worker)
+        self.assertEqual((self.effects(), self.client.timers("slow").list()), ([("finished",)], []))
+
+    def test_ctrl_c_hands_job_over(self):
+        former = signal.signal(signal.SIGINT, signal.default_int_handler)  # it may be ignored
+        self.addCleanup(signal.signal, signal.SIGINT, former)
+        worker = self.start_job(None)
+        worker.send_signal(signal.SIGINT)
+        self.assertNotIn("Traceback", self.finish(worker, 130))
+        self.assertEqual(self.effects(), [])
+        self.assertIsNotNone(self.client.timers("slow").get("a"))
+
+    def test_token_without_the_timers(self):
+        node = self.enterContext(fresh_node())
+        with Client(node.endpoint) as anonymous:
+            secret = anonymous.add_token("admin")["token"]
+        with Client(node.endpoint, token=secret) as admin:
+            token = admin.add_token("write", "worker", ["schedules/"])["token"]
+        self.settings["URING"] = {"ENDPOINTS": node.endpoint, "TOKEN": token}
+        self.manage("migrate")
+        self.assertRegex(self.manage("uring_worker", code=1), "CommandError: .*timers/reminders")
+
+    def test_without_jobs(self):
+        self.settings["INSTALLED_APPS"] = ["uring.integrations.django"]
+        self.settings["ROOT_URLCONF"] = None
+        self.assertIn("jobs.py", self.manage("uring_worker", code=1))
+
+    def test_without_table(self):
+        self.assertIn("manage.py migrate", self.manage("uring_worker", code=1))
+
+    def test_without_cluster(self):
+        self.settings["URING"]["TIMEOUT"] = 0.5
+        self.manage("migrate")
+        worker = self.start("uring_worker")
+        self.assertIn(
+            self.settings["URING"]["ENDPOINTS"][0], read_until(worker, "wait for the cluster")
+        )
+        worker.terminate()
+        self.assertNotIn("Traceback", self.finish(worker))

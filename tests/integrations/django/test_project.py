@@ -1,0 +1,37 @@
+"""The tests in ``project``, on SQLite and on PostgreSQL."""
+
+from pathlib import Path
+
+from tests.integrations.django.manage import PROJECT, ProjectTestCase
+from tests.selection import slow
+from tests.support.postgres import running_postgres
+from uring.client.sync import Client
+from uring.testbed.node import fresh_node
+
+
+@slow
+class ProjectTests(ProjectTestCase):
+    def run_cases(self):
+        for cases in ("locks", "jobs", "settings"):
+            self.manage("test", f"{PROJECT}.cases_{cases}")
+
+    def test_sqlite(self):
+        self.run_cases()
+
+    def test_postgres(self):
+        self.environment["POSTGRES_PORT"] = str(self.enterContext(running_postgres()).port)
+        self.run_cases()
+
+    def test_real_cluster_is_untouched(self):
+        node = self.enterContext(fresh_node())
+        self.settings["URING"] = {"ENDPOINTS": [node.endpoint]}
+        real = self.enterContext(Client(node.endpoint))
+        revision = real.put("config/delay", "1")
+        self.manage("test", "--parallel=2", f"{PROJECT}.cases_testing")
+        project = Path(__file__).with_name("project")
+        files = project / "with_pytest.py", project / "cases_testing.py"
+        self.manage("-q", "-p", "no:cacheprovider", *files, module="pytest")
+        self.assertEqual(real.put("config/delay", "2"), revision + 1)
+
+    def test_migration_matches_model(self):
+        self.manage("makemigrations", "uring", "--check", "--dry-run")

@@ -1,0 +1,1 @@
+"""The simulator, and the runs that take minutes.  Each has an environment in tox.ini."""

@@ -1,0 +1,1 @@
+"""Real beats of Celery, which are killed while they send."""

@@ -1,0 +1,44 @@
+"""The Celery application.  It sends tasks slowly, and logs them."""
+
+import os
+import time
+from pathlib import Path
+
+from celery import Celery, signals
+from celery.schedules import BaseSchedule
+
+PERIOD = 2
+SENDING_SECONDS = 0.3
+
+
+class Multiples(BaseSchedule):
+    """Is due at the multiples of PERIOD, as ``crontab()`` is at those of a minute."""
+
+    def is_due(self, last_run_at):
+        now = self.now().timestamp()
+        return now // PERIOD > last_run_at.timestamp() // PERIOD, PERIOD - now % PERIOD
+
+
+app = Celery("program")
+app.conf.beat_schedule = {"tick": {"task": "tick", "schedule": Multiples()}}
+
+
+def note(kind, task_id):
+    with Path(os.environ["TASK_LOG"]).open("a") as log:
+        log.write(f"{kind} {os.getpid()} {time.time()} {task_id}\n")
+
+
+@app.task(name="tick", bind=True)
+def tick(task):
+    note("ran", task.request.id)
+
+
+@signals.before_task_publish.connect
+def before(headers, **arguments):
+    note("sends", headers["id"])
+    time.sleep(SENDING_SECONDS / 2)
+
+
+@signals.after_task_publish.connect
+def after(**arguments):
+    time.sleep(SENDING_SECONDS / 2)

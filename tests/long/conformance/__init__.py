@@ -1,0 +1,5 @@
+"""The core against the scripts of etcd's Raft library: one command at a time, line by line.
+
+``python -m tests.long.conformance DIRECTORY...`` runs every script below the directories.  The
+scripts are not part of this project; ``scripts.py`` says where they are looked for.
+"""

@@ -1,0 +1,217 @@
+"""A cluster behind relays, and its clients.  All of this is used outside the reactor's thread."""
+
+import asyncio
+import inspect
+import math
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import cache
+
+from twisted.internet import reactor
+from twisted.internet.defer import Deferred
+from twisted.internet.threads import blockingCallFromThread
+
+from contrib import Cluster
+from contrib.relay import Network
+from tests.long.failover.links import Link
+from uring.client import Client, sync
+from uring.client.asyncio import Client as AsyncioClient
+from uring.errors import UringError
+
+KINDS = ("blocking", "asyncio", "Twisted", "REST")
+"""REST is the blocking client behind a proxy without WebSockets."""
+PATIENCE = 20.0
+
+
+async def _result(function):
+    result = function()
+    return await result if inspect.isawaitable(result) else result
+
+
+def in_reactor(function):
+    return blockingCallFromThread(reactor, lambda: Deferred.fromCoroutine(_result(function)))
+
+
+@cache
+def _loop():
+    loop = asyncio.new_event_loop()
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+    return loop
+
+
+def in_asyncio(function):
+    return asyncio.run_coroutine_threadsafe(_result(function), _loop()).result()
+
+
+class User:
+    """A client with default options.  ``do`` calls a function in its loop, and waits for it."""
+
+    def __init__(self, kind, endpoints, **options):
+        create, self.do = {
+            "asyncio": (AsyncioClient, in_asyncio),
+            "Twisted": (Client, in_reactor),
+        }.get(kind, (sync.Client, lambda function: function()))
+        self.kind, self.client = kind, create(*endpoints, **options)
+
+    @property
+    def moves(self):
+        """How often the client has given up a node or a connection."""
+        core = getattr(self.client, "_core", self.client)
+        return self.do(lambda: core._context.transport.moves)
+
+    def watch(self, prefix):
+        watch = self.do(lambda: self.client.watch(prefix=prefix))
+        self.do(watch.start)
+        until(lambda: self.do(lambda: watch.is_connected))
+        return watch
+
+    def hold(self, name, ttl):
+        lock = self.do(lambda: self.client.lock(name, ttl=ttl, witness=False))
+        self.do(lock.acquire)
+        return lock
+
+
+def until(condition):
+    deadline = time.monotonic() + PATIENCE
+    while time.monotonic() < deadline:
+        with suppress(UringError):
+            if found := condition():
+                return found
+        time.sleep(0.02)
+    raise TimeoutError(f"{condition} has not become true")
+
+
+class Report:
+    def __init__(self):
+        self.count = self.misses = 0
+
+    def section(self, title):
+        print(f"\n{title}", flush=True)
+
+    def row(self, what, figures, target):
+        """Print the figure of each kind of client, none of which may exceed the target."""
+        is_missed = max(figures.values()) > target
+        self.count, self.misses = self.count + 1, self.misses + is_missed
+        shown = "  ".join(f"{kind} {round(each, 2):g}" for kind, each in figures.items())
+        verdict = "MISSED" if is_missed else "met"
+        print(f"  {what:30} target {round(target, 2):<4g} {verdict:6}  {shown}", flush=True)
+
+
+class Stage:
+    """Nodes with default options.  They are numbered from 0."""
+
+    _started = []
+
+    @classmethod
+    def kill_all(cls):
+        """Kill the nodes of all stages; this is called in the reactor's thread."""
+        for server in cls._started:
+            if server.running:
+                server.signal("KILL")
+
+    def __init__(self, size, directory):
+        self.size, self._directory, self._users = size, directory, []
+        self.threads = ThreadPoolExecutor(100)
+
+    def __enter__(self):
+        try:
+            in_reactor(self._start)
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    async def _start(self):
+        self._network = Network(reactor)
+        self._cluster = Cluster.on_free_ports(self.size, self._directory, reactor=reactor)
+        self.servers = self._cluster.servers
+        self._started.extend(self.servers)
+        for server in self.servers:
+            server.advertise = self._network.relay(server.node_id, server.port)
+        for server in self.servers:
+            server.peers = [each.advertise for each in self.servers if each is not server]
+        self._links = [Link(server.port) for server in self.servers]
+        self._proxies = [Link(server.port, has_websockets=False) for server in self.servers]
+        await self._cluster.start()
+        await self._cluster.join()
+
+    def __exit__(self, *raised):
+        self.threads.shutdown(wait=False)
+        self.close_users()
+        for server in self.servers:
+            if server.running:
+                in_reactor(server.die)
+        in_reactor(self._cluster.stop)
+        in_reactor(self._network.stop)
+
+    # -- clients ---------------------------------------------------------------------------------
+
+    def endpoints(self, first, kind="blocking"):
+        """Return the endpoints of all nodes, beginning with the nodes ``first``."""
+        links = self._proxies if kind == "REST" else self._links
+        return [links[node].endpoint for node in dict.fromkeys([*first, *range(self.size)])]
+
+    def user(self, kind, endpoints, **options):
+        self._users.append(user := User(kind, endpoints, **options))
+        return user
+
+    def close_users(self):
+        users, self._users = self._users, []
+        for user in users:
+            user.do(user.client.close)
+
+    def timed(self, work):
+        """Begin ``work`` in a thread; return the future of the time of its end."""
+
+        def run():
+            try:
+                work()
+            except (UringError, TimeoutError) as error:
+                print(f"  {error!r}")
+                return math.inf
+            return time.monotonic()
+
+        return self.threads.submit(run)
+
+    # -- faults ----------------------------------------------------------------------------------
+
+    def roles(self):
+        """Wait until all nodes vote and serve; return the leader and the followers."""
+
+        def leader():
+            found = [in_reactor(client.status) for client in self._cluster.clients]
+            voters = [sum(member["voter"] for member in each["members"]) for each in found]
+            is_whole = min(voters) == self.size and not any(each["unavailable"] for each in found)
+            return is_whole and len({each["leader"] for each in found}) == 1 and found[0]["leader"]
+
+        leader_id = until(leader)
+        ids = [server.node_id for server in self.servers]
+        return ids.index(leader_id), [node for node, each in enumerate(ids) if each != leader_id]
+
+    def pause(self, nodes):
+        for node in nodes:
+            in_reactor(lambda node=node: self.servers[node].signal("STOP"))
+
+    def cut_off(self, nodes):
+        """Drop all data between each of these nodes and the other nodes."""
+        alone = [{self.servers[node].node_id} for node in nodes]
+        rest = {server.node_id for server in self.servers}.difference(*alone)
+        in_reactor(lambda: self._network.partition([rest, *alone]))
+
+    def drop(self, nodes):
+        """Drop all data of these nodes, also that of their clients."""
+        self.cut_off(nodes)
+        for node in nodes:
+            self._links[node].is_silent = self._proxies[node].is_silent = True
+
+    def heal(self):
+        def heal():
+            self._network.heal()
+            for link in (*self._links, *self._proxies):
+                link.heal()
+            for server in self.servers:
+                server.signal("CONT")
+
+        in_reactor(heal)

@@ -1,0 +1,1 @@
+"""Workers that share partitions, as real processes: ``python -m tests.long.partitions``."""

@@ -1,0 +1,133 @@
+"""A cluster, the workers that use it, and what they are doing."""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from attrs import define, evolve, field
+from twisted.internet.task import deferLater
+
+from tests.integration.base import free_ports
+from tests.long.partitions.journal import Journals, now
+from tests.long.partitions.launcher import Launcher
+from tests.long.partitions.worker import Options
+from uring.cli.local.cluster import Cluster, Node
+
+POLL_SECONDS = 0.02
+PATIENCE_SECONDS = 60.0
+
+
+class NotSettled(Exception):
+    """Partitions were not served in time."""
+
+
+@define(eq=False)
+class Workers:
+    """All processes of one run, in one directory."""
+
+    reactor: Any
+    directory: Path
+    options: Options
+    cluster: Cluster = field(init=False)
+    journals: Journals = field(init=False)
+    launcher: Launcher = field(init=False)
+    pids: dict[str, int] = field(factory=dict, init=False)
+    """The processes that should be running, by name."""
+    members: dict[str, int] = field(factory=dict, init=False)
+    """How many workers each of them has."""
+
+    def __attrs_post_init__(self) -> None:
+        self.directory.mkdir(parents=True)
+        self.options = evolve(self.options, directory=str(self.directory))
+        nodes = [Node(port, id_, id_ == 1) for id_, port in enumerate(free_ports(3), 1)]
+        self.cluster = Cluster(nodes, self.directory, reactor=self.reactor)
+        self.journals = Journals(self.directory)
+        self.launcher = Launcher(self.reactor)
+
+    async def begin(self, names: Iterable[str]) -> None:
+        await self.cluster.start()
+        await self.cluster.join()
+        for name in names:
+            await self.start(name)
+        if self.pids:
+            await self.until_settled()
+
+    async def end(self) -> None:
+        await self.launcher.close()
+        await self.cluster.stop()
+
+    async def start(self, name: str, **options: Any) -> None:
+        """Start a worker process."""
+        endpoints = [server.address for server in self.cluster.servers]
+        chosen = evolve(self.options, **{"name": name, "endpoints": endpoints, **options})
+        self.members[name] = chosen.members
+        self.pids[name] = await self.launcher.start(chosen)
+
+    def signal(self, name: str, number: signal.Signals) -> None:
+        with suppress(KeyError, ProcessLookupError):  # it was killed in the meantime
+            os.kill(self.pids[name], number)
+
+    def kill(self, name: str) -> None:
+        self.signal(name, signal.SIGKILL)
+        self.pids.pop(name, None)
+
+    async def stop(self, name: str) -> None:
+        """Send SIGTERM, and wait for the end of the process."""
+        self.signal(name, signal.SIGTERM)
+        pid = self.pids.pop(name)
+        await self.until(lambda: not os.path.exists(f"/proc/{pid}"), f"the end of {name}")
+
+    # -- waiting ---------------------------------------------------------------------------------
+
+    async def sleep(self, seconds: float) -> None:
+        await deferLater(self.reactor, seconds)
+
+    async def until(
+        self, condition: Callable[[], bool], what: str, seconds: float = PATIENCE_SECONDS
+    ) -> None:
+        """Raises NotSettled after ``seconds``."""
+        deadline = now() + seconds
+        while not condition():
+            if now() > deadline:
+                raise NotSettled(f"{what} did not happen within {seconds:g} s")
+            await self.sleep(POLL_SECONDS)
+
+    def last_begin(self, partitions: Iterable[int]) -> float:
+        """Return when the last one of these partitions got its present owner."""
+        return max(self.journals.owners[each].begin for each in partitions)
+
+    def are_served_since(self, partitions: Iterable[int], moment: float) -> bool:
+        """Tell whether each of these partitions has got an owner after ``moment``."""
+        self.journals.read()
+        return all(self.journals.owners[each].begin > moment for each in partitions)
+
+    async def until_settled(self) -> None:
+        """Wait until the running workers serve all partitions, each its share."""
+        await self.until(self.is_settled, f"an even distribution among {len(self.pids)} processes")
+
+    async def until_served(self) -> None:
+        """Wait until jobs are done on all partitions."""
+        began = now()
+
+        def is_served() -> bool:
+            self.journals.read()
+            ends = [each.end for each in self.journals.owners.values()]
+            return len(ends) == self.options.count and min(ends) > began
+
+        await self.until(is_served, "work on all partitions", 10 * PATIENCE_SECONDS)
+
+    def is_settled(self) -> bool:
+        self.journals.read()
+        loads, count = self.journals.loads(), self.options.count
+        workers = {f"{name}-{each}" for name in self.pids for each in range(self.members[name])}
+        shares = {count // len(workers), -(-count // len(workers))}
+        return (
+            loads.keys() <= workers
+            and loads.total() == count
+            and {loads[each] for each in workers} <= shares
+        )

@@ -1,0 +1,88 @@
+"""Kills and pauses the processes of the shop, and the leader of its cluster."""
+
+import json
+import os
+import random
+import signal
+import time
+from collections import Counter
+from contextlib import suppress
+from itertools import cycle
+from pathlib import Path
+
+from tests.long.shop import REPORT_SECONDS
+from uring.recipes.schedules.keys import STATE
+
+PAUSE_SECONDS = 3
+"""Longer than the TTL of the report."""
+LONG_PAUSE_SECONDS = 11
+"""Longer than the TTL of a customer's lock."""
+
+
+class Faults:
+    def __init__(self, cluster, client, web, workers):
+        self._cluster, self._client, self._web, self._workers = cluster, client, web, workers
+        self.counts = Counter()
+
+    def run(self, is_over):
+        """Cause one fault after the other, and each of them at least once."""
+        of_workers = self.kill_worker, self.pause_worker
+        others = self.kill_leader, self.pause_web_worker, self.pause_leader, self.kill_web_worker
+        faults = [each for other in others for each in (other, *of_workers)]
+        for number, fault in enumerate(cycle(faults)):
+            if number >= len(faults) and is_over():
+                return
+            time.sleep(random.uniform(0.5, 1.5))
+            fault()
+            self.counts[fault.__name__.replace("_", " ")] += 1
+
+    def kill_leader(self):
+        node = self._cluster.leader()
+        self._cluster.kill(node)
+        time.sleep(1)
+        self._cluster.launch(node)
+
+    def pause_leader(self):
+        _pause(self._cluster.processes[self._cluster.leader()].pid, PAUSE_SECONDS)
+
+    def kill_worker(self):
+        worker = self._busy_worker()
+        worker.process.kill()
+        worker.process.wait()
+        worker.start()
+
+    def pause_worker(self):
+        _pause(self._busy_worker().process.pid, PAUSE_SECONDS)
+
+    def kill_web_worker(self):
+        os.kill(self._web_worker(), signal.SIGKILL)
+
+    def pause_web_worker(self):
+        _pause(self._web_worker(), LONG_PAUSE_SECONDS)
+
+    def _busy_worker(self):
+        """Return the worker that has just begun a report, at a random point of this run."""
+        by_pid = {str(worker.process.pid): worker for worker in self._workers}
+        deadline = time.monotonic() + 5
+        while time.monotonic() < deadline:
+            state = json.loads(self._client.get(STATE + "report"))
+            if worker := by_pid.get((state.get("current") or {}).get("process", " ").split(" ")[1]):
+                time.sleep(random.uniform(0, REPORT_SECONDS / 2))
+                return worker
+            time.sleep(0.02)
+        return random.choice(self._workers)
+
+    def _web_worker(self):
+        master = self._web.process.pid
+        return int(
+            random.choice(Path(f"/proc/{master}/task/{master}/children").read_text().split())
+        )
+
+
+def _pause(pid, seconds):
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        time.sleep(seconds)
+    finally:
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGCONT)

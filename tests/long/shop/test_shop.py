@@ -1,0 +1,54 @@
+"""The shop on SQLite, as its README describes it."""
+
+import subprocess
+import tempfile
+from pathlib import Path
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from contrib.cluster import free_ports
+from tests.long.shop.processes import SHOP, Program, ask, environment, python, wait_for
+from tests.selection import slow
+from uring.client.sync import Client
+
+
+@slow
+class ShopTests(SynchronousTestCase):
+    def setUp(self):
+        self.directory = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="uring-shop-")))
+
+    def run_python(self, *arguments):
+        variables = environment(self.directory)
+        done = subprocess.run(
+            python(*arguments), env=variables, cwd=SHOP, capture_output=True, text=True
+        )
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+
+    def test_own_tests(self):
+        self.run_python("manage.py", "test", "shop")
+
+    def test_migrations(self):
+        self.run_python("manage.py", "makemigrations", "--check", "--dry-run")
+
+    def test_start(self):
+        port = free_ports(4)[0]
+        command = python(SHOP / "start.py", "--port", port)
+        shop = Program(command, environment(self.directory), self.directory / "log")
+        self.addCleanup(shop.stop)
+
+        def letters():
+            return [each["subject"] for each in ask(port, "GET", "/customers/ada")[1]["letters"]]
+
+        with Client(f"127.0.0.1:{port + 1}", timeout=120) as client:
+            client.put("shop/remind_after", "0")
+            wait_for("the web server", lambda: ask(port, "GET", "/customers/ada"))
+            self.assertEqual(ask(port, "POST", "/customers/ada/orders", "cents=5")[0], 201)
+            wait_for("the reminder", letters)
+            self.assertEqual(ask(port, "POST", "/orders/1/payment")[0], 200)
+            wait_for("the receipt", lambda: letters() == ["Reminder", "Receipt"])
+            names = {"shop.jobs.report", "celery/shop/cancel-unpaid"}
+            wait_for(
+                "both schedules", lambda: names <= {it["name"] for it in client.all_schedules()}
+            )
+        self.assertEqual(shop.stop(), 0)
+        self.assertNotIn("Traceback", shop.output)

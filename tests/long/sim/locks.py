@@ -1,0 +1,232 @@
+"""Clients that contend for a lock, by the real client: most by Lock and Unlock, some by REST.
+
+At most one at a time believes that it holds the lock, and what they write under it is in the order
+of their tokens, even by who tries although the lock is lost.  A lock that has ended does not
+return, and Unlock does not overtake the writes of its connection.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from attrs import define, field
+from twisted.internet.defer import CancelledError, Deferred, DeferredList
+from twisted.internet.task import deferLater
+from twisted.python.failure import Failure
+
+from tests.long.sim.remote import Remote
+from tests.long.sim.sockets import Program
+from tests.long.sim.tokens import ADMIN, PREFIXED, text_of
+from uring.client import Lock, LockLost, put_op
+from uring.errors import UringError
+from uring.keyspace.changes import Change
+from uring.keyspace.records import CLIENT
+
+if TYPE_CHECKING:
+    from tests.long.sim.process import Life
+    from tests.long.sim.world import World
+
+NAME, FENCED, UNFENCED = "lock", "fenced", "fenced by Unlock"
+
+
+def violated(world: World, what: str) -> None:
+    """End the run.  An exception would only end the coroutine that calls this."""
+    world.schedule(0.0, "", partial(world.properties.violated, what))
+
+
+def new_process(world: World, random: Any) -> Remote | Program:
+    """Return a process that takes locks by the WebSocket, or sometimes by REST."""
+    if random.random() < 0.3:
+        return Remote(world, random)
+    token = text_of(random.choice((ADMIN, PREFIXED))) if world.has_tokens else None
+    return Program(world, random, token)
+
+
+def check_only_holder(world: World, contender: Any) -> None:
+    """Check that nobody else holds the lock, which ``contender`` has just acquired."""
+    name = contender.held_key.rpartition("/")[0]
+    for other in world.contenders:
+        if name and other is not contender and other.held_key.rpartition("/")[0] == name:
+            violated(world, f"{contender.id} and {other.id} both hold the lock")
+
+
+async def write_and_unlock(program: Program, lock: Lock) -> None:
+    """Send some writes and Unlock over one WebSocket, without waiting for their replies."""
+    store = f"{lock.token} ".ljust(300, ".")  # with small limits, such puts are postponed
+    with suppress(UringError):
+        session = await program.client.connect_websocket()
+        await session.select("KV")
+        asked: list[Any] = []
+        gap = program.random.choice((0.0, 0.0, 0.002))  # which gives each command its own batch
+        for _ in range(program.random.randrange(2, 6)):
+            asked.append(session.request("Put", key=UNFENCED, store=store, returns="revision"))
+            if gap:
+                await deferLater(program.clock, gap)
+        asked.append(session.request("Unlock", name=lock.name, lease=lock.lease, token=lock.token))
+        answers = await DeferredList(asked, consumeErrors=True)
+        session.drop()
+        *puts, unlock = (reply if is_ok and reply.code < 300 else None for is_ok, reply in answers)
+        _check_order(program.world, lock.key, puts, unlock)
+
+
+def _check_order(world: World, key: str, puts: list[Any], unlock: Any) -> None:
+    """Check the replies to commands of one connection; those that have failed are None."""
+    if unlock is None or not unlock.data["held"]:
+        return
+    world.faults.counts["locks: Unlock after writes"] += 1
+    released = world.lock_history.deleted[key]
+    late = [put.data for put in puts if put is not None and put.data > released]
+    if late and not world.upgrade.is_mixed:
+        violated(world, f"Unlock at {released} has overtaken the writes at {late}")
+
+
+class LockHistory:
+    """The keys of the lock, and the writes under it."""
+
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.deleted: dict[str, int] = {}
+        """The revision at which each key of the queue was deleted."""
+        self._writes: list[tuple[int, int]] = []
+        """Revisions of what was written under the lock, and by which token."""
+
+    def apply(self, changes: Sequence[Change]) -> None:
+        """Check the changes of the next revision."""
+        for change in changes:
+            if not change.name.startswith(CLIENT + f"{NAME}/".encode()):
+                continue
+            key = change.name[1:].decode()
+            if change.kv is None:
+                self.deleted.setdefault(key, change.revision)
+                if any(each.held_key == key for each in self.world.contenders):
+                    self.world.properties.violated(f"{key} is deleted while it holds the lock")
+            # Only the keys of the real client have a value.  Those of etcd's are used again.
+            elif key in self.deleted and change.kv.value and not self.world.upgrade.is_mixed:
+                self.world.properties.violated(
+                    f"the lock {key} ended at {self.deleted[key]}, and returns at {change.revision}"
+                )
+
+    def wrote(self, revision: int, token: int) -> None:
+        for other, by in self._writes:
+            if (other < revision and by > token) or (other > revision and by < token):
+                violated(
+                    self.world, f"{token} wrote under the lock at {revision}, and {by} at {other}"
+                )
+        self._writes.append((revision, token))
+        self.world.faults.counts["locks: writes"] += 1
+
+
+@define(eq=False)
+class Contender:
+    """Takes the lock again and again, writes under it, and lets it go, or is gone."""
+
+    world: World
+    id: int
+    random: Any = field(init=False)
+    remote: Remote | Program = field(init=False)
+    clock: Any = field(init=False)
+    lock: Lock | None = field(default=None, init=False)
+    _working: Deferred[None] | None = field(default=None, init=False)
+    _over: bool = field(default=False, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self.random = self.world.random(f"contender {self.id}")
+        self.remote = new_process(self.world, self.random)
+        self.clock = self.remote.clock
+
+    # -- the work --------------------------------------------------------------------------------
+
+    def begin(self) -> None:
+        self._working = Deferred.fromCoroutine(self._work())
+        self._working.addErrback(self._broken)
+
+    def finish(self) -> None:
+        """Take the lock no more."""
+        self._over = True
+        if self._working is not None:
+            self._working.cancel()
+
+    @property
+    def finished(self) -> bool:
+        """Whether nothing is under way any more."""
+        return self._over and self._working is not None and bool(self._working.called)
+
+    @property
+    def held_key(self) -> str:
+        """Its key while it believes that it holds the lock; otherwise empty."""
+        return self.lock.key if self.lock is not None and self.lock.is_held else ""
+
+    def _broken(self, failure: Failure) -> None:
+        """Nobody but the world can say what went wrong in a Deferred."""
+        if not failure.check(CancelledError):
+            self.world.schedule(0.0, "", failure.raiseException)
+
+    async def _work(self) -> None:
+        while not self._over:
+            await deferLater(self.clock, self.random.uniform(0.0, 1.0))
+            ttl, wait = self.random.uniform(1.2, 3.0), self.random.choice((None, None, 0, 1.0))
+            lock = self.lock = self.remote.client.lock(
+                NAME, ttl, wait=wait, value=f"contender {self.id}"
+            )
+            try:
+                await lock.acquire()
+            except UringError as problem:
+                self.world.faults.counts[f"locks: {type(problem).__name__}"] += 1
+                continue
+            try:
+                await self._hold(lock)
+            finally:
+                await self._leave(lock)
+
+    async def _hold(self, lock: Lock) -> None:
+        self.world.faults.counts["locks held"] += 1
+        check_only_holder(self.world, self)
+        if isinstance(self.remote, Program) and self.random.random() < 0.4:
+            self.lock = None  # which would not notice that it is released
+            await write_and_unlock(self.remote, lock)
+            return
+        token, fence = lock.token, lock.fence
+        if self.random.random() < 0.25:
+            seconds = lock.ttl * self.random.uniform(0.3, 2.0)
+            self.remote.cut_off(seconds)
+            await deferLater(self.clock, seconds)
+        for _ in range(self.random.randrange(4)):
+            await deferLater(self.clock, self.random.choice((0.05, 0.05, 1.0)))
+            try:
+                self.world.lock_history.wrote(await lock.put(FENCED, f"{token}"), token)
+            except LockLost:
+                self.world.faults.counts["locks lost"] += 1
+                break
+            except UringError:
+                pass
+        if self.random.random() < 0.2:  # as one who did not hear that it has lost the lock
+            await self._abandon(lock)
+            try:
+                done = await self.remote.client.txn([fence], [put_op(FENCED, f"{token} late")])
+            except UringError:
+                return
+            if done.succeeded:
+                self.world.lock_history.wrote(done.revision, token)
+            else:
+                self.world.faults.counts["locks: late writes refused"] += 1
+
+    async def _abandon(self, lock: Lock) -> None:
+        """Renew no more, and come back after about the time of the lease."""
+        assert lock._lease is not None
+        lock._lease.stop()
+        await deferLater(self.clock, lock.ttl * self.random.uniform(0.8, 1.5))
+
+    async def _leave(self, lock: Lock) -> None:
+        if self.random.random() < 0.15 and not self._over and lock._lease is not None:
+            lock._lease.stop()  # as a process that is killed
+            if lock._guarding is not None:
+                lock._guarding.cancel()
+            self.world.faults.counts["locks left behind"] += 1
+        else:
+            await lock.release()
+
+    def lost(self, life: Life) -> None:
+        self.remote.lost(life)

@@ -1,0 +1,46 @@
+"""Seeds that must pass.  They take long, so these tests begin before the others."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.long.sim.cli import command
+from tests.long.sim.scripts import SCRIPTS
+from tests.long.sim.world import Options, Outcome, World, simulate
+
+
+class SeedTests(SynchronousTestCase):
+    """Nothing that must hold is broken by any of these seeds, and every one settles."""
+
+    def simulate(self, seeds: Iterable[int]) -> list[Outcome]:
+        outcomes = []
+        for seed in seeds:
+            outcomes.append(simulate(seed))
+            self.assertEqual(outcomes[-1].problem, "", command(seed, Options()))
+        return outcomes
+
+    def test_faults_and_answers(self) -> None:
+        """The seeds inject faults, and clients are answered all the same."""
+        outcomes = self.simulate(range(15))
+        for kind in ("partition", "crash at", "remove", "late copy", "migration: restore"):
+            self.assertGreater(sum(each.faults[kind] for each in outcomes), 0, kind)
+        for kind in ("get answered", "put answered"):
+            counts = [outcome.operations[kind] for outcome in outcomes]
+            self.assertGreater(min(counts), 5, kind)
+            self.assertGreater(sum(counts), 20 * len(counts), kind)
+
+    def test_scripts(self) -> None:
+        """Every scenario is played in some seed: one that never begins tests nothing.
+
+        Each seed plays only scenarios that no earlier seed has played.
+        """
+        played: set[str] = set()
+        for seed in range(15, 300):
+            options = Options(nodes=5 - seed % 2 * 2, without=frozenset(played))
+            if played != SCRIPTS.keys() and World(seed, options).stage.is_open:
+                outcome = simulate(seed, options)
+                self.assertEqual(outcome.problem, "", command(seed, options))
+                played |= {name for name in SCRIPTS if outcome.faults[name]}
+        self.assertEqual(played, set(SCRIPTS))

@@ -1,0 +1,168 @@
+"""Take lock turns with new names, and fail if memory, files or disk grow in the second half."""
+
+import argparse
+import csv
+import json
+import signal
+import subprocess
+import sys
+import time
+from collections import Counter
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from contrib.blocking_cluster import BlockingCluster
+from contrib.cluster import free_ports
+from tests.long.soak.plot import plot
+from tests.long.soak.samples import Sample, curves, growth, measure
+from uring.cli.process_tree import _children
+from uring.client.sync import Client
+from uring.errors import UringError
+
+NODE_OPTIONS = "--cache-mb=8", "--history-age-s=20", "--journal-mb=16"
+RESTARTS = 10
+"""Each of the compared windows then has two restarts, at the same places."""
+SAMPLE_SECONDS, PROGRESS_SECONDS = 1, 30
+START_SECONDS, STALL_SECONDS = 120, 600
+ACTIVITIES = "lock", "contend", "watch", "group", "connect", "timer", "schedule"
+
+
+class Soak:
+    """Three nodes, and three client processes.  Only the last node is ever restarted."""
+
+    def __init__(self, stack, output):
+        self.stack, self.output, self.samples, self.restarts = stack, output, [], 0
+        self.directory = Path(stack.enter_context(TemporaryDirectory(prefix="uring-soak-")))
+        ports = free_ports(6)
+        etcd = [f"127.0.0.1:{port}" for port in ports[3:]]
+        cluster = BlockingCluster(self.directory, ports[:3])
+        for node, address in zip(cluster.nodes, etcd, strict=True):
+            node.server.options = *NODE_OPTIONS, f"--etcd={address}"
+            node.server.log_file = output / f"node-{node.server.node_id}.log"
+            node.server.log_file.unlink(missing_ok=True)
+        self.nodes = stack.enter_context(cluster).nodes
+        self.client = stack.enter_context(Client(*cluster.endpoints))
+        self.clients = {
+            "asyncio": self.start_client("asyncio", *cluster.endpoints),
+            "blocking": self.start_client("blocking", *reversed(cluster.endpoints)),
+            "etcd": self.start_client("etcd", "etcd://" + ",".join(etcd)),
+        }
+
+    def start_client(self, kind, *endpoints):
+        counts = self.directory / f"{kind}.json"
+        counts.write_text("{}")
+        with (self.output / f"{kind}.log").open("w") as log:
+            command = sys.executable, "-m", "tests.long.soak.load", kind, counts, *endpoints
+            process = subprocess.Popen(command, stderr=log)
+        self.stack.callback(process.wait)
+        self.stack.callback(process.kill)
+        return process
+
+    def counts(self, *kinds):
+        paths = (self.directory / f"{kind}.json" for kind in kinds or self.clients)
+        return sum((Counter(json.loads(path.read_text())) for path in paths), Counter())
+
+    def run(self, wanted):
+        began = advanced = reported = time.monotonic()
+        turns = 0
+        with (self.output / "samples.csv").open("w", buffering=1) as file:
+            rows = csv.writer(file)
+            rows.writerow(Sample._fields)
+            while turns < wanted:
+                time.sleep(SAMPLE_SECONDS)
+                now, before, turns = time.monotonic(), turns, self.counts()["lock"]
+                advanced = now if turns > before else advanced
+                if now - advanced > STALL_SECONDS:
+                    sys.exit(f"FAILED: no lock turn for {STALL_SECONDS} s; see {self.output}")
+                new = list(self.sample(round(now - began, 1), turns))
+                self.samples += new
+                rows.writerows(new)
+                if now - reported >= PROGRESS_SECONDS:
+                    reported = now
+                    self.report(new)
+                if turns >= (self.restarts + 0.5) * wanted / RESTARTS:
+                    self.restart_follower()
+
+    def sample(self, seconds, turns):
+        nodes = [(f"node {it.server.node_id}", it.pid, it.server.data_dir) for it in self.nodes]
+        clients = [
+            (f"{kind} client", it.pid if it.poll() is None else None, None)
+            for kind, it in self.clients.items()
+        ]
+        for name, pid, data_dir in nodes + clients:
+            if pid is None:
+                sys.exit(f"FAILED: the process of {name} has ended; see {self.output}")
+            for key, value in measure(pid, data_dir).items():
+                yield Sample(seconds, turns, name, key, round(value, 2))
+        for pid in _children(self.clients["blocking"].pid):
+            with suppress(OSError):  # it has just ended, and the client starts another one
+                for key, value in measure(pid).items():
+                    yield Sample(seconds, turns, "witness", key, round(value, 2))
+
+    def report(self, latest):
+        errors = sum(n for what, n in self.counts().items() if what.startswith("failed"))
+        print(f"{latest[0].seconds:.0f} s: {latest[0].turns:,} turns, {errors} errors", end="")
+        for name in dict.fromkeys(each.measure for each in latest):
+            print(f"; {name}:", *(round(it.value) for it in latest if it.measure == name), end="")
+        print(flush=True)
+
+    def restart_follower(self):
+        """Restart the last node.  If it leads, or no node answers, this is tried again later."""
+        node = self.nodes[-1]
+        with suppress(UringError):
+            if self.client.status()["leader"] == node.server.node_id:
+                self.client.transfer(1)
+            else:
+                node.kill()
+                node.start()
+                self.restarts += 1
+                # Samples of a process that is starting would lower the means.
+                with Client(node.server.address, timeout=START_SECONDS) as client:
+                    client.get("any")
+
+    def judge(self):
+        """Print the results, and return whether all of them are good."""
+        for kind in self.clients:
+            print(f"{kind} client:", dict(sorted(self.counts(kind).items())))
+        counts, turns = self.counts(), self.samples[-1].turns
+        checks = [(f"{name}: {counts[name]:,} times", counts[name] > 0) for name in ACTIVITIES]
+        checks.append((f"node 3 was restarted {self.restarts} times", self.restarts > 0))
+        for (name, process), points in sorted(curves(self.samples).items()):
+            mean, peak = growth(points, turns), growth(points, turns, max)
+            text = f"{name:20} {process:15} mean {mean}, peak {peak}"
+            checks.append((text, mean.is_tolerable(name)))
+        for text, holds in checks:
+            print("ok:    " if holds else "FAILED:", text)
+        return all(holds for _, holds in checks)
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="python -m tests.long.soak", description=__doc__)
+    parser.add_argument(
+        "--turns",
+        type=int,
+        default=1_000_000,
+        help="with far fewer, the bounded tables of a node are still filling in the second half",
+    )
+    parser.add_argument(
+        "--output", type=Path, default=Path("build/soak"), help="for samples, plot and logs"
+    )
+    given = parser.parse_args()
+    if given.turns < 20_000:
+        parser.error("--turns must be at least 20000, so that each window has samples")
+    given.output.mkdir(parents=True, exist_ok=True)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with ExitStack() as stack:
+        soak = Soak(stack, given.output.absolute())
+        try:
+            soak.run(given.turns)
+        finally:
+            if soak.samples:
+                plot(soak.samples, given.output / "soak.svg")
+                print("The curves are in", given.output / "soak.svg")
+        return int(not soak.judge())
+
+
+if __name__ == "__main__":
+    sys.exit(main())

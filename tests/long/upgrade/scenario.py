@@ -1,0 +1,298 @@
+"""The steps of the upgrade: two nodes forward, both back, and then all three forward."""
+
+from __future__ import annotations
+
+import subprocess
+from collections import Counter
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+from twisted.internet.task import deferLater
+from twisted.internet.threads import deferToThread
+
+from tests.long.upgrade import checks, job_checks, job_worker, participant
+from tests.long.upgrade.participant import END, PARTITIONS, PREFIX, SHARED_LOCK
+from tests.long.upgrade.programs import CURRENT, TIMERS_VERSION, MixedCluster
+from tests.releases import jobs
+from uring.client import Client
+from uring.errors import UringError
+from uring.keyspace.state_machine import StateMachine
+from uring.node.members.cluster_version import VERSION
+from uring.store.directory import open_directory
+
+PATIENCE_SECONDS = 120
+KINDS = ("written", "seen", "owned")
+"""The kinds of notes that show progress."""
+STEP_WRITES = 50
+"""The writes that each participant must complete in each state of the cluster."""
+
+
+class Stuck(Exception):
+    """A step cannot be completed."""
+
+
+def digest_of(node):
+    """Return a hash of the replicated state of a stopped node."""
+    with closing(open_directory(node.data_dir, node.node_id)) as directory:
+        return StateMachine().digest(directory.state).hex()
+
+
+class Upgrade:
+    def __init__(self, reactor, directory, release, release_version, options):
+        self.reactor, self.directory, self.release = reactor, directory, release
+        self.release_version = release_version
+        self.cluster = MixedCluster.on_free_ports(3, directory, options=options, reactor=reactor)
+        self.nodes = {node.node_id: node for node in self.cluster.servers}
+        self.endpoints = [node.address for node in self.cluster.servers]
+        self.client = Client(*self.endpoints, reactor=reactor, timeout=30)
+        self.processes, self.notes = {}, []
+        self.ended_nodes = []
+        self.pythons = {"old": release, "new": CURRENT}
+        self.job_notes, self.left_jobs, self.job_holders = [], {}, ExitStack()
+
+    async def run(self):
+        """Return figures, and what is wrong."""
+        old, new = self.release, CURRENT
+        try:
+            await self.start()
+            await self.replace(1, new)
+            await self.replace(2, new)
+            await self.replace(1, old)
+            await self.replace(2, old, "KILL")  # the release replays the journal of the new program
+            await self.replace(2, new, "KILL")  # and the other way round
+            await self.replace(1, new)
+            await self.replace(3, new, version=VERSION)
+            if self.release_version < VERSION:
+                await self.refuse_release(2)
+            wrong = await self.finish()
+        except Stuck as problem:
+            wrong = [str(problem)]
+        finally:
+            await self.stop()
+        return self.figures(), wrong
+
+    # -- steps -----------------------------------------------------------------------------------
+
+    async def start(self):
+        for node in self.nodes.values():
+            node.python = self.release
+            node.on_exit = lambda node, code: self.ended_nodes.append(node)
+        await self.cluster.start()
+        await self.cluster.join()
+        for name, python in self.pythons.items():
+            self.notes.append(self.start_program(participant, name, python))
+            if self.release_version >= TIMERS_VERSION:
+                await self.leave_jobs(name, python)
+                self.job_notes.append(self.start_program(job_worker, f"{name}-worker", python))
+        await self.progress()
+        if len({notes.of["program"][0][0] for notes in self.notes}) != len(self.notes):
+            raise Stuck("the participants run the same program")
+
+    def start_program(self, module, name, python):
+        """Return the notes of the new process."""
+        path = self.directory / f"{name}.notes"
+        path.touch()
+        with (self.directory / f"{name}.log").open("wb") as log:
+            self.processes[name] = subprocess.Popen(
+                [python, "-P", Path(module.__file__), name, path, *self.endpoints],
+                env=jobs.environment_for(python),
+                stdin=subprocess.PIPE,
+                stdout=log,
+                stderr=log,
+            )
+        return checks.Notes(name, path)
+
+    async def run_jobs_program(self, python, action, prefix):
+        """Return its report.  The process lives until ``job_holders`` is closed."""
+        program = jobs.running(python, action, self.endpoints, prefix)
+        try:
+            _, report = await deferToThread(self.job_holders.enter_context, program)
+        except RuntimeError as error:
+            raise Stuck(f"{action} the jobs of the {prefix} version: {error}") from None
+        return report
+
+    async def leave_jobs(self, name, python):
+        """Create jobs in every state.  Those that run do so throughout the upgrade."""
+        self.left_jobs[name] = await self.run_jobs_program(python, "leave", name)
+
+    async def resume_jobs(self):
+        """Kill the processes with running jobs, and let the other version continue their work."""
+        self.job_holders.close()
+        wrong = []
+        for name, left in self.left_jobs.items():
+            other = self.pythons["new" if name == "old" else "old"]
+            resumed = await self.run_jobs_program(other, "resume", name)
+            wrong += [f"jobs of the {name} version: {it}" for it in jobs.problems(left, resumed)]
+        return wrong
+
+    async def replace(self, node_id, python, signal_name="TERM", version=None):
+        """Restart a node with another program when it has missed writes, and let it lead."""
+        node, version = self.nodes[node_id], version or self.release_version
+        program = "this checkout" if python == CURRENT else "the release"
+        print(f"node {node_id}: SIG{signal_name}, then {program}", flush=True)
+        await node.stop(PATIENCE_SECONDS, signal_name=signal_name)
+        await self.progress()
+        node.python = python
+        node.start()
+
+        async def leads():
+            await self.client.transfer(node_id)
+            return (await self.status(node_id))["leader"] == node_id
+
+        async def has_version():
+            return {(await self.status(each))["feature_level"] for each in self.nodes} == {version}
+
+        await self.until(f"node {node_id} does not lead", leads)
+        await self.progress()
+        await self.until(f"the cluster version is not {version}", has_version)
+
+    async def refuse_release(self, node_id):
+        """After the cluster version was raised, the release must neither start nor do harm."""
+        node, on_exit = self.nodes[node_id], self.nodes[node_id].on_exit
+        await node.stop(PATIENCE_SECONDS)
+        node.python, node.on_exit = self.release, None
+        node.start()
+
+        async def has_ended():
+            return not node.running
+
+        await self.until("the release runs with the new cluster version", has_ended)
+        if "start the newer uring" not in node.output():
+            raise Stuck(f"the release does not say why it has ended:\n{node.output()}")
+        node.on_exit = on_exit
+        await self.replace(node_id, CURRENT, version=VERSION)
+
+    async def finish(self):
+        """End the participants and the nodes, and return what is wrong."""
+        end = await self.client.store(END, "")
+
+        async def have_ended():
+            return all(process.poll() is not None for process in self.processes.values())
+
+        await self.until("the participants do not end", have_ended)
+        stored = {item.key: (item.value, item.revision) async for item in self.client.keys(PREFIX)}
+        notes = [each.read() for each in self.notes]
+        return [
+            *checks.lost_writes(notes, stored),
+            *checks.wrong_watches(notes, stored, end),
+            *checks.lost_locks(notes),
+            *checks.two_owners(notes),
+            *await self.wrong_jobs(),
+            *await self.different_states(),
+        ]
+
+    async def wrong_jobs(self):
+        notes = [each.read() for each in self.job_notes]
+        if not notes:
+            return []
+        timers = await self.client.timers(job_worker.TIMERS).list()
+        return [
+            *job_checks.wrong_attempts(notes),
+            *job_checks.wrong_due_times(notes),
+            *job_checks.wrong_remaining_timers(notes, {each.name: each.failed for each in timers}),
+            *await self.resume_jobs(),
+        ]
+
+    async def different_states(self):
+        """Both programs must have applied each entry with the same result."""
+
+        async def is_quiet():
+            if (await self.client.page("leased/", limit=1)).items:
+                return False
+            before = await self.applied()
+            await deferLater(self.reactor, 4)  # longer than the last leases
+            return len(before | await self.applied()) == 1
+
+        await self.until("the nodes do not come to rest", is_quiet)
+        await self.cluster.stop(PATIENCE_SECONDS)
+        digests = {each: digest_of(node) for each, node in self.nodes.items()}
+        return [] if len(set(digests.values())) == 1 else [f"the states differ: {digests}"]
+
+    async def stop(self):
+        self.job_holders.close()
+        for process in self.processes.values():
+            process.kill()
+            process.communicate()
+        await self.client.close()
+        await self.cluster.stop()
+
+    # -- waiting ---------------------------------------------------------------------------------
+
+    async def status(self, node_id):
+        return await self.cluster.clients[node_id - 1].status()
+
+    async def applied(self):
+        return {(await self.status(each))["applied_index"] for each in self.nodes}
+
+    async def progress(self):
+        """Wait until each version has written, watched, locked, worked and run jobs."""
+        began = [{kind: len(each.read().of[kind]) for kind in KINDS} for each in self.notes]
+        attempts = {each: len(each.read().of["ran"]) for each in self.job_notes}
+        lacking = []
+
+        async def has_progressed():
+            lacking.clear()
+            numbers = set()
+            for notes, counts in zip(self.notes, began, strict=True):
+                new = {kind: notes.read().of[kind][counts[kind] :] for kind in KINDS}
+                owned = {number for number, *_ in new["owned"]}
+                numbers |= owned
+                done = {
+                    "writes": len(new["written"]) >= STEP_WRITES,
+                    "changes": len(new["seen"]) >= STEP_WRITES,
+                    "lock": SHARED_LOCK in owned,
+                    "partition": owned - {SHARED_LOCK},
+                }
+                lacking.extend(f"{notes.name}: {what}" for what in done if not done[what])
+            for notes, count in attempts.items():
+                done = job_checks.shared_work(notes.name, notes.read().of["ran"][count:])
+                lacking.extend(f"{notes.name}: {what}" for what in done if not done[what])
+            lacking.extend(f"partition {each}" for each in set(range(PARTITIONS)) - numbers)
+            return not lacking
+
+        try:
+            await self.until("the participants make no progress", has_progressed)
+        except Stuck as problem:
+            raise Stuck(f"{problem}; missing: {', '.join(lacking)}") from None
+
+    async def until(self, otherwise, condition):
+        """Wait until ``condition`` is true.  Raises Stuck with the text ``otherwise``."""
+        end, error = self.reactor.seconds() + PATIENCE_SECONDS, ""
+        while self.reactor.seconds() < end:
+            self.check_processes()
+            try:
+                if await condition():
+                    return self.check_processes()
+            except UringError as problem:
+                error = f" ({problem})"
+            await deferLater(self.reactor, 0.25)
+        raise Stuck(otherwise + error)
+
+    def check_processes(self):
+        for node in self.ended_nodes:
+            raise Stuck(f"node {node.node_id} has ended:\n{node.output()}")
+        for name, process in self.processes.items():
+            if process.poll():
+                log = (self.directory / f"{name}.log").read_text()
+                raise Stuck(f"the participant {name} has ended:\n{log[-3000:]}")
+
+    def figures(self):
+        found = []
+        for notes in self.notes:
+            counts = {kind: len(notes.read().of[kind]) for kind in ("written", "seen", "failed")}
+            found.append(
+                "{name} client: {written} writes, {seen} changes, {failed} failed calls".format(
+                    name=notes.name, **counts
+                )
+            )
+        for notes in self.job_notes:
+            timers, attempts = job_checks.timers_set([notes.read()]), notes.of["ran"]
+            found.append(f"{notes.name}: {len(timers)} timers set, {len(attempts)} attempts run")
+        moves = Counter(
+            "the lock" if number == SHARED_LOCK else "partitions"
+            for number, before, after in checks.owners(self.notes).changes()
+            if before.worker != after.worker
+        )
+        found += [f"{what} passed between the clients {moves[what]} times" for what in moves]
+        logs = "".join(path.read_text() for path in self.directory.glob("node-*.log"))
+        return [*found, f"{logs.count('snapshot installed')} snapshots were installed"]
