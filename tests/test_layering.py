@@ -72,8 +72,11 @@ FRAMEWORKS = {
 }
 """The parts of ``uring.integrations``, each with the packages that only it may import."""
 
-BRIDGE = "uring.integrations.celery.configuration imports uring.integrations.django"
-"""Beat uses the client of a Django project, which it imports only in such a project."""
+BRIDGE = (
+    "uring.integrations.celery.configuration imports uring.integrations.django",
+    "uring.integrations.celery.django_project imports django",
+)
+"""Beat uses the client and the database of a Django project, and imports them only in one."""
 
 FILES = ("uring.service",)
 """Names of files that look like modules."""

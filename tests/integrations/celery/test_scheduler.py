@@ -6,7 +6,7 @@ from celery.schedules import BaseSchedule, crontab
 
 from tests.integrations.celery.support import START, BeatTestCase
 from tests.selection import slow
-from uring.integrations.celery import Scheduler, ticker
+from uring.integrations.celery import Scheduler
 
 NAME = "celery/shop/a"
 
@@ -83,14 +83,20 @@ class SendingTests(BeatTestCase):
 
 class FailureTests(BeatTestCase):
     def hanging(self, beat):
-        """Let the beat hang after it has sent the next task; return the event that ends this."""
-        self.patch(ticker, "TICK_SECONDS", 0.01)
+        """Let the beat hang after it has sent the next task; return the function that ends this."""
         continues = Event()
-        self.addCleanup(continues.set)
         beat.app.after_sending = continues.wait
         self.world.advance(60)
-        self.until(lambda: self.world.sent, beat)
-        return continues
+        ticking = Thread(target=self.until, args=(lambda: self.world.sent, beat))
+        ticking.start()
+        self.until(lambda: self.world.sent)
+
+        def resume():
+            continues.set()
+            ticking.join()
+
+        self.addCleanup(resume)
+        return resume
 
     def test_failed_sending(self):
         """It is repeated with the same ID, and stands for the times that were missed meanwhile."""
@@ -117,13 +123,13 @@ class FailureTests(BeatTestCase):
     def test_lost_lease(self):
         """Another beat repeats the sending at once.  The late record of the first has no effect."""
         first, second = self.beat({"a": 60}), self.beat({"a": 60})
-        continues = self.hanging(first)
+        resume = self.hanging(first)
         self.settle(second)
         self.assertEqual(len(self.world.sent), 1)
         self.client.revoke(self.client.get(f"schedules/live/run/{NAME}", detail=True).lease)
         self.settle(second)
         self.assertEqual(self.world.sent, [self.world.sent[0]] * 2)
-        continues.set()
+        resume()
         self.settle(first)
         history = self.client.schedule(NAME).history()
         self.assertEqual([(it.attempt, bool(it.error)) for it in history], [(2, False), (1, True)])
@@ -141,13 +147,13 @@ class FailureTests(BeatTestCase):
     def test_close_during_a_sending(self):
         """The sending is recorded, also if the schedule has changed meanwhile; no copy follows."""
         first, second = self.beat({"a": 60}), self.beat({"a": 60})
-        continues = self.hanging(first)
+        resume = self.hanging(first)
         self.client.schedule(NAME).pause()
         self.client.schedule(NAME).resume()
         closing = Thread(target=first.close)
         closing.start()
         self.until(lambda: first._running is None)
-        continues.set()
+        resume()
         closing.join()
         self.run_for(20, second)
         self.assertEqual(self.world.tasks(), [("a", 60)])

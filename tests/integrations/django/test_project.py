@@ -1,6 +1,8 @@
 """The tests in ``project``, on SQLite and on PostgreSQL."""
 
+from importlib.util import find_spec
 from pathlib import Path
+from unittest import skipUnless
 
 from tests.integrations.django.manage import PROJECT, ProjectTestCase
 from tests.selection import slow
@@ -21,6 +23,12 @@ class ProjectTests(ProjectTestCase):
     def test_postgres(self):
         self.environment["POSTGRES_PORT"] = str(self.enterContext(running_postgres()).port)
         self.run_cases()
+
+    @skipUnless(find_spec("django_celery_beat"), "needs django-celery-beat")
+    def test_beat_uses_the_database(self):
+        apps = ["uring.integrations.django", PROJECT, "django_celery_beat"]
+        self.settings["INSTALLED_APPS"] = apps
+        self.manage("test", f"{PROJECT}.cases_beat")
 
     def test_real_cluster_is_untouched(self):
         node = self.enterContext(fresh_node())

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from typing import Any, NamedTuple
 
 from celery import Celery
@@ -10,6 +9,7 @@ from celery.exceptions import ImproperlyConfigured
 
 from uring.client.arguments import TTL_SECONDS, check_text, check_ttl
 from uring.client.sync import Client
+from uring.integrations.celery.django_project import django_settings
 
 _CLIENT_SETTINGS = ("endpoints", "token", "ca", "cert", "key")
 
@@ -36,7 +36,7 @@ def configure(app: Celery[Any]) -> Configuration:
             raise ValueError(f"uring_prefix must be a text such as 'celery/shop/', not {prefix!r}")
         ttl = check_ttl(given.pop("ttl", TTL_SECONDS))
         shared = None
-        if _has_django_setting():
+        if hasattr(django_settings(), "URING"):
             from uring.integrations.django import client
             from uring.integrations.django.configuration import prefixed
 
@@ -53,9 +53,3 @@ def _client(endpoints: Any = None, **options: Any) -> Client:
         raise ValueError("uring_endpoints must be a list such as ['10.0.0.1:8080']")
     each = [endpoints] if isinstance(endpoints, str) else endpoints
     return Client(*each, **options).follow_test_node()
-
-
-def _has_django_setting() -> bool:
-    """Tell whether this is a Django project with the setting ``URING``."""
-    settings = getattr(sys.modules.get("django.conf"), "settings", None)
-    return settings is not None and settings.configured and hasattr(settings, "URING")

@@ -67,6 +67,24 @@ def follow_state(entry: ScheduleEntry, state: State) -> None:
         entry.last_run_at = time.replace(tzinfo=None) if zone is None else time.astimezone(zone)
 
 
+def is_past_deadline(entry: ScheduleEntry, due: int, last_due: int) -> bool:
+    """Tell whether ``beat_cron_starting_deadline`` forbids sending a task now.
+
+    The task stands for the times from ``due`` to ``last_due``.  Celery applies the deadline only in
+    ``is_due``, which is enough for a scheduler that never retries.
+    """
+    schedule = entry.schedule
+    if not isinstance(schedule, schedules.crontab):
+        return False
+    if (seconds := schedule.app.conf.beat_cron_starting_deadline) is None:
+        return False
+    now = schedule.maybe_make_aware(schedule.now())
+    oldest = (now.astimezone(UTC) - timedelta(seconds=seconds)).astimezone(now.tzinfo)
+    if due >= to_ms(oldest):
+        return False
+    return last_due < to_ms(oldest) or schedule.remaining_estimate(oldest) > timedelta(0)
+
+
 def from_ms(time: int) -> datetime:
     return _EPOCH + time * _MILLISECOND
 

@@ -6,12 +6,15 @@ import logging
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
+from pathlib import Path
+from threading import Event, Thread
 from typing import Any
 
 from celery import Celery, beat
 
 from uring.client.schedules.external import ExternalSchedules
 from uring.integrations.celery.configuration import configure
+from uring.integrations.celery.django_project import close_old_connections, warn_of_database_entries
 from uring.integrations.celery.sender import Sender
 from uring.integrations.celery.ticker import Ticker
 from uring.runtime.threaded import process_loop, run
@@ -28,6 +31,9 @@ class Scheduler(beat.Scheduler):
     def __init__(self, app: Celery[Any], *args: Any, **options: Any) -> None:
         self._configuration = configure(app)
         self._running: tuple[ExternalSchedules, Sender, Ticker] | None = None
+        self._schedule_file: str | None = options.get("schedule_filename")
+        self._error: Exception | None = None
+        """The error of the last ``apply_async``, which ``apply_entry`` only logs."""
         super().__init__(app, *args, **options)
 
     @property
@@ -45,12 +51,19 @@ class Scheduler(beat.Scheduler):
             prefix, ttl, client, _ = self._configuration
             create = partial(ExternalSchedules, client._core._context, prefix, ttl)
             schedules = process_loop().call(create)
-            sender = Sender(self, schedules, prefix, ttl)
+            sender = Sender(self, self._send, schedules, prefix, ttl)
             self._running = schedules, sender, Ticker(sender.tick, self._connected())
-        return self._running[2].tick()
+        _, sender, ticker = self._running
+        return ticker.tick(lambda: sender.waits_for_cluster)
+
+    def sync(self) -> None:
+        """Touch the file of Celery's own scheduler, whose age many liveness probes check."""
+        if self._schedule_file:
+            with suppress(OSError):  # uring does not need the file, so the disk may be read-only
+                Path(self._schedule_file).touch()
 
     def close(self) -> None:
-        """Finish the present sending, and leave the cluster.  Celery calls this twice."""
+        """Finish sending the current task, and leave the cluster.  Celery calls this twice."""
         running, self._running = self._running, None
         if running is not None:
             schedules, sender, ticker = running
@@ -60,25 +73,42 @@ class Scheduler(beat.Scheduler):
             if not self._configuration.is_shared:
                 self._configuration.client.close()
 
-    def apply_entry(self, entry: beat.ScheduleEntry, producer: Any = None) -> None:
-        """Send a task.  Unlike the base class, raise if that fails, so that it is repeated."""
-        log.info("Scheduler: Sending due task %s (%s)", entry.name, entry.task)
+    def is_due(self, entry: beat.ScheduleEntry) -> Any:
+        close_old_connections()
+        return super().is_due(entry)
+
+    def apply_async(self, *args: Any, **options: Any) -> Any:
         try:
-            self.apply_async(entry, producer=producer or self._connect(), advance=False)
+            return super().apply_async(*args, **options)
+        except Exception as error:
+            self._error = error
+            raise
+
+    def _send(self, entry: beat.ScheduleEntry) -> None:
+        """Send a task through Celery's ``apply_entry``, which Sentry wraps.  Raise if it fails."""
+        self._error = None
+        try:
+            close_old_connections()
+            self.apply_entry(entry, producer=self._connect())
+            if self._error is not None:
+                raise self._error
         except Exception:
             self._disconnect()
             raise
 
     @contextmanager
     def _connected(self) -> Iterator[None]:
-        """Connect early, so that a beat can take over at once."""
+        """Connect early, so that a beat can take over immediately."""
         self.app.set_current()  # for this thread
+        stopped = Event()  # a database that hangs must not delay the tasks, hence another thread
+        Thread(target=warn_of_database_entries, args=(self.schedule, stopped), daemon=True).start()
         try:
             self._connect()
         except Exception as error:
             log.warning("beat: Cannot connect to the broker yet: %s", error)
             self._disconnect()
         yield
+        stopped.set()
         self._disconnect()
 
     def _connect(self) -> Any:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from attrs import evolve
 from celery.beat import DEFAULT_MAX_INTERVAL, ScheduleEntry, Scheduler  # type: ignore[attr-defined]
@@ -14,6 +15,7 @@ from uring.client.schedules.external import ExternalSchedules, Stored
 from uring.client.schedules.job import describe_error
 from uring.integrations.celery import entries
 from uring.integrations.celery.entries import from_ms, last_run_ms, to_ms
+from uring.integrations.celery.failures import is_refusal
 from uring.recipes.schedules.state import Attempt, State
 from uring.recipes.schedules.timetable import TIME_MAX, Timetable
 from uring.runtime.threaded import run
@@ -27,6 +29,9 @@ TOLERANCE_MS = 200
 HANDICAP = timedelta(seconds=0.5)
 """The beat whose sending has failed waits this much longer: the others may reach the broker."""
 NEVER = from_ms(TIME_MAX)
+TOO_LATE = "not sent: beat_cron_starting_deadline has passed"
+
+T = TypeVar("T")
 
 log = logging.getLogger("celery.beat")
 
@@ -40,16 +45,23 @@ class _Plan(NamedTuple):
 
 class Sender:
     def __init__(
-        self, scheduler: Scheduler, schedules: ExternalSchedules, prefix: str, ttl: float
+        self,
+        scheduler: Scheduler,
+        send: Callable[[ScheduleEntry], None],
+        schedules: ExternalSchedules,
+        prefix: str,
+        ttl: float,
     ) -> None:
-        self.is_stopping = False
-        self._scheduler, self._schedules = scheduler, schedules
+        self.is_stopping = self.waits_for_cluster = False
+        self._scheduler, self._send_task, self._schedules = scheduler, send, schedules
         self._prefix, self._ttl = prefix, timedelta(seconds=ttl)
         self._offered: list[tuple[int, int]] | None = None
         """The identities of the entries and of their schedules."""
         self._entries: dict[str, ScheduleEntry] = {}
         self._timetables: dict[str, Timetable] = {}
         self._plans: dict[str, _Plan] = {}
+        self._backoff: dict[str, float] = {}
+        """The seconds until the next question, for the entries whose ``is_due`` has raised."""
         self._has_failed = False
         """Whether the last sending of this beat has failed."""
 
@@ -57,12 +69,19 @@ class Sender:
         """Take one step for each entry that needs it; return the seconds until the next step."""
         self._offer()
         wake_at = self._now() + POLL
-        for name in run(self._schedules.own()):
+        for name in self._wait(self._schedules.own()):
             plan = self._plan(name)
             if plan.at <= self._now() and not self.is_stopping:
                 self._attend(name, plan.stored)
             wake_at = min(wake_at, self._plan(name).at)
         return max(0.0, (wake_at - self._now()).total_seconds())
+
+    def _wait(self, request: Awaitable[T]) -> T:
+        self.waits_for_cluster = True
+        try:
+            return run(request)
+        finally:
+            self.waits_for_cluster = False
 
     def _now(self) -> datetime:
         return self._scheduler.app.now().astimezone(UTC)
@@ -77,7 +96,7 @@ class Sender:
             self._timetables = {
                 name: entries.timetable_of(it) for name, it in self._entries.items()
             }
-            run(self._schedules.offer(self._timetables))
+            self._wait(self._schedules.offer(self._timetables))
 
     # -- when to act -----------------------------------------------------------------------------
 
@@ -115,10 +134,10 @@ class Sender:
         now = to_ms(self._now())
         if state is None:
             new = State(timetable, next=now, begun=last_run_ms(entry), external=True)
-            run(self._schedules.create(name, stored, new))
+            self._wait(self._schedules.create(name, stored, new))
         elif not self._is_adopted(name, state):
             adopted = evolve(state, timetable=timetable, next=now, former=(), external=True)
-            run(self._schedules.change(name, stored, adopted))
+            self._wait(self._schedules.change(name, stored, adopted))
         elif (current := state.current) is not None:
             if current.ended is not None:  # this task also stands for the times missed meanwhile
                 state = self._ask(name, stored, state)[1]
@@ -130,7 +149,7 @@ class Sender:
             if is_due and not state.paused:
                 self._send(name, stored, asked, min(state.next, to_ms(self._now())), 1)
             elif is_due or abs(asked.next - state.next) > TOLERANCE_MS:
-                run(self._schedules.change(name, stored, asked))
+                self._wait(self._schedules.change(name, stored, asked))
 
     def _ask(self, name: str, stored: Stored, state: State) -> tuple[bool, State]:
         """Return whether an entry is due, and its state after that answer.  Plan to ask again."""
@@ -144,8 +163,10 @@ class Sender:
             wait = timedelta(seconds=min(seconds, (NEVER - now).total_seconds()))
         except Exception:
             log.exception("beat: Cannot tell whether %s is due", entry.name)
-            self._plans[name] = _Plan(stored, self._now() + timedelta(seconds=default))
+            pause = self._backoff[name] = min(default, 2 * self._backoff.get(name, 0.5))
+            self._plans[name] = _Plan(stored, self._now() + timedelta(seconds=pause))
             return False, state
+        self._backoff.pop(name, None)
         if is_due:
             entry.last_run_at = entry.default_now()
         else:
@@ -156,18 +177,31 @@ class Sender:
 
     def _send(self, name: str, stored: Stored, state: State, due: int, number: int) -> None:
         attempt = Attempt(due, number, process_name(), to_ms(self._now()))
-        claim = run(self._schedules.claim(name, stored, state, attempt))
+        claim = self._wait(self._schedules.claim(name, stored, state, attempt))
         if claim is None:
             return
-        entry, error = self._entries[name], None
+        is_triggered = stored.state is not None and stored.state.requested == due
+        error, self._has_failed = self._publish(name, claim.state, attempt, is_triggered)
+        ended = evolve(attempt, ended=to_ms(self._now()), error=error)
+        self._wait(self._schedules.record(name, claim, ended, self._has_failed))
+
+    def _publish(
+        self, name: str, state: State, attempt: Attempt, is_triggered: bool
+    ) -> tuple[str | None, bool]:
+        """Hand the task to Celery.  Return the error, if any, and whether to retry."""
+        entry = self._entries[name]
         options = dict(entry.options or {})
-        options["task_id"] = options.get("task_id") or entries.task_id(name, claim.state)
+        options["task_id"] = options.get("task_id") or entries.task_id(name, state)
         try:
-            self._scheduler.apply_entry(type(entry)(**{**vars(entry), "options": options}))
+            if not is_triggered and entries.is_past_deadline(entry, attempt.due, state.begun):
+                log.error("beat: %s is %s", entry.name, TOO_LATE)
+                return TOO_LATE, False
+            self._send_task(type(entry)(**{**vars(entry), "options": options}))
         except Exception as failure:
             error = describe_error(failure)
+            if is_refusal(failure):  # Celery has logged it
+                return error, False
             text = "beat: Cannot send %s, and will try again: %s"
-            log.error(text, entry.name, error, exc_info=number == 1)
-        self._has_failed = error is not None
-        ended = evolve(attempt, ended=to_ms(self._now()), error=error)
-        run(self._schedules.record(name, claim, ended, error is not None))
+            log.error(text, entry.name, error, exc_info=attempt.attempt == 1)
+            return error, True
+        return None, False

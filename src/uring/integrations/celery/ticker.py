@@ -12,7 +12,10 @@ from queue import Empty, SimpleQueue
 from threading import Thread
 
 TICK_SECONDS = 2.0
-"""The longest wait for a tick.  An embedded beat notices only between ticks that it must stop."""
+"""How long a tick waits for the cluster.  Only between ticks does Celery record that beat is alive,
+and does an embedded beat notice that it must stop."""
+PAUSE_SECONDS = 0.01
+"""Celery calls ``sync`` only after a tick that asks for a pause."""
 STOP_SECONDS = 3.0
 """The time that the last tick has for the cluster and the broker."""
 
@@ -30,15 +33,21 @@ class Ticker:
         )
         self._thread.start()
 
-    def tick(self) -> float:
-        """Return the result of a tick, or 0 if it takes long: the next call then waits for it."""
+    def tick(self, waits_for_cluster: Callable[[], bool]) -> float:
+        """Return the result of a tick; during an outage of the cluster, leave it to the next call.
+
+        If a schedule or the broker hangs, so does this call, and liveness probes fail.
+        """
         if not self._is_busy:
             self._is_busy = True
             self._requests.put(True)
-        try:
-            result = self._results.get(timeout=TICK_SECONDS)
-        except Empty:
-            return 0
+        while True:
+            try:
+                result = self._results.get(timeout=TICK_SECONDS)
+                break
+            except Empty:
+                if waits_for_cluster():
+                    return PAUSE_SECONDS
         self._is_busy = False
         if isinstance(result, BaseException):
             raise result

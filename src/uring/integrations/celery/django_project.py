@@ -1,0 +1,65 @@
+"""What a beat does in a Django project.  Django is imported only if the application uses it."""
+
+from __future__ import annotations
+
+import logging
+import sys
+from collections.abc import Collection
+from threading import Event
+from typing import Any
+
+CHECK_SECONDS = 60.0
+"""How often beat looks for new entries of django-celery-beat."""
+
+log = logging.getLogger("celery.beat")
+
+
+def django_settings() -> Any:
+    """Return Django's settings, or None outside a Django project."""
+    settings = getattr(sys.modules.get("django.conf"), "settings", None)
+    return settings if settings is not None and settings.configured else None
+
+
+def close_old_connections() -> None:
+    """Close this thread's broken and expired database connections, as Django does for a request."""
+    if django_settings() is not None:
+        from django import db
+
+        db.close_old_connections()
+
+
+def warn_of_database_entries(scheduled: Collection[str], stopped: Event) -> None:
+    """Until ``stopped`` is set, warn whenever other entries of django-celery-beat are ignored."""
+    if "django_celery_beat.models" not in sys.modules:
+        return
+    reported = None
+    while True:
+        found = _ignored_entries(scheduled)
+        if found and found != reported:
+            log.warning("beat: uring ignores the database of django-celery-beat. %s", found)
+        reported = found
+        if stopped.wait(CHECK_SECONDS):
+            return
+
+
+def _ignored_entries(scheduled: Collection[str]) -> str:
+    """Describe the rows that the DatabaseScheduler would treat differently."""
+    from django.apps import apps
+    from django.db import Error, connections
+
+    tasks = apps.get_model("django_celery_beat.PeriodicTask").objects
+    try:
+        rows = sorted(tasks.values_list("name", "enabled"))
+    except Error as error:
+        return f"Its entries cannot be read: {error}"
+    finally:
+        connections.close_all()
+    # The DatabaseScheduler adds the cleanup even for result backends that need none.
+    known = {*scheduled, "celery.backend_cleanup"}
+    unsent = [name for name, is_enabled in rows if is_enabled and name not in known]
+    disabled = [name for name, is_enabled in rows if not is_enabled and name in scheduled]
+    findings = [
+        ("Not sent until you add them to beat_schedule", unsent),
+        ("Disabled there, but sent until you remove them from beat_schedule", disabled),
+    ]
+    return " ".join(f"{text}: {', '.join(names)}." for text, names in findings if names)
