@@ -8,6 +8,7 @@ from typing import Generic, TypeVar
 from uring.errors import Unavailable, UringError
 from uring.runtime.base import Condition, Runtime, Task
 from uring.runtime.errors import most_informative
+from uring.runtime.step_timer import StepTimer
 
 T = TypeVar("T")
 
@@ -15,7 +16,8 @@ DELAY_SECONDS = 0.25
 """The time after which the next attempt begins, as RFC 8305 recommends."""
 HEDGE_SECONDS_MAX = 2.0
 STEP_SECONDS = 0.05
-"""Delays are counted in steps, so that a pause of this process is only one of them."""
+"""A process that is behind with its work has not read the answers yet, and further attempts would
+only add to that work.  So delays pass in steps of this length."""
 
 
 async def race(
@@ -36,31 +38,28 @@ async def race(
         return await attempts[0]()
     running = _Attempts(runtime, discard)
     errors: dict[int, UringError] = {}
-    due, newest = {0: running.now}, -1
+    newest = -1
+    running.schedule(0, 0)
     try:
         while True:
-            now = running.now
             if (ended := running.pop_ended()) is not None:
                 index, task = ended
                 if not isinstance(task.error, Unavailable):
                     return task.result()
                 errors[index] = task.error
                 if repeat:
-                    due[index] = now + delay
-                if index == newest and index + 1 in due:
-                    due[index + 1] = now
+                    running.schedule(index, delay)
+                if index == newest < len(attempts) - 1:
+                    running.schedule(index + 1, 0)
             elif len(errors) == len(attempts):
                 raise most_informative(errors.values())
-            elif (first := min(due, key=due.__getitem__, default=None)) is None:
+            elif (due := running.pop_due()) is None:
                 await running.changed.wait()
-            elif due[first] > now:
-                await running.wait_until(due[first])
             else:
-                del due[first]
-                if newest < first < len(attempts) - 1:
-                    due[first + 1] = now + delay
-                newest = max(newest, first)
-                running.start(first, attempts[first]())
+                if newest < due < len(attempts) - 1:
+                    running.schedule(due + 1, delay)
+                newest = max(newest, due)
+                running.start(due, attempts[due]())
     finally:
         running.cancel()
 
@@ -77,49 +76,54 @@ async def hedge(
     delay doubles up to HEDGE_SECONDS_MAX.  Their Unavailable is ignored.
     """
     running = _Attempts(runtime, discard)
-    due, newest = running.now + min(delay, HEDGE_SECONDS_MAX), 0
     try:
+        running.schedule(1, min(delay, HEDGE_SECONDS_MAX))
         running.start(0, attempt())
         while True:
-            now = running.now
             if (ended := running.pop_ended()) is not None:
                 index, task = ended
                 if index == 0 or not (task.is_cancelled or isinstance(task.error, Unavailable)):
                     return task.result()
-            elif due > now:
-                await running.wait_until(due)
+            elif (due := running.pop_due()) is None:
+                await running.changed.wait()
             else:
-                if newest:
-                    running.cancel_one(newest)
+                if due > 1:
+                    running.cancel_one(due - 1)
                 delay = min(2 * delay, HEDGE_SECONDS_MAX)
-                due, newest = now + delay, newest + 1
-                running.start(newest, attempt())
+                running.schedule(due + 1, delay)
+                running.start(due, attempt())
     finally:
         running.cancel()
 
 
 class _Attempts(Generic[T]):
-    """The attempts that have begun, and whose outcome nobody has taken."""
+    """The attempts that are scheduled, or have begun and whose outcome nobody has taken."""
 
     def __init__(self, runtime: Runtime, discard: Callable[[T], object]) -> None:
         self.changed = Condition(runtime)
         self._runtime, self._discard = runtime, discard
         self._tasks: dict[int, Task[T]] = {}
         self._is_cancelled = False
-        self.now = 0.0
-        """The time that was spent in :meth:`wait_until`, without the pauses of this process."""
+        self._timers: dict[int, StepTimer] = {}
+        self._due: dict[int, int] = {}
 
-    async def wait_until(self, due: float) -> None:
-        """Wait for one step towards ``due``, or until an attempt ends.
+    def schedule(self, index: int, delay: float) -> None:
+        """Make an attempt due after ``delay`` seconds, replacing its previous schedule."""
 
-        A process that is behind with its work has not read the answers yet.  Further attempts
-        would only add to that work.
-        """
-        step_end, began = min(due, self.now + STEP_SECONDS), self._runtime.seconds()
-        await self.changed.wait(step_end - self.now)
-        if any(task.is_done for task in self._tasks.values()):
-            step_end = min(step_end, self.now + self._runtime.seconds() - began)
-        self.now = step_end
+        def become_due() -> None:
+            self._timers.pop(index, None)
+            self._due[index] = index
+            self.changed.notify()
+
+        if index in self._timers:
+            self._timers[index].cancel()
+        if delay:
+            self._timers[index] = StepTimer(self._runtime, delay, STEP_SECONDS, become_due)
+        else:
+            become_due()
+
+    def pop_due(self) -> int | None:
+        return self._due.pop(next(iter(self._due))) if self._due else None
 
     def start(self, index: int, attempt: Awaitable[T]) -> None:
         self._tasks[index] = self._runtime.start(attempt, self._ended)
@@ -134,6 +138,8 @@ class _Attempts(Generic[T]):
 
     def cancel(self) -> None:
         self._is_cancelled = True
+        for timer in self._timers.values():
+            timer.cancel()
         for task in list(self._tasks.values()):
             task.cancel()
         self._ended()

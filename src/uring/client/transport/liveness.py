@@ -6,14 +6,15 @@ import math
 from collections.abc import Callable
 
 from uring.runtime.base import Cancellable, Runtime
+from uring.runtime.step_timer import StepTimer
 
 LATE_SECONDS = 0.4
 """The time without a byte after which a connection that owes an answer is pinged."""
 QUIET_SECONDS = 3.4
 """The same for one with only watches and waiters.  Renewals of the usual lease come more often."""
+SILENT_SECONDS, DEAD_SECONDS = 0.8, 1.2
+"""The times after an unanswered ping at which a connection counts as silent, and as dead."""
 STEP_SECONDS = 0.2
-"""The wait for a pong is counted in steps, so that a pause of this process is only one of them."""
-SILENT_STEPS, DEAD_STEPS = 4, 6
 
 
 class Liveness:
@@ -38,25 +39,28 @@ class Liveness:
         self._since = 0.0
         self._is_asked = False
         """Whether something was sent after the last byte.  Its caller may have given up."""
-        self._steps: int | None = None
-        """The steps since the ping; None if it was answered."""
+        self._timeouts: int | None = None
+        """How many waits for the pong have timed out; None if the ping was answered."""
         self._timer: Cancellable | None = None
         self._timer_at = math.inf
 
     @property
     def is_dead(self) -> bool:
         """Whether it has been silent for so long that nobody should rely on its messages."""
-        return self._steps is not None and self._steps >= DEAD_STEPS
+        return self._timeouts is not None and self._timeouts > 1
 
     def asked(self) -> None:
         """Expect bytes, because something was sent."""
         if not self._is_asked:
             self._is_asked, self._since = True, self._seconds()
-            if self._timer_at > self._since + LATE_SECONDS:
+            if self._timeouts is not None:
+                if self._timer is None:
+                    self._wait_for_pong()
+            elif self._timer_at > self._since + LATE_SECONDS:
                 self._check_after(LATE_SECONDS)
 
     def heard(self) -> None:
-        self._is_asked, self._since, self._steps = False, self._seconds(), None
+        self._is_asked, self._since, self._timeouts = False, self._seconds(), None
         if self.is_silent:
             self.is_silent = False
             self._on_change()
@@ -73,17 +77,22 @@ class Liveness:
         self._timer_at = self._seconds() + seconds
         self._timer = self._runtime.call_later(seconds, self._check)
 
+    def _wait_for_pong(self) -> None:
+        waits = {0: SILENT_SECONDS, 1: DEAD_SECONDS - SILENT_SECONDS}
+        seconds = waits.get(self._timeouts or 0, DEAD_SECONDS)
+        self._timer_at = self._seconds() + seconds
+        self._timer = StepTimer(self._runtime, seconds, STEP_SECONDS, self._check)
+
     def _check(self) -> None:
         self._timer, self._timer_at = None, math.inf
-        if self._steps is None:
+        if self._timeouts is None:
             self._ping_if_due()
             return
-        self._steps = steps = self._steps + 1
-        if steps < DEAD_STEPS or self._patience() is not None:
-            self._check_after(STEP_SECONDS)
-        if steps == SILENT_STEPS or steps % DEAD_STEPS == 0:
-            self.is_silent = True
-            self._on_change()
+        self._timeouts += 1
+        if not self.is_dead or self._patience() is not None:
+            self._wait_for_pong()
+        self.is_silent = True
+        self._on_change()
 
     def _ping_if_due(self) -> None:
         patience = LATE_SECONDS if self._is_asked else self._patience()
@@ -93,6 +102,6 @@ class Liveness:
         if left > STEP_SECONDS / 10:
             self._check_after(left)
         else:
-            self._steps = 0
-            self._check_after(STEP_SECONDS)
+            self._timeouts = 0
+            self._wait_for_pong()
             self._ping()
