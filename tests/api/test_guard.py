@@ -7,8 +7,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.commands import put
 from tests.support.fake_engine import FakeEngine
 from uring.api.guard import Guard
+from uring.api.schema.locks import Unlock
 from uring.auth import tokens
 from uring.auth.tokens import Token
+from uring.engine.callbacks import Retryable
 from uring.errors import Forbidden
 from uring.keyspace.commands import Grant, Revoke, RevokeWithin
 
@@ -38,6 +40,10 @@ class SeveralCommandsTests(SynchronousTestCase):
         commands = [put("jobs/a", "1"), RevokeWithin(7, (b"kjobs/",))]
         self.assertEqual([each.args[0] for each in self.engine.submit.call_args_list], [commands])
         self.engine.query.assert_not_called()
+
+    def test_unlock_stays_retryable(self):
+        self.guard.submit(Unlock(rid=1, name="jobs/a", lease=7, token=2).commands(), list)
+        self.assertIsInstance(self.engine.submit.call_args.args[0], Retryable)
 
     def test_one_forbidden(self):
         self.guard.submit([put("other", "1"), put("jobs/a", "1")], self.results.extend)

@@ -4,6 +4,7 @@ from tests.node.test_node import NodeTestCase
 from tests.support.commands import get, put
 from tests.support.node import ELECTION, TICK
 from uring.api.schema.locks import Unlock
+from uring.engine.callbacks import Retryable
 from uring.errors import NoLeader, OutcomeUnknown
 from uring.keyspace.commands import Once, RevokeWithin
 from uring.peers.messages import Forward
@@ -37,8 +38,8 @@ class CutOffTests(NodeTestCase):
 
     def test_unlock(self):
         """An Unlock can be repeated, also if its token has prefixes.  A revocation alone cannot."""
-        check, revoke = Unlock(rid=1, name="a", lease=7, token=2).commands()
-        requests = [check, revoke], [check, RevokeWithin(7, (b"a",))], [revoke]
+        check, revoke = unlock = Unlock(rid=1, name="a", lease=7, token=2).commands()
+        requests = unlock, Retryable([check, RevokeWithin(7, (b"a",))]), [revoke]
         answers = [], [], []
         for commands, found in zip(requests, answers, strict=True):
             self.follower.node.proposals.add(commands, found.extend)

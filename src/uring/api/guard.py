@@ -15,7 +15,7 @@ from twisted.internet.defer import Deferred, DeferredLock, fail
 
 from uring.auth.permissions import ADMIN, READ, Permission, needed, outside, refusal
 from uring.auth.tokens import Access, Token
-from uring.engine.callbacks import Check, Done, with_refusals
+from uring.engine.callbacks import Check, Done, Retryable, with_refusals
 from uring.engine.interface import BackupSource, Engine, Position
 from uring.engine.metrics import Measures
 from uring.errors import Forbidden, Unauthorized, UringError
@@ -136,12 +136,15 @@ class Guard:
         if self._unrestricted_revision == self.access.revision:
             self.engine.submit(commands, done, self.check_again, client)
             return
+        kind = Retryable if isinstance(commands, Retryable) else list
         if token is not None and token.prefixes:
             commands = [_within_prefixes(each, token) for each in commands]
         problems = self.check_again(commands)
         allowed = [each for each, why in zip(commands, problems, strict=True) if why is None]
         if allowed:
-            self.engine.submit(allowed, with_refusals(problems, done), self.check_again, client)
+            self.engine.submit(
+                kind(allowed), with_refusals(problems, done), self.check_again, client
+            )
         else:
             done(problems)
 

@@ -8,7 +8,7 @@ from typing import Any, TypeAlias, TypeVar
 from twisted.logger import Logger
 
 from uring.errors import UringError
-from uring.keyspace.commands import OpResult, Refused
+from uring.keyspace.commands import Command, OpResult, Refused
 
 T = TypeVar("T")
 
@@ -19,6 +19,11 @@ Done: TypeAlias = Callable[[Sequence[Any]], None]
 Check: TypeAlias = Callable[[Sequence[Any]], Sequence[UringError | None]]
 """Returns for each command or query why the present tokens forbid it, or None if they allow it.
 The engine calls it if the tokens change before a request is answered."""
+
+
+class Retryable(list[Command]):
+    """Commands that their client can send again to another node, without an idempotency key."""
+
 
 _log = Logger(namespace="uring.requests")
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from uring.api.schema.arguments import Arguments, Id, Key, Stamp, Ttl, Value
 from uring.api.schema.kv import Base64
 from uring.api.schema.values import key_name
+from uring.engine.callbacks import Retryable
 from uring.errors import BadRequest
-from uring.keyspace.commands import Command, Compare, DeleteRange, Revoke, Txn
+from uring.keyspace.commands import Compare, DeleteRange, Revoke, Txn
 from uring.recipes.locks import NAME_RULE, is_valid_name, lock_key
 
 
@@ -36,8 +37,8 @@ class Unlock(_LockKey, frozen=True):
 
     token: Id
 
-    def commands(self) -> list[Command]:
+    def commands(self) -> Retryable:
         key = self.key()
         # With a write, the comparison has its place in the log, just before the end of the lease.
         check = Txn((Compare(key, "create", "=", self.token),), (), (DeleteRange(key),))
-        return [check, Revoke(self.lease)]
+        return Retryable([check, Revoke(self.lease)])

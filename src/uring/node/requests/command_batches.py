@@ -25,10 +25,10 @@ from attrs import define, field
 from msgspec import Struct
 from msgspec.structs import replace
 
-from uring.engine.callbacks import Check, Done, call_back, one_by_one, with_refusals
+from uring.engine.callbacks import Check, Done, Retryable, call_back, one_by_one, with_refusals
 from uring.engine.metrics import Measures
 from uring.errors import BadRequest, OutcomeUnknown, Overloaded, Unavailable, UringError
-from uring.keyspace.commands import Command, GrantUnused, Once, Revoke, Txn, unwrapped
+from uring.keyspace.commands import Command, GrantUnused, Once, Txn, unwrapped
 from uring.keyspace.encoding import ProposalError, decode_commands, encode_commands, join
 from uring.keyspace.limits import COMMAND_BYTES_MAX
 from uring.keyspace.sessions import WINDOW
@@ -387,16 +387,11 @@ class Proposals:
 
 
 def _is_repeatable(commands: Sequence[Command]) -> bool:
-    """Tell whether the client sends idempotency keys, or the commands of Lock or Unlock."""
+    """Tell whether the client can retry these commands at another node."""
     for each in commands:
         if isinstance(each, (Once, GrantUnused)):
             return True
-    return _is_unlock(commands)
-
-
-def _is_unlock(commands: Sequence[Command]) -> bool:
-    """Tell whether ``commands`` check a key and then revoke its lease, as only Unlock does."""
-    return len(commands) == 2 and isinstance(commands[0], Txn) and isinstance(commands[1], Revoke)
+    return isinstance(commands, Retryable)
 
 
 def _count_parts(commands: Sequence[Command]) -> int:
