@@ -20,6 +20,7 @@ from uring.api.schema.messages import CONTROL, PROTOCOLS
 from uring.cli import exit_codes
 from uring.client.websocket_session import BATCH_COMMANDS_MAX
 from uring.errors import UringError
+from uring.inputs.renewal import EXPIRY_WARNING_DAYS
 from uring.keyspace import limits as keyspace_limits
 from uring.testing import start_node
 
@@ -81,13 +82,15 @@ class CopiedLimitsTests(SynchronousTestCase):
             "cli.ring:SIZE_MAX": "ring.model:SIZE_MAX",
             "cli.ring:WEIGHT_MAX": "ring.plans:WEIGHT_MAX",
             "client.arguments:KEY_BYTES_MAX": "keyspace.limits:KEY_BYTES_MAX",
-            "client.partitions.counting:COUNT_MAX": "partitions.model:COUNT_MAX",
-            "client.partitions.options:WEIGHT_MAX": "partitions.model:WEIGHT_MAX",
             "client.schedules.writes:OPERATIONS_MAX": "keyspace.limits:TXN_OPERATIONS_MAX",
-            "diagnosis.unserved_work:COUNT_MAX": "partitions.model:COUNT_MAX",
         }.items():
             self.assertEqual(resolve_name(f"uring.{copy}"), resolve_name(f"uring.{original}"), copy)
         self.assertEqual(BATCH_COMMANDS_MAX, Limits().batch_commands)
+
+    def test_alert_warns_of_certificates_as_early_as_the_node(self):
+        rules = (files("uring") / "deployment/prometheus/uring.rules.yml").read_text("utf-8")
+        self.assertIn(f"_seconds - time() < {EXPIRY_WARNING_DAYS} * 86400", rules)
+        self.assertIn(f"expires within {EXPIRY_WARNING_DAYS} days", rules)
 
 
 class MetricsTests(TestCase):

@@ -3,10 +3,10 @@
 from docs.generate.markdown import require_described, size, table
 from uring.client.partitions.partitions import FAILURES_REPORTED
 from uring.diagnosis import members
-from uring.diagnosis.certificates import WARNING_DAYS
 from uring.diagnosis.conclusions import CLOCK_SECONDS
 from uring.diagnosis.findings import Kind
 from uring.diagnosis.unserved_work import STOP_SECONDS
+from uring.inputs.renewal import EXPIRY_WARNING_DAYS
 from uring.partitions.views import BEGIN_BY_LOAD_SECONDS, BEGIN_SECONDS
 from uring.recipes.schedules.attempts import SUSPECT_CRASHES
 from uring.recipes.schedules.views import OVERDUE_SECONDS
@@ -165,7 +165,7 @@ _FINDINGS = {
         "Check the disk of `--backup-dir`, and run `uring backup` meanwhile.",
     ),
     Kind.CERTIFICATE: (
-        f"A certificate of a member expires within {WARNING_DAYS} days, or has expired.",
+        f"A certificate of a member expires within {EXPIRY_WARNING_DAYS} days, or has expired.",
         "[Renew it](../operations/renew-certificates.md).",
     ),
     Kind.EXPOSED: (

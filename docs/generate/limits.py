@@ -18,9 +18,8 @@ from uring.etcd_protocol.http2_frames import HEADER_BYTES_MAX
 from uring.inputs.toml_file import TOML_BYTES_MAX
 from uring.keyspace import limits as keyspace
 from uring.node.monitoring.timeline import EVENTS_MAX
-from uring.partitions import model as partitions
 from uring.peers.hello import HELLO_BYTES_MAX
-from uring.recipes import timers
+from uring.recipes import partitions, timers
 from uring.recipes.schedules.keys import HISTORY_LENGTH
 from uring.ring import model as ring
 from uring.ring import plans, transfers

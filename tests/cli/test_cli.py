@@ -18,13 +18,13 @@ from uring.cli import backups, exit_codes, output
 from uring.cli.backups import by_progress
 from uring.cli.exit_codes import Stop
 from uring.cli.main import main
-from uring.cli.ring import ranges
 from uring.cli.settings import Settings
 from uring.client import discovery
 from uring.client.errors import ProtocolError
 from uring.client.key_calls import KeyCalls
 from uring.client.transport.nodes import NodeTransport
 from uring.diagnosis.cluster_view import Outcome, ProbeResult
+from uring.diagnosis.unserved_work import as_text
 from uring.errors import (
     BadRequest,
     Conflict,
@@ -36,6 +36,7 @@ from uring.errors import (
     Unavailable,
     UringError,
 )
+from uring.recipes.partitions import ranges
 
 
 class UseTests(SynchronousTestCase):
@@ -366,5 +367,5 @@ class ShownTests(SynchronousTestCase):
 
     def test_ranges(self) -> None:
         """Neighbouring vnodes are shown as ranges."""
-        self.assertEqual(ranges([]), "")
-        self.assertEqual(ranges([0, 1, 2, 5, 7, 8]), "0-2,5,7-8")
+        self.assertEqual(as_text(ranges([])), "")
+        self.assertEqual(as_text(ranges([0, 1, 2, 5, 7, 8])), "0-2,5,7-8")

@@ -148,8 +148,8 @@ class BalancingTests(SynchronousTestCase):
         values = (b"", b"null", b"[1]", b'{"loads":[-1]}', b'{"count":0,"ranges":[[0,7]]}')
         for number, value in enumerate(values):
             for key in ("keeper/crashes", "keeper/loads", "keeper/moves", "keeper/samples/0"):
-                fleet.done(write(engine, Put(fleet.keys().key(key), value)))
-            fleet.done(write(engine, Put(fleet.keys().key("paused"), value)))
+                fleet.done(write(engine, Put(f"kpartitions/jobs/{key}".encode(), value)))
+            fleet.done(write(engine, Put(b"kpartitions/jobs/paused", value)))
             fleet.view()
             fleet.stop(next(iter(fleet.running)))
             fleet.start(f"new{number}", balance="load")

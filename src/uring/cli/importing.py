@@ -18,7 +18,7 @@ from uring.client.values import key_bytes, key_to_json
 from uring.errors import BadRequest, Conflict, Forbidden, NotFound, UringError
 from uring.inputs.files import InputError
 from uring.keyspace.limits import TXN_OPERATIONS_MAX
-from uring.recipes import running_keys
+from uring.recipes import partitions, running_keys
 from uring.recipes.schedules import state as schedule_state
 from uring.recipes.schedules.keys import CRASHES
 
@@ -107,7 +107,7 @@ class Import:
         """Return the present key if running workers depend on its value."""
         if not isinstance(key_to_json(record.key), str):  # the names of partitions are texts
             return None
-        workers = running_keys.workers_that_use(record.key.encode())
+        workers = partitions.workers_that_use(record.key.encode())
         if workers is None or not (await self._client.page(workers.decode(), limit=1)).items:
             return None
         return await self._client.look(record.key)
@@ -115,7 +115,7 @@ class Import:
     async def _store_running(self, record: Record) -> bool:
         """Store the key of a process unless it, or its worker, is there; tell whether it was."""
         self._sending = [record]
-        worker = running_keys.worker_of(key_bytes(record.key)).decode(errors="surrogateescape")
+        worker = partitions.worker_of(key_bytes(record.key)).decode(errors="surrogateescape")
         keys = dict.fromkeys((record.key, worker))
         lease = 0 if record.ttl is None else await self._client.grant(record.ttl)
         absent = [compare(key, "created", 0) for key in keys]

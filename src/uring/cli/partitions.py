@@ -19,6 +19,7 @@ from uring.cli.with_client import with_blocking_client
 from uring.client.partitions import counting, steering
 from uring.client.sync import Client
 from uring.diagnosis.unserved_work import as_text, describe_aside, describe_heavy
+from uring.recipes.partitions import COUNT_MAX
 from uring.runtime import threaded
 
 POLL_SECONDS = 0.25
@@ -33,7 +34,7 @@ class _Numbers(click.ParamType):  # type: ignore[type-arg]
         for each in value.split(","):
             found = re.fullmatch(r"([0-9]{1,5})(?:-([0-9]{1,5}))?", each)
             first, last = (int(found[1]), int(found[2] or found[1])) if found else (1, 0)
-            if not first <= last < counting.COUNT_MAX:
+            if not first <= last < COUNT_MAX:
                 self.fail(f"{value!r} are no numbers of partitions, such as 17 or 0-3,5")
             numbers += range(first, last + 1)
         return numbers
@@ -139,7 +140,7 @@ def moves(client: Client, settings: Settings, name: str) -> None:
 
 @partitions.command()
 @_name
-@click.argument("count", type=click.IntRange(1, counting.COUNT_MAX))
+@click.argument("count", type=click.IntRange(1, COUNT_MAX))
 @with_blocking_client
 def resize(client: Client, settings: Settings, name: str, count: int) -> None:
     """Change the number of the partitions NAME to COUNT, a multiple of the present number."""

@@ -19,8 +19,10 @@ from uring.cli.settings import Settings
 from uring.cli.with_client import with_blocking_client
 from uring.client import RingNode
 from uring.client.sync import Client
+from uring.diagnosis.unserved_work import as_text
 from uring.errors import NotFound
 from uring.inputs.files import InputError
+from uring.recipes.partitions import ranges
 
 SIZE_MAX = 1 << 20
 WEIGHT_MAX = 65535
@@ -104,19 +106,8 @@ def _show_ring(settings: Settings, nodes: Sequence[RingNode]) -> None:
     if settings.json:
         show_json([{"id": node.id, "vnodes": node.vnodes} for node in nodes])
     else:
-        rows = [(node.id, len(node.vnodes), ranges(node.vnodes)) for node in nodes]
+        rows = [(node.id, len(node.vnodes), as_text(ranges(node.vnodes))) for node in nodes]
         show_table(rows, "node", "load", "vnodes")
-
-
-def ranges(vnodes: Sequence[int]) -> str:
-    """Return ascending numbers as ``0-3,5``."""
-    found: list[list[int]] = []
-    for vnode in vnodes:
-        if found and vnode == found[-1][1] + 1:
-            found[-1][1] = vnode
-        else:
-            found.append([vnode, vnode])
-    return ",".join(f"{a}-{b}" if a != b else str(a) for a, b in found)
 
 
 def _weight(text: str) -> int:

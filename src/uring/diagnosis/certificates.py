@@ -9,10 +9,9 @@ from typing import Any
 
 from uring.diagnosis.cluster_view import ClusterView
 from uring.diagnosis.findings import RENEW, Finding, Kind
+from uring.inputs.renewal import EXPIRY_WARNING_DAYS
 
 DAY_SECONDS = 86400
-WARNING_DAYS = 14
-"""The log of a node and the alert rules use the same time."""
 
 
 def check_certificates(view: ClusterView) -> Iterator[Finding | None]:
@@ -28,7 +27,7 @@ def _expiring(subject: str, report: Mapping[str, Any]) -> Finding | None:
     ends = sorted(
         (end, file)
         for file, end in (report.get("certificates") or {}).items()
-        if end - now < WARNING_DAYS * DAY_SECONDS
+        if end - now < EXPIRY_WARNING_DAYS * DAY_SECONDS
     )
     if not ends:
         return None

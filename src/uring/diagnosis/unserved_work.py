@@ -10,12 +10,11 @@ from typing import Any
 from uring.diagnosis.cluster_view import ProbeResult
 from uring.diagnosis.findings import Finding, Kind
 from uring.diagnosis.schedules import check_schedules, check_timers
+from uring.recipes.partitions import COUNT_MAX
 
 STOP_SECONDS = 10.0
 """The time after which work that should stop, but has not ended, is reported."""
 SHOWN_MAX = 10
-COUNT_MAX = 1 << 14
-"""The most partitions with one name."""
 _WHY_IDLE = {
     "not_begun": "has not begun them: its event loop is blocked, or it gets no changes",
     "failing": "fails on them again and again: its log has the errors",

@@ -11,6 +11,9 @@ from uring.inputs.files import expand
 
 T = TypeVar("T")
 
+EXPIRY_WARNING_DAYS = 14
+"""The log, the doctor and the alert rules warn of a certificate this long before it expires."""
+
 
 def file_versions(*files: str | None) -> list[object]:
     """Return a value that changes whenever one of the files is written or replaced."""

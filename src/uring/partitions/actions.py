@@ -13,7 +13,8 @@ import msgspec
 from uring.errors import BadRequest, NotFound
 from uring.keyspace.commands import Compare, DeleteRange, Op, Put, Txn
 from uring.partitions.crashes import Crashes, program_of
-from uring.partitions.model import Partitions, Paused, ranges
+from uring.partitions.model import Partitions, Paused, stored
+from uring.recipes.partitions import ranges
 
 NAMES_SHOWN = 10
 
@@ -94,11 +95,11 @@ def _checked(found: Partitions, parts: Collection[int]) -> set[int]:
 
 
 def _store_paused(found: Partitions, paused: set[int]) -> Txn:
-    key = found.key("paused")
+    key = stored(found.keys.paused)
     value = Paused(found.count, [(first, last) for first, last in ranges(sorted(paused))])
     compares = (
         Compare(key, "mod", "=", found.paused_revision),
-        Compare(found.key("count"), "create", ">", 0),
+        Compare(stored(found.keys.count), "create", ">", 0),
     )
     return Txn(compares, () if paused == found.paused else (Put(key, msgspec.json.encode(value)),))
 
@@ -109,7 +110,7 @@ def end_wait(found: Partitions, worker: str) -> Txn:
         names = _some(found.stopped.values())
         known = f"it waits for {names}" if names else "it waits for no worker"
         raise NotFound(f"{found.name!r} does not wait for {worker!r}; {known}")
-    return Txn((), (DeleteRange(found.key("stopped", worker)),))
+    return Txn((), (DeleteRange(stored(found.keys.stopped + worker)),))
 
 
 def _some(names: Iterable[str]) -> str:

@@ -21,7 +21,7 @@ from msgspec.structs import replace
 from uring.keyspace.commands import ASSIGNMENT, Compare, DeleteRange, Op, Put, Txn
 from uring.partitions.crashes import Crashes
 from uring.partitions.loads import Loads, Noted, next_sample, read_loads
-from uring.partitions.model import Owned, Ownership, Partitions
+from uring.partitions.model import Owned, Ownership, Partitions, stored
 from uring.partitions.moves import MoveLog, Reason
 from uring.partitions.targets import Targets, failed_on
 
@@ -102,11 +102,11 @@ def _transaction(
     if not ops and not notes:
         return None
     unchanged = (
-        Compare(found.key("count"), "mod", "=", found.revision),
-        Compare(found.key("paused"), "mod", "=", found.paused_revision),
+        Compare(stored(found.keys.count), "mod", "=", found.revision),
+        Compare(stored(found.keys.paused), "mod", "=", found.paused_revision),
         crashes.unchanged(),
     )
-    last = [Put(found.key("count"), None)] if ops else []
+    last = [Put(stored(found.keys.count), None)] if ops else []
     return Txn(unchanged, (*_grouped(ops), *notes, *last), label=ASSIGNMENT)
 
 
@@ -125,12 +125,12 @@ def _resolve(found: Partitions, conflicts: Set[Owned], now: int) -> Iterator[Op]
         yield _stop(found, each, found.worker_name(each.worker), now)
     for each in () if running else owners:
         if not found.is_served(each):
-            yield DeleteRange(found.key("owners", each.worker, each.number))
+            yield DeleteRange(found.owner_key(each.worker, each.number))
 
 
 def _stop(found: Partitions, owned: Owned, next_: str | None, now: int) -> Txn:
     """Tell an owner to stop its work, unless it has released the partition meanwhile."""
-    key = found.key("owners", owned.worker, owned.number)
+    key = found.owner_key(owned.worker, owned.number)
     value = replace(owned.ownership, next=next_, told_at=now, failed_on=0, failed_at=0)
     return Txn((Compare(key, "mod", "=", owned.revision),), (Put(key, _ENCODE(value)),))
 
@@ -206,7 +206,7 @@ class _Changes:
             if each.worker in found.stopped and len(parts) > 1 and targets.keys().isdisjoint(parts):
                 continue  # the others of these partitions wait for this worker
             # The old key is deleted first, because CHANGES_MAX may end the transaction here.
-            yield DeleteRange(found.key("owners", each.worker, each.number))
+            yield DeleteRange(found.owner_key(each.worker, each.number))
             for part in parts:
                 if part not in targets:
                     continue
@@ -229,7 +229,7 @@ class _Changes:
         )
         if failed not in (0, worker):
             value = replace(value, failed_on=failed, failed_at=seconds)
-        return Put(self.found.key("owners", worker, part), _ENCODE(value))
+        return Put(self.found.owner_key(worker, part), _ENCODE(value))
 
     # -- reasons ---------------------------------------------------------------------------------
 

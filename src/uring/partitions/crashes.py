@@ -16,8 +16,9 @@ from msgspec.json import Decoder
 from msgspec.structs import replace
 
 from uring.keyspace.commands import Compare, Put
-from uring.partitions.model import Partitions, Ranges, Worker, elapsed, numbers_in, ranges
+from uring.partitions.model import Partitions, Ranges, Worker, elapsed, numbers_in, stored
 from uring.partitions.suspects import Suspect, Suspects
+from uring.recipes.partitions import ranges
 
 YOUNG_SECONDS = 30.0
 """A crash counts against a worker if it has run for less than this time."""
@@ -100,7 +101,7 @@ class Crashes:
 
     def unchanged(self) -> Compare:
         """Return the comparison that fails if another keeper or an operator changes the note."""
-        key = self._found.key("keeper", "crashes")
+        key = stored(self._found.keys.notes + "crashes")
         return Compare(key, "mod", "=", self._found.note_revision("crashes"))
 
     def puts(self) -> list[Put]:

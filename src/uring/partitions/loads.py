@@ -15,8 +15,9 @@ from msgspec import Struct
 from msgspec.json import Decoder
 
 from uring.keyspace.commands import Put
-from uring.partitions.model import WEIGHT_MAX, Load, Partitions, elapsed
+from uring.partitions.model import Load, Partitions, elapsed
 from uring.placement.by_load import best_level
+from uring.recipes.partitions import WEIGHT_MAX
 
 IDLE_SHARE = 0.01
 """The part of the mean load that each partition counts in addition, so that idle ones spread."""

@@ -1,20 +1,6 @@
 """Partitions of work, the workers that share them, and the keys in which both are stored.
 
-The keys are ordinary keys of clients, so that workers need only transactions, leases and watches.
-For the partitions with the name ``jobs``, they begin with ``partitions/jobs/``:
-
-- ``count``: the number of partitions.  The keeper stores it again with each assignment, so that its
-  mod revision shows whether partitions were assigned in the meantime.
-- ``workers/ID``: a running worker, attached to its lease; ID is the lease.
-- ``owners/ID/NUMBER``: partition NUMBER belongs to worker ID.  The create revision is the fencing
-  token.  Only the keeper creates and deletes these keys (:mod:`uring.partitions.assignment`).
-- ``reports/ID``: what worker ID has received, which work fails, and the loads of its partitions.
-- ``stopped/NAME``: a worker that was told to stop and should return.  When its own lease has ended,
-  its partitions wait for it until the lease of this key ends.
-- ``paused``: the partitions that an operator has paused.
-- ``keeper/...``: the notes of the keeper, which the next keeper needs: ``crashes``
-  (:mod:`uring.partitions.crashes`), ``loads`` and ``samples/N`` (:mod:`uring.partitions.loads`),
-  and ``moves`` (:mod:`uring.partitions.moves`).  Single ownership depends on none of them.
+:mod:`uring.recipes.partitions` describes the keys.
 """
 
 from __future__ import annotations
@@ -33,11 +19,10 @@ from msgspec.json import Decoder
 from uring.keyspace.commands import Put, Range
 from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT, KeyValue
+from uring.recipes import partitions
+from uring.recipes.partitions import COUNT_MAX, Keys
 
-PREFIX = CLIENT + b"partitions/"
-COUNT_MAX = 1 << 14
-"""The most partitions with one name.  The keeper reads all of them before it assigns any."""
-WEIGHT_MAX = 65_535
+PREFIX = CLIENT + partitions.PREFIX.encode()
 _ID = re.compile(rb"[1-9]\d*")
 _OWNER = re.compile(rb"([1-9]\d*)/(0|[1-9]\d*)")
 T = TypeVar("T")
@@ -159,8 +144,12 @@ class Partitions:
     notes: dict[str, KeyValue] = field(factory=dict)
     """The keys below ``keeper/``."""
 
-    def key(self, *parts: str | int) -> bytes:
-        return PREFIX + "/".join((self.name, *map(str, parts))).encode()
+    @property
+    def keys(self) -> Keys:
+        return Keys(self.name)
+
+    def owner_key(self, worker: int, number: int) -> bytes:
+        return stored(self.keys.owner(worker, number))
 
     def note(self, name: str, decoder: Decoder[T]) -> T | None:
         """Return a note of the keeper; None if it is missing or invalid."""
@@ -170,7 +159,7 @@ class Partitions:
         return self.notes[name].mod_revision if name in self.notes else 0
 
     def put_note(self, name: str, value: object) -> Put:
-        return Put(self.key("keeper", name), msgspec.json.encode(value))
+        return Put(stored(self.keys.notes + name), msgspec.json.encode(value))
 
     @property
     def is_by_load(self) -> bool:
@@ -226,9 +215,14 @@ class Partitions:
         return found
 
 
+def stored(key: str) -> bytes:
+    """Return the name under which a key of :class:`Keys` is stored."""
+    return CLIENT + key.encode()
+
+
 def partitions_range(name: str) -> Range:
     """Return the query of all keys of the partitions ``name``."""
-    prefix = PREFIX + f"{name}/".encode()
+    prefix = stored(Keys(name).prefix)
     return Range(prefix, after(prefix))
 
 
@@ -238,8 +232,8 @@ def name_of(key: bytes) -> str:
 
 
 def is_report(key: bytes) -> bool:
-    """Tell whether a key is the report of a worker, which changes no owner at once."""
-    return key[len(PREFIX) :].partition(b"/")[2].startswith(b"reports/")
+    """Tell whether a key is a worker's report, which changes no owner immediately."""
+    return partitions.kind_of(key[1:]) == "report"
 
 
 def elapsed(since: float, now: float) -> float:
@@ -248,17 +242,6 @@ def elapsed(since: float, now: float) -> float:
     If the clock was set back, a wait ends early.  Otherwise, it could last for hours.
     """
     return abs(now - since)
-
-
-def ranges(numbers: Sequence[int]) -> list[list[int]]:
-    """Return the ranges in ascending ``numbers``, each as its first and last number."""
-    found: list[list[int]] = []
-    for number in numbers:
-        if found and number == found[-1][1] + 1:
-            found[-1][1] = number
-        else:
-            found.append([number, number])
-    return found
 
 
 def numbers_in(stored: Iterable[Sequence[int]], former_count: int, count: int) -> list[int]:
@@ -272,7 +255,7 @@ def numbers_in(stored: Iterable[Sequence[int]], former_count: int, count: int) -
 def load(name: str, items: Iterable[KeyValue]) -> Partitions:
     """Return the partitions that consist of ``items``.  Keys with an invalid value are ignored."""
     found = Partitions(name)
-    start, joined, paused = len(found.key("")), [], None
+    start, joined, paused = len(stored(found.keys.prefix)), [], None
     for item in items:
         kind, _, rest = item.name[start:].partition(b"/")
         if kind == b"owners" and (ownership := _decode(item.value, _OWNERSHIP)):

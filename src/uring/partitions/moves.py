@@ -11,7 +11,8 @@ from msgspec import Struct
 from msgspec.json import Decoder
 
 from uring.keyspace.commands import Put
-from uring.partitions.model import Partitions, ranges
+from uring.partitions.model import Partitions
+from uring.recipes.partitions import ranges
 
 MOVES_KEPT, RANGES_KEPT, WORKERS_KEPT = 30, 20, 5
 """The number of entries, and of the ranges and workers that each of them names."""

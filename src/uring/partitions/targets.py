@@ -10,11 +10,12 @@ from itertools import cycle
 from attrs import define, field
 
 from uring.partitions.loads import IDLE_SHARE, Loads
-from uring.partitions.model import WEIGHT_MAX, Owned, Partitions, elapsed
+from uring.partitions.model import Owned, Partitions, elapsed
 from uring.partitions.suspects import Suspects
 from uring.placement.by_load import Distribution
 from uring.placement.minimal_moves import rearrange
 from uring.placement.shares import NodeShare, interleaved
+from uring.recipes.partitions import WEIGHT_MAX
 
 FAILED_SECONDS = 600
 """The time for which a partition counts for the worker that gave it up."""

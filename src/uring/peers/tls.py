@@ -27,10 +27,8 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from uring.inputs.files import expand, read_pem
+from uring.inputs.renewal import EXPIRY_WARNING_DAYS
 from uring.peers.certificate_names import client_name, host_names, node_name
-
-EXPIRES_SOON = timedelta(days=14)
-"""Warn about certificates that expire within this time."""
 
 _PROBLEMS = {
     7: "is not signed by the authority that it names",
@@ -117,7 +115,7 @@ class Files:
                 f"{self.certificate}: is valid from {own.not_valid_before_utc:%Y-%m-%d %H:%M} to "
                 f"{own.not_valid_after_utc:%Y-%m-%d %H:%M} UTC; renew it, or set the clock"
             )
-        if own.not_valid_after_utc - now < EXPIRES_SOON:
+        if own.not_valid_after_utc - now < timedelta(days=EXPIRY_WARNING_DAYS):
             _log.warn(
                 "{file} expires at {end}: renew it",
                 file=self.certificate,

@@ -11,14 +11,10 @@ import re
 
 from uring.recipes import groups, timers
 from uring.recipes.locks import is_lock_key
+from uring.recipes.partitions import kind_of
 from uring.recipes.schedules.keys import LIVE, RUN
 
-_WORKER = re.compile(
-    rb"(?s)partitions/[^/]+/(?:(?:workers|reports)/\d+|owners/\d+/\d+|stopped/.+)",
-)
-_KEEPER = re.compile(rb"partitions/[^/]+/keeper/(?:crashes|loads|moves|samples/\d+)")
 _TIMER_WORKER = re.compile(timers.PREFIX.encode() + rb"([^/]+)/worker/[^/]+")
-_COUNT = re.compile(rb"(partitions/[^/]+/)count")
 
 
 def is_running(key: bytes, lease: int) -> bool:
@@ -41,12 +37,12 @@ def purpose_of(key: bytes, lease: int) -> str | None:
 
 def is_worker_key(key: bytes) -> bool:
     """Tell whether a key stands for a worker, or for its ownership of a partition."""
-    return _WORKER.fullmatch(key) is not None
+    return kind_of(key) in ("worker", "report", "owner", "stopped")
 
 
 def is_keeper_key(key: bytes) -> bool:
     """Tell whether a key has the keeper's notes about the workers of partitions."""
-    return _KEEPER.fullmatch(key) is not None
+    return kind_of(key) == "note"
 
 
 def is_run_key(key: bytes) -> bool:
@@ -62,14 +58,3 @@ def claims_of(key: bytes) -> bytes | None:
     """Return the prefix of the claims that a worker of timers can have; None for other keys."""
     found = _TIMER_WORKER.fullmatch(key)
     return None if found is None else key[: found.end(1)] + b"/run/"
-
-
-def workers_that_use(key: bytes) -> bytes | None:
-    """Return the prefix of the workers whose work would be interrupted by a change of ``key``."""
-    found = _COUNT.fullmatch(key)
-    return None if found is None else found[1] + b"workers/"
-
-
-def worker_of(key: bytes) -> bytes:
-    """Return the key of the worker for a key of its ownership, and any other key unchanged."""
-    return re.sub(rb"\A(partitions/[^/]+)/owners/(\d+)/\d+\Z", rb"\1/workers/\2", key)

@@ -22,8 +22,9 @@ from uring.keyspace.metering import Work
 from uring.keyspace.records import CLIENT, KeyValue
 from uring.keyspace.state import Readable, Transaction
 from uring.keyspace.state_machine import RULES
-from uring.partitions.model import PREFIX, Ownership, Partitions, Stopped, load, name_of
+from uring.partitions.model import PREFIX, Ownership, Partitions, Stopped, load, name_of, stored
 from uring.recipes.locks import is_in_queue, is_lock_key, lock_key
+from uring.recipes.partitions import kind_of
 from uring.recipes.running_keys import claims_of, is_running, is_worker_key
 from uring.recipes.timers import Claim
 
@@ -54,7 +55,7 @@ def replace_owners(state: Readable, transaction: Transaction, revision: int) -> 
 
 def _stands_for_holder(name: bytes, lease: int) -> bool:
     """Tell whether a process that renews ``lease`` owns something by the key ``name``."""
-    is_grace = name.startswith(PREFIX) and name.split(b"/")[2:3] == [b"stopped"]  # never renewed
+    is_grace = kind_of(name[1:]) == "stopped"  # never renewed
     return name[:1] == CLIENT and is_running(name[1:], lease) and not is_grace
 
 
@@ -106,14 +107,14 @@ class _Replacement:
         for each in found.owned:
             if each.worker in found.stopped and each.worker not in found.workers:
                 continue  # this worker had stopped for good
-            self._delete(found.key("owners", each.worker, each.number))
+            self._delete(found.owner_key(each.worker, each.number))
             if found.is_served(each) and each.worker in self._new_leases:
                 lease = waiting[each.worker] = self._new_leases[each.worker]
                 ownership = msgspec.json.encode(Ownership(each.ownership.count))
-                self._put(found.key("owners", lease, each.number), ownership)
+                self._put(found.owner_key(lease, each.number), ownership)
         for worker, lease in waiting.items():
             stopped = msgspec.json.encode(Stopped(lease))
-            self._put(found.key("stopped", f"former-worker-{worker}"), stopped, lease)
+            self._put(stored(found.keys.former_worker(worker)), stopped, lease)
 
     def _put(self, name: bytes, value: bytes, lease: int = 0) -> None:
         keys.put(self._transaction, Put(name, value, lease), self.batch)

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.client.partitions.test_partitions import TTL, PartitionsTestCase
 from uring.client import Client
-from uring.client.partitions.counting import key_of, partition_number
+from uring.client.partitions.counting import partition_number
 from uring.client.partitions.owners import OwnerMap
 from uring.client.watches import followed_keys
 from uring.client.watches.subscription import Subscription
@@ -79,7 +79,12 @@ class SnapshotTests(SynchronousTestCase):
         self.addCleanup(lambda: Deferred.fromCoroutine(client.close()))
 
         def add(begins: bool, ends: bool, *parts: str, value: str) -> None:
-            item = {"key": key_of("jobs", *parts), "value": value, "created": 1, "revision": 1}
+            item = {
+                "key": "/".join(map(str, ("partitions", "jobs", *parts))),
+                "value": value,
+                "created": 1,
+                "revision": 1,
+            }
             watch._add(Snapshot(9, (item,), begins, ends))
 
         def owner() -> Any:

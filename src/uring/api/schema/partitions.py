@@ -16,7 +16,8 @@ from uring.errors import Conflict, NotFound
 from uring.keyspace.commands import Range, Txn
 from uring.keyspace.keys import after
 from uring.partitions import actions, leadership, views
-from uring.partitions.model import COUNT_MAX, PREFIX, Partitions, load, partitions_range
+from uring.partitions.model import PREFIX, Partitions, load, partitions_range
+from uring.recipes.partitions import COUNT_MAX
 
 ATTEMPTS = 10
 """How often an action is tried if its keys change meanwhile."""

@@ -8,13 +8,7 @@ from uring.client.arguments import check_number
 from uring.client.key_calls import KeyCalls
 from uring.client.transactions import compare, get_op, put_op
 from uring.errors import BadRequest, Conflict, NotFound
-
-COUNT_MAX = 1 << 14
-
-
-def key_of(name: str, *parts: object) -> str:
-    """Return the key of ``parts`` below the partitions ``name``, or a prefix of such keys."""
-    return "/".join(("partitions", name, *map(str, parts)))
+from uring.recipes.partitions import COUNT_MAX, Keys
 
 
 def partition_number(key: str, count: int) -> int:
@@ -29,7 +23,7 @@ def check_count(count: int | None) -> int | None:
 
 async def create(calls: KeyCalls, name: str, wanted: int | None) -> int:
     """Return the stored number of partitions; store ``wanted`` first if there is none yet."""
-    key = key_of(name, "count")
+    key = Keys(name).count
     then = [] if wanted is None else [put_op(key, str(wanted))]
     done = await calls.txn([compare(key, "created", 0)], then, [get_op(key)], repeatable=True)
     found = None if done.succeeded else done.results[0]
@@ -45,7 +39,7 @@ async def create(calls: KeyCalls, name: str, wanted: int | None) -> int:
 
 async def resize(calls: KeyCalls, name: str, count: int) -> None:
     """Change the number of partitions to a multiple of the present one."""
-    key = key_of(name, "count")
+    key = Keys(name).count
     present = await calls.get(key, detail=True)
     if present is None:
         raise NotFound(f"there are no partitions {name!r}; the first worker creates them")

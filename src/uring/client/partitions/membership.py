@@ -13,7 +13,6 @@ from attrs import define, field
 
 from uring.client.former_leases import LeaseCalls
 from uring.client.leases import RENEWALS, HeldLease
-from uring.client.partitions.counting import key_of
 from uring.client.partitions.loads import LoadMeter
 from uring.client.partitions.options import State, Worker
 from uring.client.partitions.partition import Partition
@@ -22,6 +21,7 @@ from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import NotFound, UringError
+from uring.recipes.partitions import Keys
 from uring.runtime.base import Cancellable, Condition, Runtime
 
 if TYPE_CHECKING:
@@ -81,15 +81,16 @@ class Membership:
             worker.on_stuck,
         )
 
-    def _key(self, *parts: object) -> str:
-        return key_of(self._partitions, *parts)
+    @property
+    def _keys(self) -> Keys:
+        return Keys(self._partitions)
 
     async def join(self) -> None:
         """Create the lease and the key of the worker.  Raises UringError."""
         try:
             await self._lease.begin()
             lease = self._lease.id
-            self._report = Report(self._calls, self._runtime, self._key("reports", lease), lease)
+            self._report = Report(self._calls, self._runtime, f"{self._keys.reports}{lease}", lease)
             state: State = "drained" if self.is_drained else "active"
             joined = await self._store_worker(state, self._report.put_op())
         except UringError:
@@ -156,7 +157,7 @@ class Membership:
         if self._is_leaving or self.has_ended:
             self.is_drained = is_drained  # for the next lease
             return
-        key = self._key("workers", self._lease.id)
+        key = f"{self._keys.workers}{self._lease.id}"
         put = put_op(key, self._worker.text("drained" if is_drained else "active"), self._lease.id)
         done = await self._calls.txn([compare(key, "created", 0, ">")], [put], repeatable=True)
         self._know_drained(is_drained, done.revision)
@@ -188,14 +189,14 @@ class Membership:
         wait for this worker for as long (see ``uring.server.former_owners``).
         """
         await self.leave(0.0)
-        waiting = self._key("stopped", f"former-worker-{self._lease.id}")
+        waiting = self._keys.former_worker(self._lease.id)
         await self._calls.txn(then=[delete_op(waiting)], repeatable=True)
 
     async def _store_stopped(self, grace: float) -> None:
         """Let the partitions wait for this worker after its lease has ended."""
         waiting = await self._calls.grant(max(1.0, grace))
         text = msgspec.json.encode({"worker": self._lease.id}).decode()
-        key = self._key("stopped", self._worker.name)
+        key = self._keys.stopped + self._worker.name
         await self._calls.txn(then=[put_op(key, text, waiting)], repeatable=True)
 
     async def _retire(self, grace: float) -> None:
@@ -229,7 +230,7 @@ class Membership:
         A request that was repeated may have stored the key twice.  The worker may have got
         partitions in the meantime.
         """
-        key, text = self._key("workers", self._lease.id), self._worker.text(state)
+        key, text = f"{self._keys.workers}{self._lease.id}", self._worker.text(state)
         put = put_op(key, text, self._lease.id)
         done = await self._calls.txn(then=[put, *also], repeatable=True)
         self._lease.own_key, before = (key, text), done.results[0]
@@ -279,7 +280,7 @@ class Membership:
     # -- partitions ------------------------------------------------------------------------------
 
     async def _follow(self, joined: int) -> None:
-        prefix = self._key("owners", self._lease.id, "")
+        prefix = self._keys.owner(self._lease.id)
         async with FollowedKeys(self._context, prefix, joined + 1) as changes:
             async for keys, changed in changes:
                 for key in changed:
@@ -290,7 +291,7 @@ class Membership:
 
     async def _follow_own_key(self, joined: int) -> None:
         """Finish when the key of the worker is gone: without it, the worker gets no partitions."""
-        key = self._key("workers", self._lease.id)
+        key = f"{self._keys.workers}{self._lease.id}"
         async with FollowedKeys(self._context, key, joined) as changes:
             async for keys, _ in changes:
                 if key not in keys or keys[key].created != joined:

@@ -16,10 +16,10 @@ from attrs import frozen
 
 from uring.client.arguments import check_number, check_text, check_timeout, check_ttl
 from uring.client.errors import InvalidValue
+from uring.recipes.partitions import WEIGHT_MAX
 from uring.runtime.base import monotonic
 
 NAME_LENGTH_MAX = 200
-WEIGHT_MAX = 65_535
 State: TypeAlias = Literal["active", "drained", "leaving"]
 
 

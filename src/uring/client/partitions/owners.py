@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING
 import msgspec
 from attrs import define, field, frozen
 
-from uring.client.partitions.counting import key_of, partition_number
+from uring.client.partitions.counting import partition_number
 from uring.client.results import Item
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import NotFound, Unavailable
+from uring.recipes.partitions import Keys
 from uring.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
@@ -86,7 +87,7 @@ class OwnerMap:
         """Return the number of partitions.  Raises NotFound if no worker has created them."""
         while self._keys is None:
             await self._until_read(self.start())
-        count = self._keys.get(key_of(self.name, "count"))
+        count = self._keys.get(Keys(self.name).count)
         if count is None:
             raise NotFound(
                 f"there are no partitions {self.name!r}; the first worker creates them by "
@@ -108,20 +109,21 @@ class OwnerMap:
 
     def _owner(self, number: int, key: str) -> Owner | None:
         assert self._keys is not None
-        worker = key.split("/")[3]
-        found = self._keys.get(key_of(self.name, "workers", worker))
+        names = Keys(self.name)
+        worker = key.removeprefix(names.owners).partition("/")[0]
+        found = self._keys.get(names.workers + worker)
         if found is None:
             return None  # its lease has ended
         about = {"name": worker, "value": "", "zone": "", **msgspec.json.decode(found.value)}
         return Owner(number, about["value"], self._keys[key].created, about["name"], about["zone"])
 
     async def _follow(self) -> None:
-        async with FollowedKeys(self._context, key_of(self.name, self._part)) as changes:
+        async with FollowedKeys(self._context, Keys(self.name).prefix + self._part) as changes:
             async for keys, changed in changes:
-                self._keys, count = keys, keys.get(key_of(self.name, "count"))
+                self._keys, count = keys, keys.get(Keys(self.name).count)
                 self.last_count = 0 if count is None else int(count.value)
                 for key in changed:
-                    if key.startswith(key_of(self.name, "owners", "")):
+                    if key.startswith(Keys(self.name).owners):
                         self._update(key, keys.get(key))
                 self._changed.notify()
 

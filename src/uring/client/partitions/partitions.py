@@ -21,6 +21,7 @@ from uring.client.partitions.options import Worker
 from uring.client.partitions.owners import Owner, OwnerMap
 from uring.client.partitions.partition import Partition
 from uring.errors import NotFound, UringError
+from uring.recipes.partitions import COUNT_MAX, Keys
 from uring.runtime.base import Cancellable, Condition, Runtime, Task
 
 if TYPE_CHECKING:
@@ -40,7 +41,7 @@ def check_name(name: str) -> str:
     """Return ``name``.  Raises ValueError if it is not a valid name of partitions."""
     if not check_text("the name of partitions", name) or "/" in name or not name.isprintable():
         raise InvalidValue(f"{name!r}: the name of partitions has printable characters, and no /")
-    return check_length("the name of partitions", name, len("partitions//owners//") + 16 + 5)
+    return check_length("the name of partitions", name, len(Keys("").owner(2**53, COUNT_MAX)))
 
 
 @define(eq=False)

@@ -8,7 +8,6 @@ health reports, because no node may accept what the leader's disk cannot store.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 
 from attrs import define, field
@@ -19,6 +18,7 @@ from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT, SYSTEM
 from uring.keyspace.state import Readable
 from uring.node.context import Context
+from uring.recipes.partitions import kind_of
 from uring.store.records import DATA
 
 CHECK_SECONDS = 1.0
@@ -26,7 +26,6 @@ CLEAR_FACTOR = 1.1
 """Writes resume when the free space and the size of the data are this factor within the limits."""
 
 
-_OWNERSHIP = re.compile(rb"kpartitions/[^/]+/owners/\d+/\d+")
 OWNERSHIP_BYTES_MAX = 1024
 
 
@@ -50,7 +49,7 @@ def grows(command: Command | Op, state: Readable) -> bool:
 def _updates_ownership(put: Put, state: Readable) -> bool:
     """Tell whether ``put`` may be one by which a worker releases a partition."""
     is_small = len(put.value or b"") <= OWNERSHIP_BYTES_MAX
-    return bool(is_small and _OWNERSHIP.fullmatch(put.key) and state.get(put.key))
+    return bool(is_small and kind_of(put.key[1:]) == "owner" and state.get(put.key))
 
 
 @define(eq=False)
