@@ -15,6 +15,7 @@ from cryptography import x509
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.long.containers.image import CHECKOUT, instructions
+from tests.selection import slow
 from uring.cli.exit_codes import FAILED
 from uring.cli.init import compose
 from uring.cli.main import main
@@ -122,6 +123,7 @@ class ComposeTests(FolderTestCase):
         file.write_text(change(before), newline="")
         return file
 
+    @slow
     def test_node_is_added_to_an_edited_file(self):
         networks, ports = "networks:\n  default:\n    name: shared\n", '["127.0.0.1:7000:8080"]'
         app = 'services:\n  app:\n    image: app\n    ports: !override ["0.0.0.0:80:8080"]\n'

@@ -381,6 +381,16 @@ class FailureTests(PeriodicTestCase):
         self.failed()
         self.assertIn("no such directory", self.findings()[Kind.FAILING_BACKUPS].text)
 
+    def test_node_that_is_still_joining_reports_no_failure(self) -> None:
+        bench = make_bench(self.mktemp(), bootstrap=False, node_id=2)
+        self.addCleanup(bench.close)
+        bench.node.context.directory.set_cluster_id(b"c" * 16)
+        self.periodic.stop()
+        self.make(bench)
+        bench.clock.advance(3 * HOUR)
+        self.work()
+        self.assertIsNone(bench.node.engine.status()["backup"]["problem"])
+
     def test_state_replaced(self) -> None:
         """While a snapshot takes the state's place there is no backup, and afterwards there is."""
         self.bench.node.context.installing = True
