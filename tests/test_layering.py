@@ -91,7 +91,7 @@ PURE = (
 )
 """Packages without input, output and time."""
 
-CALENDAR = ("uring.recipes.schedules.timetable", "datetime")
+CALENDAR = ("uring.recipes.timetable", "datetime")
 """A pure module that computes with dates, and is given the time."""
 
 IMPURE = frozenset(

@@ -82,7 +82,7 @@ class CopiedLimitsTests(SynchronousTestCase):
             "cli.ring:SIZE_MAX": "ring.model:SIZE_MAX",
             "cli.ring:WEIGHT_MAX": "ring.plans:WEIGHT_MAX",
             "client.arguments:KEY_BYTES_MAX": "keyspace.limits:KEY_BYTES_MAX",
-            "client.schedules.writes:OPERATIONS_MAX": "keyspace.limits:TXN_OPERATIONS_MAX",
+            "client.jobs.batching:OPERATIONS_MAX": "keyspace.limits:TXN_OPERATIONS_MAX",
         }.items():
             self.assertEqual(resolve_name(f"uring.{copy}"), resolve_name(f"uring.{original}"), copy)
         self.assertEqual(BATCH_COMMANDS_MAX, Limits().batch_commands)

@@ -8,11 +8,11 @@ from typing import Protocol
 
 from bench.cluster import NODES
 from bench.uring import Uring
-from uring.client.schedules.writes import OPERATIONS_MAX
+from uring.client.jobs.batching import OPERATIONS_MAX
+from uring.client.jobs.timers.changes import as_operations
 from uring.client.sync import Client
-from uring.client.timers.changes import as_operations
-from uring.recipes.schedules.timetable import Timetable
 from uring.recipes.timers import Keys, Record
+from uring.recipes.timetable import Timetable
 
 
 class Store(Protocol):

@@ -8,7 +8,7 @@ from uring.diagnosis.findings import Kind
 from uring.diagnosis.unserved_work import STOP_SECONDS
 from uring.inputs.renewal import EXPIRY_WARNING_DAYS
 from uring.partitions.views import BEGIN_BY_LOAD_SECONDS, BEGIN_SECONDS
-from uring.recipes.schedules.attempts import SUSPECT_CRASHES
+from uring.recipes.retries import SUSPECT_CRASHES
 from uring.recipes.schedules.views import OVERDUE_SECONDS
 
 _FINDINGS = {

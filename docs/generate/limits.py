@@ -13,7 +13,7 @@ from uring.api.schema.arguments import PAGE_BYTES, PAGE_MAX
 from uring.api.websocket.subscriptions import PROGRESS_SECONDS_MAX
 from uring.auth import tokens
 from uring.cli import importing, json_input
-from uring.client.timers.timers import CONCURRENCY_MAX
+from uring.client.jobs.timers.timers import CONCURRENCY_MAX
 from uring.etcd_protocol.http2_frames import HEADER_BYTES_MAX
 from uring.inputs.toml_file import TOML_BYTES_MAX
 from uring.keyspace import limits as keyspace

@@ -9,10 +9,10 @@ from uring.api.schema import timers as timer_tasks
 from uring.diagnosis.schedules import check_schedules, check_timers
 from uring.engine.requests import write
 from uring.keyspace.commands import Grant
-from uring.recipes.schedules.attempts import GIVEN_UP, INTERRUPTED, TIMED_OUT
+from uring.recipes.retries import GIVEN_UP, INTERRUPTED, TIMED_OUT
 from uring.recipes.schedules.keys import CRASHES, RUN, history_key
 from uring.recipes.schedules.state import Attempt, Crashes, encode
-from uring.recipes.timers import Claim, Keys
+from uring.recipes.timers import ClaimInfo, Keys
 
 
 class JobsTestCase(SiteTestCase):
@@ -141,7 +141,7 @@ class TimerTests(JobsTestCase):
         return lease.id
 
     async def test_problems(self):
-        claim = Claim("id", await self.worker(), "host 1", at(-100))
+        claim = ClaimInfo("id", await self.worker(), "host 1", at(-100))
         timers = {
             "waits": (60, {}),
             "just due": (-1, {}),
@@ -177,7 +177,7 @@ class TimerTests(JobsTestCase):
 
     async def test_claim_without_its_worker(self):
         """Such a timer waits.  After a copy, another worker can get the lease ID in the claim."""
-        await self.store(timer_keys("mail", "a", -60, Claim("id", 1, "host 1", at(-60))))
+        await self.store(timer_keys("mail", "a", -60, ClaimInfo("id", 1, "host 1", at(-60))))
         for _ in range(2):
             found = await self.read("/timers/mail")
             self.assertEqual((found["running"], found["waiting"], found["late"]), (0, 1, 1))

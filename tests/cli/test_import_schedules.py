@@ -11,7 +11,7 @@ from tests.support.nearby import Nearby
 from uring.cli.import_export import Export
 from uring.cli.importing import Import
 from uring.cli.records import read_records
-from uring.recipes.timers import Claim
+from uring.recipes.timers import ClaimInfo
 
 
 class ScheduleTransferTests(SchedulesTestCase):
@@ -79,7 +79,7 @@ class ScheduleTransferTests(SchedulesTestCase):
         for number in range(100):
             whole |= timer_keys("other", str(number), number, error="OSError")
         exported = {key: value for key, value in whole.items() if "/timer/" in key}
-        exported["timers/mail/run/a/b"] = Claim("id", 1, "host 1", 0).encode()
+        exported["timers/mail/run/a/b"] = ClaimInfo("id", 1, "host 1", 0).encode()
         exported |= {key: it for key, it in timer_keys("mail", "gone", 1).items() if "/due/" in key}
         foreign = {"timers/mine/due/x": "text", "timers/mine/timer/x": "{}"}
         self.assertEqual(self.import_keys(exported | foreign).stored, len(whole | foreign))
@@ -87,7 +87,7 @@ class ScheduleTransferTests(SchedulesTestCase):
 
     def test_timers_that_exist(self):
         """A timer is kept.  One whose former run goes on enters the index when that has ended."""
-        claim = Claim("former", 1, "host 1", 0)
+        claim = ClaimInfo("former", 1, "host 1", 0)
         present = timer_keys("mail", "kept", 5) | {"timers/mail/run/runs": claim.encode()}
         for key, value in present.items():
             self.put(key, value)

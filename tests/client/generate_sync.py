@@ -27,9 +27,9 @@ CLASSES = (
     "uring.client.partitions.partitions.Partitions",
     "uring.client.groups.Member",
     "uring.client.groups.Group",
-    "uring.client.schedules.run.Run",
-    "uring.client.schedules.schedule.Schedule",
-    "uring.client.timers.timers.Timers",
+    "uring.client.jobs.run.Run",
+    "uring.client.jobs.schedules.schedule.Schedule",
+    "uring.client.jobs.timers.timers.Timers",
     "uring.client.live_settings.Settings",
     "uring.client.base.BaseClient",
 )

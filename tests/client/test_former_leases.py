@@ -123,7 +123,7 @@ class FormerLeaseTests(NearbyTestCase):
     def test_lease_of_another_process(self):
         """A new cluster has given the same ID to another member, which stays."""
         member = self.done(self.client.group("api", TTL).join("me").start())
-        key, lease = member.key, member._lease.id
+        key, lease = member.key, member._session.lease.id
         self.done(self.client.put(key, "another", lease=lease))
         self.outage()
         self.start(member.close())

@@ -10,7 +10,7 @@ from uring.keyspace.counters import EPOCH, PER_SECOND
 from uring.keyspace.records import KeyValue
 from uring.partitions.assignment import assign
 from uring.partitions.model import PREFIX, load
-from uring.recipes.timers import Claim, Keys
+from uring.recipes.timers import ClaimInfo, Keys
 from uring.server.new_cluster import first_revision, renew_state
 
 YEAR = 365 * 24 * 3600
@@ -88,7 +88,7 @@ class OwnerTests(KeyspaceTestCase):
     def test_timers(self):
         """A timer that was running gets a new token, and waits one TTL for its former worker."""
         timers = Keys("mail")
-        claim = Claim("id", 1, "host 1", 0).encode()
+        claim = ClaimInfo("id", 1, "host 1", 0).encode()
         self.apply(Grant(5000), put(timers.worker_key(1), "", 1), put(timers.run + "a", claim))
         self.apply(put(timers.run + "other", "data"))
         other = self.item(timers.run + "other")

@@ -9,7 +9,7 @@ from twisted.internet.task import Clock
 
 from tests.support.nearby import ADDRESS, Nearby
 from uring.client import Client
-from uring.client.schedules.presence import Presence
+from uring.client.session import Session
 from uring.errors import Unavailable
 
 
@@ -32,7 +32,7 @@ class Process:
         self.is_dead = True
         self.cut_off()
         for each in list(self.client._context.state.resources) if has_witness else ():
-            if isinstance(each, Presence) and each.lease is not None:
+            if isinstance(each, Session) and each.lease is not None:
                 self._cluster._carry_out("Revoke", {"lease": each.lease.id})
 
     def pause(self, seconds):

@@ -4,8 +4,8 @@ import time
 
 from uring.recipes.schedules.keys import CRASHES, STATE
 from uring.recipes.schedules.state import Attempt, Crashes, State, encode
-from uring.recipes.schedules.timetable import Timetable
 from uring.recipes.timers import Keys, Record
+from uring.recipes.timetable import Timetable
 
 EVERY_SECOND = Timetable(None, 1000, "UTC")
 

@@ -23,10 +23,10 @@ CHARACTERS_MAX = 128 * 1024
 """With the last timer, the indexes and the comparisons, this fits into a request."""
 
 _KEY = re.compile(rf"(?s){timers.PREFIX}([^/]+)/(timer|due|failed|run)/(.+)")
-_INDEXES: dict[str, type[timers.Entry | timers.Failure | timers.Claim]] = {
+_INDEXES: dict[str, type[timers.Entry | timers.Failure | timers.ClaimInfo]] = {
     "due": timers.Entry,
     "failed": timers.Failure,
-    "run": timers.Claim,
+    "run": timers.ClaimInfo,
 }
 
 

@@ -18,8 +18,8 @@ from uring.cli.settings import Settings
 from uring.cli.with_client import with_blocking_client
 from uring.client import Timer
 from uring.client.sync import Client
-from uring.recipes.schedules.timetable import find_zone
 from uring.recipes.timers import Keys
+from uring.recipes.timetable import find_zone
 
 _set = click.argument("set_name", metavar="SET")
 _name = click.argument("name")

@@ -23,12 +23,12 @@ if TYPE_CHECKING:
     from zoneinfo import ZoneInfo
 
     from uring.client.groups import Group
+    from uring.client.jobs.schedules.schedule import Schedule
+    from uring.client.jobs.timers.timers import Timers
     from uring.client.live_settings import Settings
     from uring.client.locks.elections import Election
     from uring.client.locks.lock import Lock
     from uring.client.partitions.partitions import Partitions
-    from uring.client.schedules.schedule import Schedule
-    from uring.client.timers.timers import Timers
     from uring.client.transport.failover import Transport
     from uring.client.watches.watch import Watch
     from uring.client.websocket_session import WebSocketSession
@@ -240,8 +240,8 @@ class BaseClient(KeyCalls, ClusterCalls):
         ``time_limit`` seconds, and with ``on_stuck="kill"``, a job that still does not end is
         killed with its process.  Raises ValueError or TypeError for an invalid argument.
         """
-        from uring.client.schedules.job import Options
-        from uring.client.schedules.schedule import Schedule
+        from uring.client.jobs.job import Options
+        from uring.client.jobs.schedules.schedule import Schedule
 
         options = Options.check(retries, max_attempts, time_limit, on_stuck)
         return Schedule(self._context, name, cron, every, zone, missed, ttl, options)
@@ -251,13 +251,13 @@ class BaseClient(KeyCalls, ClusterCalls):
 
         If a machine fails, its runs are repeated after ``ttl`` seconds.
         """
-        from uring.client.timers.timers import Timers
+        from uring.client.jobs.timers.timers import Timers
 
         return Timers(self._context, name, ttl)
 
     async def run_schedules(self) -> None:
         """Do as :meth:`Schedule.run` does, for all schedules and timers that ``start`` begins."""
-        from uring.client.schedules.service import run_all
+        from uring.client.jobs.lifecycle import run_all
 
         await run_all(self._context)
 

@@ -3,25 +3,50 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
 from uring.client.arguments import check_flag, check_length, check_text, check_ttl
 from uring.client.blocks import InLoop, end_block
-from uring.client.errors import RETRY_SECONDS, is_transient
-from uring.client.leases import HeldLease
 from uring.client.locks.followed_queue import FollowedQueue
-from uring.client.locks.lock import RELEASE_SECONDS
 from uring.client.locks.queue import check_name, read_queue
+from uring.client.session import Session
 from uring.client.values import Value, check_value
 from uring.client.watches.followed_keys import FollowedKeys
-from uring.errors import UringError
 from uring.recipes.groups import PREFIX
-from uring.recipes.locks import SUFFIX_LENGTH, lock_key
-from uring.runtime.base import Cancellable
+from uring.recipes.locks import SUFFIX_LENGTH
 
 if TYPE_CHECKING:
     from uring.client.context import Context
+
+
+class _GroupSession(Session):
+    """Watches only its own key, so that a large group causes no traffic for its members."""
+
+    def __init__(
+        self, context: Context, folder: str, value: Value, ttl: float, witness: bool
+    ) -> None:
+        super().__init__(context, folder, ttl, uses_witness=witness)
+        self._own_value = value
+        self._followed: FollowedKeys | None = None
+
+    def _value(self) -> Value:
+        return self._own_value
+
+    def _on_registered(self) -> None:
+        self._followed = FollowedKeys(self._context, self.key, self.registered_at)
+        self.runtime.spawn(self._follow(self._followed))
+
+    def _on_lease_lost(self) -> None:
+        if self._followed is not None:
+            self.runtime.spawn(self._followed.watch.close())
+
+    def _on_closed(self) -> None:
+        if self.error is not None and not isinstance(self.error, self.runtime.Cancelled):
+            self.runtime.log_error("this process has left {name}", self.error, name=self._folder)
+
+    async def _abandon(self) -> None:
+        await self.close()
 
 
 class Member:
@@ -33,23 +58,24 @@ class Member:
     def __init__(
         self, context: Context, folder: str, value: Value, ttl: float, witness: bool
     ) -> None:
-        self._context, self._runtime, self._folder = context, context.runtime, folder
-        self._value, self._ttl, self._uses_witness = check_value(value), ttl, witness
-        self._lease: HeldLease | None = None
-        self._joined_at = 0
-        self._following: FollowedKeys | None = None
-        self._staying: Cancellable | None = None
+        self._runtime = context.runtime
+        self._new_session = partial(
+            _GroupSession, context, folder, check_value(value), ttl, witness
+        )
+        self._session: Session | None = None
         self._in_loop: InLoop
 
     @property
     def key(self) -> str:
-        """The present key of this member; empty without one."""
-        return "" if self._lease is None else lock_key(self._folder, self._lease.id)
+        """The current key of this member; empty without one."""
+        return "" if self._session is None else self._session.key
 
     @property
     def is_current(self) -> bool:
         """Whether this process is in the group now, as far as it knows."""
-        return bool(self._joined_at and self._lease is not None and self._lease.seconds_left)
+        session = self._session
+        lease = session.lease if session is not None and session.registered_at else None
+        return lease is not None and lease.seconds_left > 0
 
     async def __aenter__(self) -> Self:
         return await self.start()
@@ -59,68 +85,25 @@ class Member:
 
     async def start(self) -> Self:
         """Join the group, until :meth:`close`.  Raises UringError."""
-        if self._lease is not None:
+        if self._session is not None and self._session.error is None:
             raise RuntimeError("this member is in the group already; call join() again")
-        self._context.state.resources[self] = None
+        session = self._session = self._new_session()
         self._in_loop = self._runtime.threadsafe()
         try:
-            await self._join()
+            await session.publish()
         except BaseException as error:
             await self.__aexit__(type(error))
             raise
-        self._staying = self._runtime.spawn(self._stay())
+        if session.error is None:
+            session.open()
+        else:  # it was closed before it had its lease
+            await self.close()
         return self
 
     async def close(self) -> None:
         """Leave the group.  If no node can be reached, the client does it in the background."""
-        staying, self._staying = self._staying, None
-        if staying is not None:
-            staying.cancel()
-        await self._runtime.start(self._leave()).finish()
-
-    async def _abandon(self) -> None:
-        await self.close()
-
-    async def _join(self) -> None:
-        calls = self._context.lease_calls(self._ttl)
-        witness = self._context.witness if self._uses_witness else None
-        lease = self._lease = HeldLease(calls, self._runtime, self._ttl, self._lost, witness)
-        await lease.begin()
-        self._joined_at = await calls.put(self.key, self._value, lease=lease.id)
-        lease.own_key = self.key, self._value
-
-    async def _leave(self) -> None:
-        lease, self._lease, self._joined_at = self._lease, None, 0
-        if lease is not None:
-            with suppress(UringError, TimeoutError):
-                await self._runtime.timeout(min(self._ttl, RELEASE_SECONDS), lease.end())
-
-    def _lost(self, reason: str) -> None:
-        if self._following is not None:
-            self._runtime.spawn(self._following.watch.close())
-
-    async def _stay(self) -> None:
-        while True:
-            if self.is_current:
-                await self._until_gone()
-            self._runtime.log.info("this process joins {name} again", name=self._folder)
-            if self._lease is not None:
-                self._lease.discard()
-            self._lease, self._joined_at = None, 0
-            try:
-                await self._join()
-            except UringError as error:
-                if not is_transient(error):
-                    await self._leave()
-                    raise
-                await self._runtime.sleep(RETRY_SECONDS)
-
-    async def _until_gone(self) -> None:
-        self._following = FollowedKeys(self._context, self.key, self._joined_at)
-        async with self._following as changes:
-            async for keys, _ in changes:
-                if self.key not in keys:
-                    return
+        if self._session is not None:
+            await self._runtime.start(self._session.close()).finish()
 
 
 class Group:

@@ -3,6 +3,11 @@
 from uring.client.fencing import LockLost as LockLost
 from uring.client.groups import Group as Group
 from uring.client.groups import Member as Member
+from uring.client.jobs.run import Run as Run
+from uring.client.jobs.schedules.control import PastRun as PastRun
+from uring.client.jobs.schedules.schedule import Schedule as Schedule
+from uring.client.jobs.timers.records import Timer as Timer
+from uring.client.jobs.timers.timers import Timers as Timers
 from uring.client.live_settings import Settings as Settings
 from uring.client.locks.elections import Election as Election
 from uring.client.locks.elections import Leader as Leader
@@ -20,11 +25,6 @@ from uring.client.results import Reply as Reply
 from uring.client.results import RingNode as RingNode
 from uring.client.results import Swap as Swap
 from uring.client.results import TxnResult as TxnResult
-from uring.client.schedules.control import PastRun as PastRun
-from uring.client.schedules.run import Run as Run
-from uring.client.schedules.schedule import Schedule as Schedule
-from uring.client.timers.records import Timer as Timer
-from uring.client.timers.timers import Timers as Timers
 from uring.client.transactions import compare as compare
 from uring.client.transactions import delete_op as delete_op
 from uring.client.transactions import get_op as get_op

@@ -1,28 +1,28 @@
 """The keys of timers, their values, and the rules by which these change.
 
 Each timer has a :class:`Record`.  Unless it is given up, it also has either a key in the index of
-due times or a :class:`Claim`, and every transaction preserves this.  A claim has no lease, so that
-the end of a worker cannot lose a timer.  Times are in milliseconds since 1970.
+due times or a :class:`ClaimInfo`, and every transaction preserves this.  A claim has no lease, so
+that a worker's death cannot lose a timer.  Times are in milliseconds since 1970.
 """
 
 from __future__ import annotations
 
-from contextlib import suppress
-from typing import Any, Literal, Protocol, Self
+from typing import Any, Literal, Self
 
 import msgspec
 from msgspec.structs import replace
 
 from uring.recipes.errors import InvalidValue
 from uring.recipes.locks import lock_key
-from uring.recipes.schedules.attempts import (
+from uring.recipes.retries import (
     GIVEN_UP,
     INTERRUPTED,
     Rules,
     crash_pause,
     retry_pause,
 )
-from uring.recipes.schedules.timetable import Timetable, latest_due
+from uring.recipes.stored import Stored
+from uring.recipes.timetable import Timetable, latest_due
 
 PREFIX = "timers/"
 SET_NAME_BYTES_MAX, NAME_BYTES_MAX = 200, 1024
@@ -30,29 +30,7 @@ DATA_BYTES_MAX = 64 << 10
 _TIME_DIGITS = 15
 
 
-class HasValue(Protocol):
-    @property
-    def value(self) -> str | bytes: ...
-
-
-class _Json(msgspec.Struct, frozen=True, omit_defaults=True):
-    def encode(self) -> str:
-        return msgspec.json.encode(self).decode()
-
-    @classmethod
-    def decode(cls, value: str | bytes) -> Self | None:
-        """Ignores the fields of later releases.  Returns None for a foreign value."""
-        with suppress(msgspec.DecodeError, UnicodeError, RecursionError):
-            return msgspec.json.decode(value, type=cls)
-        return None
-
-    @classmethod
-    def of(cls, item: HasValue | None) -> Self | None:
-        """Decode a key that may be missing."""
-        return None if item is None else cls.decode(item.value)
-
-
-class Entry(_Json, frozen=True):
+class Entry(Stored, frozen=True):
     """The value of a key in the index of due times."""
 
     id: str
@@ -61,7 +39,7 @@ class Entry(_Json, frozen=True):
     """Workers that do not know the zone leave the timer to the others."""
 
 
-class Failure(_Json, frozen=True):
+class Failure(Stored, frozen=True):
     """The value of a key in the index of the timers whose last attempt has failed or crashed."""
 
     error: str
@@ -69,7 +47,7 @@ class Failure(_Json, frozen=True):
     failed: bool = False
 
 
-class Claim(_Json, frozen=True):
+class ClaimInfo(Stored, frozen=True):
     """An attempt that a worker has begun."""
 
     id: str
@@ -85,7 +63,7 @@ class Claim(_Json, frozen=True):
     """Whether the worker preserves changes to the record during the run; 0.4 overwrites them."""
 
 
-class Worker(_Json, frozen=True):
+class WorkerInfo(Stored, frozen=True):
     """The value of a worker's key."""
 
     process: str
@@ -93,7 +71,7 @@ class Worker(_Json, frozen=True):
     """The seconds by which its clock is ahead of the cluster's, if that is too much."""
 
 
-class Record(_Json, frozen=True):
+class Record(Stored, frozen=True):
     """A timer."""
 
     id: str
@@ -164,11 +142,11 @@ class Record(_Json, frozen=True):
         """Record that the worker has given the attempt back, for example at its shutdown."""
         return replace(self, uncounted=self.uncounted + 1)
 
-    def end(self, now: int, error: str | None, rules: Rules, ends_process: bool) -> Self | None:
+    def end(self, now: int, error: str | None, rules: Rules, exits: bool) -> Self | None:
         """Record the end of the attempt; return None if nothing is left of the timer."""
         if error is None and not self.is_recurring:
             return None
-        crashes, failures = self.crashes + 1 if ends_process else 0, self.failures + 1
+        crashes, failures = self.crashes + 1 if exits else 0, self.failures + 1
         ended = replace(self, error=error, crashes=crashes, failures=failures)
         if error is not None and rules.allows_retry(failures, self.counted_attempts):
             return replace(ended, start=now + max(retry_pause(failures), crash_pause(crashes)))
@@ -239,8 +217,8 @@ class Keys:
         return changes
 
     def release(self, name: str, old: Record | None, new: Record | None) -> dict[str, str | None]:
-        """Return the changes that delete the claim of a timer, and replace the timer."""
-        changes = self.changes(name, old, new, is_running=True) | {self.run + name: None}
+        """Return the changes that replace a timer when its claim is deleted."""
+        changes = self.changes(name, old, new, is_running=True)
         if new is not None and not new.failed:
             changes[self.due_key(name, new.start)] = new.entry.encode()
         return changes

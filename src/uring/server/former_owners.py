@@ -26,7 +26,7 @@ from uring.partitions.model import PREFIX, Ownership, Partitions, Stopped, load,
 from uring.recipes.locks import is_in_queue, is_lock_key, lock_key
 from uring.recipes.partitions import kind_of
 from uring.recipes.running_keys import claims_of, is_running, is_worker_key
-from uring.recipes.timers import Claim
+from uring.recipes.timers import ClaimInfo
 
 
 def replace_owners(state: Readable, transaction: Transaction, revision: int) -> int:
@@ -94,7 +94,7 @@ class _Replacement:
 
         The claim is then newer than the key of its worker again, and lasts as long as that.
         """
-        if Claim.decode(item.value) is not None:
+        if ClaimInfo.decode(item.value) is not None:
             self._delete(item.name)
             self._put(item.name, item.value)
 

@@ -11,14 +11,14 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.fleet import ExactClock, Process
 from tests.support.nearby import Nearby
 from uring.client import Run, put_op
-from uring.client.schedules import job as job_module
-from uring.client.schedules import runner
-from uring.client.schedules.turns import STAND_INS_MAX
-from uring.client.schedules.writes import Writer
-from uring.recipes.schedules.attempts import GIVEN_UP, INTERRUPTED, TIMED_OUT
+from uring.client.jobs import job as job_module
+from uring.client.jobs.batching import Writer
+from uring.client.jobs.schedules import runner
+from uring.client.jobs.schedules.ranking import STAND_INS_MAX
+from uring.recipes.retries import GIVEN_UP, INTERRUPTED, TIMED_OUT
 from uring.recipes.schedules.keys import CRASHES, RUN, STATE
 from uring.recipes.schedules.state import Attempt, State, encode
-from uring.recipes.schedules.timetable import Timetable
+from uring.recipes.timetable import Timetable
 
 CRASH, HANG, SLEEP = "crash", "hang", "sleep"
 

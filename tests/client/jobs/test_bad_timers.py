@@ -11,14 +11,14 @@ from twisted.logger import LogLevel, formatEvent, globalLogPublisher
 
 from tests.client.jobs.test_bad_jobs import CRASH, SLEEP
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
-from uring.client.timers import upcoming
-from uring.client.timers.changes import as_operations
+from uring.client.jobs.timers import due_queue
+from uring.client.jobs.timers.changes import as_operations
 from uring.errors import Unavailable
-from uring.recipes.schedules.attempts import GIVEN_UP
+from uring.recipes.retries import GIVEN_UP
 from uring.recipes.schedules.keys import STATE, WORKER
-from uring.recipes.schedules.state import Worker as ScheduleWorker
-from uring.recipes.schedules.timetable import Timetable
-from uring.recipes.timers import Claim, Entry, Record, Worker
+from uring.recipes.schedules.state import WorkerInfo as ScheduleWorker
+from uring.recipes.timers import ClaimInfo, Entry, Record, WorkerInfo
+from uring.recipes.timetable import Timetable
 
 ONCE = Timetable(None, None, "UTC")
 YEAR = 366 * 86400
@@ -53,7 +53,7 @@ class LoggingTestCase(TimersTestCase):
 
 class UnusableRecordTests(LoggingTestCase):
     def test_timers_in_an_unknown_zone_are_left_alone_and_hide_no_others(self):
-        self.patch(upcoming, "PAGE", 3)
+        self.patch(due_queue, "PAGE", 3)
         for number in range(10):
             self.store(f"mars/{number}", Record("id", 0, 0, Timetable("* * * * *", None, "Mars")))
         before = self.done(self.admin.client.page(KEYS.due)).items
@@ -76,7 +76,7 @@ class UnusableRecordTests(LoggingTestCase):
 
     def test_crashed_timer_in_an_unknown_zone_does_not_stop_the_worker(self):
         record = Record("id", 0, 0, Timetable("* * * * *", None, "Mars"))
-        self.store("a", record, Claim("id", 99, "gone", 0))
+        self.store("a", record, ClaimInfo("id", 99, "gone", 0))
         self.worker()
         self.set("good", after=1)
         self.clock.run_for(2)
@@ -156,7 +156,7 @@ class BusyTimerTests(LoggingTestCase):
         self.assertLess(self.clock.seconds() - began, 0.7)
 
     def test_crashed_timers_do_not_hide_a_new_one(self):
-        self.patch(upcoming, "PAGE", 3)
+        self.patch(due_queue, "PAGE", 3)
         for number in range(10):
             self.behaviour[str(number)] = SLEEP
             self.store(str(number), Record("id", 0, 0, ONCE, attempts=2, crashes=2))
@@ -203,7 +203,7 @@ class SetAgainTests(LoggingTestCase):
 
     def test_timer_that_a_worker_of_0_4_runs_is_replaced_from_the_next_due_time(self):
         record = Record("id", 10_000, 10_000, Timetable(None, 10_000, "UTC"), "all")
-        self.store("a", record, Claim("id", 99, "old", 35_000))
+        self.store("a", record, ClaimInfo("id", 99, "old", 35_000))
         self.clock.run_for(35)
         self.set("a", every=10, missed="all", data=2)
         stored = Record.decode(self.done(self.admin.client.get(KEYS.timer + "a")))
@@ -236,7 +236,7 @@ class AttemptTests(LoggingTestCase):
         process.client.timers("set").start(self.job(process, seconds), **options)
 
     def test_failure_after_a_crash_respects_max_attempts(self):
-        self.store("a", Record("id", 0, 0, ONCE), Claim("id", 99, "gone", 0))
+        self.store("a", Record("id", 0, 0, ONCE), ClaimInfo("id", 99, "gone", 0))
         self.behaviour["a"] = OSError()
         self.worker(retries=5, max_attempts=2)
         self.clock.run_for(10)
@@ -342,7 +342,7 @@ class WrongClockTests(LoggingTestCase):
         self.fast_worker()
         self.clock.run_for(30)
         self.assertEqual((self.names(), self.attempts("soon")), (["soon"], [(1, 5)]))
-        self.assertEqual(self.reported(KEYS.worker, Worker), YEAR)
+        self.assertEqual(self.reported(KEYS.worker, WorkerInfo), YEAR)
         self.assertLogged("ahead of the cluster's")
 
     def test_schedules_start_by_the_time_of_the_cluster(self):
@@ -357,10 +357,10 @@ class WrongClockTests(LoggingTestCase):
         self.clock.run_for(1)
         process.skew = YEAR
         self.clock.run_for(10)
-        self.assertEqual((self.names(), self.reported(KEYS.worker, Worker)), (["soon"], YEAR))
+        self.assertEqual((self.names(), self.reported(KEYS.worker, WorkerInfo)), (["soon"], YEAR))
         process.skew = 0
         self.clock.run_for(11)
-        self.assertEqual(self.reported(KEYS.worker, Worker), 0)
+        self.assertEqual(self.reported(KEYS.worker, WorkerInfo), 0)
 
     def test_one_node_with_a_wrong_clock_is_outvoted(self):
         self.cluster.skews = [-0.5, 100, 100]

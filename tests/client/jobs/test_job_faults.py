@@ -14,7 +14,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from tests.client.jobs.test_bad_jobs import FleetTestCase, Unusual
 from tests.selection import slow
 from uring.client import compare, put_op
-from uring.client.schedules import runner
+from uring.client.jobs.schedules import runner
 from uring.errors import UringError
 
 SCHEDULES, EVERY, TTL, SKEW = ("a", "b", "c"), 2, 2, 0.4

@@ -5,13 +5,13 @@ from collections import Counter
 
 from tests.client.locks.test_locks import TTL, NearbyTestCase
 from uring.client import compare, put_op
+from uring.client.jobs.batching import Writer
+from uring.client.jobs.schedules.ranking import Offer, Ranking, digest
+from uring.client.jobs.timetable import make_timetable
 from uring.client.results import Item
-from uring.client.schedules.timetable import make_timetable
-from uring.client.schedules.turns import Offer, Turns, digest, encode_offers
-from uring.client.schedules.writes import Writer
 from uring.errors import BadRequest
 from uring.recipes.schedules.keys import STATE
-from uring.recipes.schedules.state import State, encode
+from uring.recipes.schedules.state import State, WorkerInfo, encode
 
 
 class SchedulesTestCase(NearbyTestCase):
@@ -95,7 +95,7 @@ class ScheduleTests(SchedulesTestCase):
         """A process that is first in the order, but does nothing, delays a run by a second."""
         names = [f"job-{number}" for number in range(10)]
         offer = Offer(digest(repr(make_timetable(None, 5, "UTC", 0))), 0)
-        self.put("schedules/live/worker/x", encode_offers(dict.fromkeys(names, offer)))
+        self.put("schedules/live/worker/x"(dict.fromkeys(names, offer)))
         self.process("a", names, every=5)
         self.pass_time(6)
         self.assertEqual(sorted(each[0] for each in self.runs), names)
@@ -153,11 +153,11 @@ class EarlierReleaseTests(SchedulesTestCase):
     def test_order(self):
         timetable = make_timetable("0 3 * * *", None, "Europe/Berlin", 0)
         self.assertEqual(digest(repr(timetable)), "2ef66103")
-        turns, offers = Turns(), {name: ["2ef66103", 5] for name in "xyz"}
+        turns, offers = Ranking(), {name: ["2ef66103", 5] for name in "xyz"}
         value = json.dumps({"process": "host 7", "schedules": offers})
         for key in "abc":
             turns.read(key, Item(key, value, 1, 1))
         ranks = [[turns.order(name, key).rank for key in "abc"] for name in "xyz"]
         self.assertEqual(ranks, [[1, 2, 0], [0, 1, 2], [1, 0, 2]])
-        own = json.loads(encode_offers({"x": Offer("2ef66103", 5)}))
+        own = json.loads(encode(WorkerInfo("host 7", {"x": Offer("2ef66103", 5)})))
         self.assertEqual(own["schedules"], {"x": ["2ef66103", 5]})

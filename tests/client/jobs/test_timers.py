@@ -6,11 +6,11 @@ from datetime import UTC, datetime, timedelta
 from tests.client.jobs.test_bad_jobs import FleetTestCase
 from tests.selection import slow
 from uring.client import put_op
-from uring.client.timers.changes import as_operations
-from uring.client.timers.upcoming import PAGE
+from uring.client.jobs.timers.changes import as_operations
+from uring.client.jobs.timers.due_queue import PAGE
 from uring.keyspace.commands import Compact
-from uring.recipes.schedules.timetable import Timetable
-from uring.recipes.timers import Claim, Keys, Record
+from uring.recipes.timers import ClaimInfo, Keys, Record
+from uring.recipes.timetable import Timetable
 
 KEYS = Keys("set")
 
@@ -201,7 +201,7 @@ class RunningTests(TimersTestCase):
         self.set("b", after=0)
         stale = put_op(KEYS.due_key("a", 1000), '{"id":"former"}')
         record = Record.decode(self.done(self.admin.client.get(KEYS.timer + "b")))
-        claim = put_op(KEYS.run + "b", Claim(record.id, 1, "gone", 0).encode())
+        claim = put_op(KEYS.run + "b", ClaimInfo(record.id, 1, "gone", 0).encode())
         self.done(self.admin.client.txn(then=[stale, claim, put_op(KEYS.due + "x", "foreign")]))
         self.worker()
         self.clock.run_for(10)

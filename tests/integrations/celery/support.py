@@ -88,7 +88,7 @@ class BeatTestCase(SynchronousTestCase):
 
     def _is_current(self, schedules):
         stored = {each.key: each.revision for each in self.client.keys("schedules/live/")}
-        seen = {key: each.revision for key, each in dict(schedules._keys).items()}
+        seen = {key: each.revision for key, each in dict(schedules.keys).items()}
         return stored == seen and schedules.key in seen
 
     def run_for(self, seconds, *beats, step=10):

@@ -20,9 +20,9 @@ from uring.errors import NotFound
 from uring.keyspace.commands import Range, RangeResult
 from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT, KeyValue
-from uring.recipes.schedules.attempts import INTERRUPTED, SUSPECT_CRASHES, TIMED_OUT
+from uring.recipes.retries import INTERRUPTED, SUSPECT_CRASHES, TIMED_OUT
 from uring.recipes.schedules.views import OVERDUE_SECONDS
-from uring.recipes.timers import PREFIX, Claim, Failure, Keys, Record, Worker
+from uring.recipes.timers import PREFIX, ClaimInfo, Failure, Keys, Record, WorkerInfo
 
 SETS_MAX = 1000
 EXAMINED_MAX = 10_000
@@ -105,7 +105,7 @@ async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
 
 
 def _clocks_ahead(workers: RangeResult) -> dict[str, int]:
-    decoded = (Worker.decode(item.value) for item in workers.items)
+    decoded = (WorkerInfo.decode(item.value) for item in workers.items)
     return {each.process: each.clock_ahead for each in decoded if each and each.clock_ahead}
 
 
@@ -125,12 +125,12 @@ def _due_times(keys: Keys, index: RangeResult) -> Iterator[tuple[int, str]]:
 
 def _claims(
     keys: Keys, runs: RangeResult, workers: RangeResult
-) -> tuple[list[tuple[Claim, str]], list[tuple[int, str]]]:
+) -> tuple[list[tuple[ClaimInfo, str]], list[tuple[int, str]]]:
     """Return the timers that run, the oldest claim first, and the starts of interrupted ones."""
     since = {_name(item, ""): item.create_revision for item in workers.items}
     running, interrupted = [], []
     for item in runs.items:
-        if (claim := Claim.decode(item.value)) is None:
+        if (claim := ClaimInfo.decode(item.value)) is None:
             continue
         # After a copy to another cluster, a newer worker can have the same lease ID.
         if 0 < since.get(keys.worker_key(claim.lease), 0) <= item.create_revision:
@@ -157,7 +157,7 @@ def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]
 
 
 async def _blocking(
-    engine: Engine, keys: Keys, running: Sequence[tuple[Claim, str]], now: int, is_stale: bool
+    engine: Engine, keys: Keys, running: Sequence[tuple[ClaimInfo, str]], now: int, is_stale: bool
 ) -> dict[str, str]:
     """Return the details of the recurring timers whose runs make their next ones late."""
     blocking = {}

@@ -19,6 +19,11 @@ if TYPE_CHECKING:
     from uring.client.fencing import P
     from uring.client.groups import Group as CoreGroup
     from uring.client.groups import Member as CoreMember
+    from uring.client.jobs.run import Run as CoreRun
+    from uring.client.jobs.schedules.control import PastRun
+    from uring.client.jobs.schedules.schedule import Schedule as CoreSchedule
+    from uring.client.jobs.timers.records import Timer
+    from uring.client.jobs.timers.timers import Timers as CoreTimers
     from uring.client.live_settings import Settings as CoreSettings
     from uring.client.locks.elections import Election as CoreElection
     from uring.client.locks.elections import Leader
@@ -28,11 +33,6 @@ if TYPE_CHECKING:
     from uring.client.partitions.partition import Partition as CorePartition
     from uring.client.partitions.partitions import Partitions as CorePartitions
     from uring.client.results import Item, Page, Reply, RingNode, Swap, TxnResult
-    from uring.client.schedules.control import PastRun
-    from uring.client.schedules.run import Run as CoreRun
-    from uring.client.schedules.schedule import Schedule as CoreSchedule
-    from uring.client.timers.records import Timer
-    from uring.client.timers.timers import Timers as CoreTimers
     from uring.client.values import Value
     from uring.client.watches.subscription import T
     from uring.client.watches.watch import News
@@ -488,7 +488,7 @@ class Member(Facade, core="uring.client.groups.Member"):
 
     @property
     def key(self) -> str:
-        """The present key of this member; empty without one."""
+        """The current key of this member; empty without one."""
         return self._get(lambda: self._core.key)
 
     @property
@@ -533,7 +533,7 @@ class Group(Facade, core="uring.client.groups.Group"):
         return self._iterate(self._core.observe)
 
 
-class Run(Facade, core="uring.client.schedules.run.Run"):
+class Run(Facade, core="uring.client.jobs.run.Run"):
     """One attempt to run a job, with ``token``, ``put``, ``txn`` and ``wait_lost`` of a lock."""
 
     _core: CoreRun
@@ -625,7 +625,7 @@ class Run(Facade, core="uring.client.schedules.run.Run"):
         return self._core.data
 
 
-class Schedule(Facade, core="uring.client.schedules.schedule.Schedule"):
+class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
     """The schedule ``name``, made by :meth:`Client.schedule`."""
 
     _core: CoreSchedule
@@ -683,7 +683,7 @@ class Schedule(Facade, core="uring.client.schedules.schedule.Schedule"):
         self._wait(self._core.remove)
 
 
-class Timers(Facade, core="uring.client.timers.timers.Timers"):
+class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
     """The set of timers ``name``, made by :meth:`Client.timers`."""
 
     _core: CoreTimers

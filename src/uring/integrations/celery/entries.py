@@ -9,10 +9,10 @@ from celery import schedules
 from celery.beat import ScheduleEntry
 from celery.utils.time import maybe_make_aware
 
-from uring.client.schedules.turns import digest
+from uring.client.jobs.schedules.ranking import digest
 from uring.recipes.locks import is_valid_name
 from uring.recipes.schedules.state import State
-from uring.recipes.schedules.timetable import Timetable
+from uring.recipes.timetable import Timetable
 
 NAME_MAX = 200
 _EPOCH, _MILLISECOND = datetime.fromtimestamp(0, UTC), timedelta(milliseconds=1)

@@ -12,7 +12,7 @@ from typing import Any
 
 from celery import Celery, beat
 
-from uring.client.schedules.external import ExternalSchedules
+from uring.client.jobs.schedules.external import ExternalSchedules
 from uring.integrations.celery.configuration import configure
 from uring.integrations.celery.django_project import close_old_connections, warn_of_database_entries
 from uring.integrations.celery.sender import Sender

@@ -11,13 +11,13 @@ from attrs import evolve
 from celery.beat import DEFAULT_MAX_INTERVAL, ScheduleEntry, Scheduler  # type: ignore[attr-defined]
 
 from uring.client.context import process_name
-from uring.client.schedules.external import ExternalSchedules, Stored
-from uring.client.schedules.job import describe_error
+from uring.client.jobs.job import describe_error
+from uring.client.jobs.schedules.external import ExternalSchedules, Stored
 from uring.integrations.celery import entries
 from uring.integrations.celery.entries import from_ms, last_run_ms, to_ms
 from uring.integrations.celery.failures import is_refusal
 from uring.recipes.schedules.state import Attempt, State
-from uring.recipes.schedules.timetable import TIME_MAX, Timetable
+from uring.recipes.timetable import TIME_MAX, Timetable
 from uring.runtime.threaded import run
 
 POLL = timedelta(seconds=0.2)

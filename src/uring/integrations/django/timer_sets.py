@@ -131,8 +131,8 @@ class Handler(Job):
         return f"the handler of the timers {self.name!r}"
 
     def check(self) -> None:
-        from uring.client.schedules.job import Options
-        from uring.client.timers.timers import CONCURRENCY_MAX
+        from uring.client.jobs.job import Options
+        from uring.client.jobs.timers.timers import CONCURRENCY_MAX
 
         super().check()
         self.timer_set._timers.check("name", after=0)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from uring.recipes.locks import lock_key
-
 LIVE = "schedules/live/"
 """The keys that all processes watch."""
 STATE, RUN, WORKER = f"{LIVE}state/", f"{LIVE}run/", f"{LIVE}worker/"
@@ -26,8 +24,3 @@ def history_keys(name: str) -> list[str]:
 def all_keys(name: str) -> list[str]:
     """Return the keys that a schedule can have between its runs, that of its state first."""
     return [STATE + name, CRASHES + name, *history_keys(name)]
-
-
-def worker_key(lease: int) -> str:
-    """Return the key with the offers of the process that has ``lease``."""
-    return lock_key(WORKER.removesuffix("/"), lease)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 from hashlib import blake2b
 from typing import Literal, Self
 
@@ -11,9 +10,10 @@ import msgspec
 from attrs import evolve, frozen
 
 from uring.recipes.errors import InvalidValue
-from uring.recipes.schedules.attempts import crash_pause, retry_pause
+from uring.recipes.retries import crash_pause, retry_pause
 from uring.recipes.schedules.keys import HISTORY, HISTORY_LENGTH, STATE
-from uring.recipes.schedules.timetable import Timetable, latest_due
+from uring.recipes.stored import HasValue, decode
+from uring.recipes.timetable import Timetable, latest_due
 
 FORMER_MAX = 20
 """The number of replaced timetables whose due times can wait to be run."""
@@ -67,10 +67,14 @@ class State:
     @classmethod
     def decode(cls, value: str | bytes) -> Self:
         """Ignores the fields of later releases.  Raises InvalidValue."""
-        try:
-            return msgspec.json.decode(value, type=cls)
-        except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
-            raise InvalidValue(f"this is not the state of a schedule: {value!r:.100}") from error
+        if (state := decode(cls, value)) is None:
+            raise InvalidValue(f"this is not the state of a schedule: {value!r:.100}")
+        return state
+
+    @classmethod
+    def of(cls, item: HasValue | None) -> Self | None:
+        """Return None for a missing key or a foreign value."""
+        return None if item is None else decode(cls, item.value)
 
     @property
     def pending(self) -> int | None:
@@ -194,10 +198,8 @@ class Crashes(msgspec.Struct, frozen=True, omit_defaults=True):
     @classmethod
     def of(cls, state: State, value: str | bytes | None) -> Self:
         """Return what applies to ``state``, given the value of the key."""
-        with suppress(msgspec.DecodeError, UnicodeError, RecursionError):
-            if value and (found := msgspec.json.decode(value, type=cls)).count == state.count:
-                return found
-        return cls(state.count)
+        found = decode(cls, value or "")
+        return found if found is not None and found.count == state.count else cls(state.count)
 
     def one_more(self, now: int) -> Crashes:
         crashes = self.crashes + 1
@@ -212,7 +214,7 @@ class Offer(msgspec.Struct, array_like=True, gc=False):
     since: int
 
 
-class Worker(msgspec.Struct, omit_defaults=True):
+class WorkerInfo(msgspec.Struct, omit_defaults=True):
     """A process, and its offers by the name of the schedule."""
 
     process: str
@@ -223,9 +225,7 @@ class Worker(msgspec.Struct, omit_defaults=True):
     @classmethod
     def decode(cls, value: str | bytes) -> Self:
         """Return a worker without schedules for a foreign value."""
-        with suppress(msgspec.DecodeError, UnicodeError, RecursionError):
-            return msgspec.json.decode(value, type=cls)
-        return cls("", {})
+        return decode(cls, value) or cls("", {})
 
 
 def run_id(name: str, due: int) -> str:
@@ -233,21 +233,14 @@ def run_id(name: str, due: int) -> str:
     return f"{blake2b(name.encode(), digest_size=16).hexdigest()}-{due}"
 
 
-def encode(value: State | Attempt | Crashes | Worker) -> str:
+def encode(value: State | Attempt | Crashes | WorkerInfo) -> str:
     return msgspec.json.encode(value).decode()
-
-
-def decode_attempt(value: str | bytes) -> Attempt | None:
-    """Return None for a foreign value."""
-    with suppress(msgspec.DecodeError, UnicodeError, RecursionError):
-        return msgspec.json.decode(value, type=Attempt)
-    return None
 
 
 def past_attempts(state: State, history: Sequence[str | bytes | None]) -> list[Attempt]:
     """Return the attempts that are over, the newest first, given the values of ``history_keys``."""
     values = (history[(state.count - back) % HISTORY_LENGTH] for back in range(HISTORY_LENGTH))
-    attempts = [attempt for each in values if each and (attempt := decode_attempt(each))]
+    attempts = [attempt for each in values if each and (attempt := decode(Attempt, each))]
     current = state.current
     if current is None or len(attempts) < HISTORY_LENGTH:
         return attempts
@@ -260,11 +253,9 @@ def progress(key: str, value: str | bytes) -> tuple[int, ...] | None:
 
     A value must not replace one with a greater result, or runs that are over would be repeated.
     """
-    with suppress(InvalidValue):
-        if key.startswith(HISTORY) and (attempt := decode_attempt(value)):
-            return (attempt.started,)
-        if key.startswith(STATE):
-            state = State.decode(value)
-            has_ended = state.current is None or state.current.ended is not None
-            return state.begun, state.count, has_ended
+    if key.startswith(HISTORY) and (attempt := decode(Attempt, value)):
+        return (attempt.started,)
+    if key.startswith(STATE) and (state := decode(State, value)):
+        has_ended = state.current is None or state.current.ended is not None
+        return state.begun, state.count, has_ended
     return None

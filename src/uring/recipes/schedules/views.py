@@ -7,13 +7,13 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Any
 
-from uring.recipes.schedules.attempts import SUSPECT_CRASHES, TIMED_OUT
+from uring.recipes.retries import SUSPECT_CRASHES, TIMED_OUT
 from uring.recipes.schedules.keys import CRASHES, RUN, STATE, WORKER
 from uring.recipes.schedules.state import (
     Attempt,
     Crashes,
     State,
-    Worker,
+    WorkerInfo,
     past_attempts,
 )
 
@@ -25,7 +25,7 @@ def view_all(live: Iterable[tuple[bytes, bytes]], now: float) -> list[dict[str, 
     """Return all schedules, from the live keys with their values; ``now`` is the wall clock."""
     states: dict[str, State] = {}
     crashes: dict[str, bytes] = {}
-    running, processes = set[str](), defaultdict[str, list[Worker]](list)
+    running, processes = set[str](), defaultdict[str, list[WorkerInfo]](list)
     for name, value in live:
         with suppress(ValueError):  # somebody has stored something else
             key = name.decode()
@@ -36,7 +36,7 @@ def view_all(live: Iterable[tuple[bytes, bytes]], now: float) -> list[dict[str, 
             elif key.startswith(RUN):
                 running.add(key.removeprefix(RUN))
             elif key.startswith(WORKER):
-                worker = Worker.decode(value)
+                worker = WorkerInfo.decode(value)
                 for offered in worker.schedules:
                     processes[offered].append(worker)
     return [
@@ -51,7 +51,12 @@ def view_history(state: State, history: Sequence[bytes | None]) -> list[dict[str
 
 
 def _view(
-    name: str, state: State, crashes: Crashes, is_running: bool, workers: list[Worker], now: float
+    name: str,
+    state: State,
+    crashes: Crashes,
+    is_running: bool,
+    workers: list[WorkerInfo],
+    now: float,
 ) -> dict[str, Any]:
     timetable, current = state.timetable, state.current
     next_due = state.next

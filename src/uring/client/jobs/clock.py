@@ -40,17 +40,19 @@ class JobClock:
         self._was_compared = self._is_wanted = False
         self._changed = Condition(self._runtime)
 
-    @property
     def is_wrong(self) -> bool:
-        """Whether the wall clock is too far ahead.  Any thread can read this."""
-        return self._excess() > 0
+        """Return whether the wall clock is too far ahead."""
+        is_wrong = self._excess() > 0
+        if is_wrong != bool(self.ahead):
+            self._request_comparison()
+        return is_wrong
 
     def now_ms(self) -> int:
         """Return the milliseconds since 1970."""
-        excess = self._excess()
-        if bool(excess) != bool(self.ahead):
-            self._request_comparison()
-        return int((self._runtime.wall_time() - excess) * 1000)
+        now = self._runtime.wall_time()  # first, in case the clock jumps during this call
+        if self._origin is not None and self.is_wrong():
+            now = self._origin + self._runtime.seconds()
+        return int(now * 1000)
 
     async def compare(self, timeout: float) -> None:
         """Compare the clocks again, and wait for the first comparison.

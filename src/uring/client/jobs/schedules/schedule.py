@@ -10,18 +10,18 @@ from zoneinfo import ZoneInfo
 
 from uring.client.arguments import check_length, check_number, check_text, check_ttl
 from uring.client.errors import RETRY_SECONDS, InvalidValue
+from uring.client.jobs.job import Job, Options
+from uring.client.jobs.lifecycle import Service, Waiter
+from uring.client.jobs.run import Run
+from uring.client.jobs.schedules import control
+from uring.client.jobs.schedules.control import PastRun
+from uring.client.jobs.schedules.runner import Runner
+from uring.client.jobs.timetable import check_time, make_timetable, now_ms
 from uring.client.locks.queue import check_name
-from uring.client.schedules import control
-from uring.client.schedules.control import PastRun
-from uring.client.schedules.job import Job, Options
-from uring.client.schedules.run import Run
-from uring.client.schedules.runner import Runner
-from uring.client.schedules.service import Service, Waiter
-from uring.client.schedules.timetable import check_time, make_timetable, now_ms
 from uring.errors import NotFound
 from uring.recipes.schedules.keys import RUN, history_key
 from uring.recipes.schedules.state import Missed, run_id
-from uring.recipes.schedules.timetable import Timetable
+from uring.recipes.timetable import Timetable
 
 if TYPE_CHECKING:
     from uring.client.context import Context

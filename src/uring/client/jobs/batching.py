@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from copy import copy
 from typing import Any, NamedTuple
 
@@ -32,7 +32,7 @@ class Outcome(NamedTuple):
     found: dict[str, Item]
     """The existing keys among those that were read, or after a failure were compared."""
 
-    def holds(self, comparisons: list[dict[str, Any]]) -> bool:
+    def holds(self, comparisons: Sequence[dict[str, Any]]) -> bool:
         """Tell after a failure whether these comparisons have held."""
         return all(
             getattr(self.found.get(each["key"]), each["target"], 0) == each["to"]
@@ -43,8 +43,8 @@ class Outcome(NamedTuple):
 @define(eq=False)
 class _Write:
     name: str
-    comparisons: list[dict[str, Any]]
-    changes: list[dict[str, Any]]
+    comparisons: Sequence[dict[str, Any]]
+    changes: Sequence[dict[str, Any]]
     once: bool
     ended: Condition
     result: Outcome | BaseException | None = None
@@ -73,8 +73,8 @@ class Writer:
     async def write(
         self,
         name: str,
-        comparisons: list[dict[str, Any]],
-        changes: list[dict[str, Any]],
+        comparisons: Sequence[dict[str, Any]],
+        changes: Sequence[dict[str, Any]],
         once: bool = False,
     ) -> Outcome:
         """Change keys of one schedule or timer if the comparisons hold.  Raises UringError.
@@ -113,7 +113,7 @@ class Writer:
                 await self._send(self._next_batch())
             except self._runtime.Cancelled:
                 raise
-            except Exception as error:  # the other writes would only wait for the same time-out
+            except Exception as error:  # the other writes would only wait for the same timeout
                 self._end(self._waiting, error)
             await self._linger()
         self._sending = None  # in asyncio, the task counts as done only later
@@ -160,7 +160,10 @@ class Writer:
         self._end(batch, outcome)
 
     async def _transact(
-        self, calls: KeyCalls, comparisons: list[dict[str, Any]], changes: list[dict[str, Any]]
+        self,
+        calls: KeyCalls,
+        comparisons: Sequence[dict[str, Any]],
+        changes: Sequence[dict[str, Any]],
     ) -> Outcome:
         """Failures are rare, so the reads for them are not in a branch, which all nodes check."""
         done = await calls.txn(comparisons, changes, repeatable=True)

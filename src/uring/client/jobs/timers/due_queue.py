@@ -13,9 +13,9 @@ from uring.client.results import Page
 from uring.client.values import Value, from_json, key_from_json
 from uring.client.watches.watch import Change, watch
 from uring.errors import UringError
-from uring.recipes.schedules.attempts import SUSPECT_CRASHES
-from uring.recipes.schedules.timetable import is_known_zone
+from uring.recipes.retries import SUSPECT_CRASHES
 from uring.recipes.timers import Entry, Keys
+from uring.recipes.timetable import is_known_zone
 from uring.runtime.base import Condition
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ class Due(NamedTuple):
     entry: Entry
 
 
-class Upcoming:
+class DueQueue:
     """The first keys of the index.  ``on_news`` is called when another one may be the next."""
 
     def __init__(self, context: Context, keys: Keys, on_news: Callable[[], None]) -> None:

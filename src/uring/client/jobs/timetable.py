@@ -9,7 +9,7 @@ from zoneinfo import ZoneInfo, available_timezones
 
 from uring.client.arguments import check_seconds, check_text
 from uring.client.errors import InvalidType, InvalidValue
-from uring.recipes.schedules.timetable import EPOCH, TIME_MAX, Timetable, find_zone, is_known_zone
+from uring.recipes.timetable import EPOCH, TIME_MAX, Timetable, find_zone, is_known_zone
 from uring.runtime.base import Runtime
 from uring.runtime.standard_log import StandardLog
 

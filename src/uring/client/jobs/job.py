@@ -1,4 +1,4 @@
-"""Calls the job of a schedule or a timer, and tells how that has ended."""
+"""Calls the job of a schedule or a timer, within its time limit."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from attrs import frozen
 
 from uring.client.arguments import check_number, check_seconds, check_timeout
 from uring.client.errors import InvalidValue
-from uring.client.schedules.company import Company, Mark
-from uring.client.schedules.run import Run
+from uring.client.jobs.crash_isolation import CrashIsolation, Mark
+from uring.client.jobs.run import Run
 from uring.client.witness.program import MARGIN
-from uring.recipes.schedules.attempts import TIMED_OUT, Rules, isolation_time
+from uring.recipes.retries import TIMED_OUT, Rules, isolation_time
 from uring.runtime.base import Task
 
 if TYPE_CHECKING:
@@ -65,15 +65,16 @@ class Options:
         return None if self.kills else self.time_limit
 
 
-class Ending(NamedTuple):
+class Result(NamedTuple):
     """How a job has returned, raised, or passed its time limit."""
 
     seconds: float
     error: str | None
-    ends_process: bool
+    exits: bool
+    """Whether the process exits or is killed because of it, which counts as a crash."""
 
 
-Record: TypeAlias = Callable[[Ending | None], Awaitable[None]]
+Record: TypeAlias = Callable[[Result | None], Awaitable[None]]
 
 
 class Job:
@@ -94,7 +95,7 @@ class Job:
         context.runtime.check_work(function)
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise TypeError(f"{function!r} cannot be a job, because it contains `yield`")
-        self.options, self.company = options, Company.of(context)
+        self.options, self.isolation = options, CrashIsolation.of(context)
         self.runs: dict[Run, None] = {}
         """The runs for which the job is being called."""
         self.stuck = 0
@@ -111,7 +112,7 @@ class Job:
     async def attempt(
         self, run: Run, counted: int, crashes: int, mark: Mark, record: Record
     ) -> None:
-        """Call the job, and then ``record``; with None if the run was lost and must be repeated."""
+        """Call the job, and then ``record``; with None if the run was lost and must be retried."""
         assert run._lease is not None
         is_last = self.options.rules.is_last(counted)
         with run._lease.in_use():
@@ -122,9 +123,7 @@ class Job:
         self.runs[run] = None
         call: Task[BaseException | None] | None = None
         try:
-            if isolation:
-                await self.company.isolate(run, isolation)
-            await self.company.enter(run, mark)
+            await self.isolation.enter(run, mark, isolation)
             if self._is_interrupted:
                 run._lose("its process is stopping")
             began = self._runtime.seconds()
@@ -148,19 +147,19 @@ class Job:
         self._leave(run, call)
 
     def _leave(self, run: Run, call: Task[Any] | None) -> None:
-        """A job that is stuck stays in the company until it has ended."""
+        """A job that is stuck counts as running until it returns."""
         if call is None or call.is_done:
-            self.company.leave(run)
+            self.isolation.leave(run)
 
     async def _call(self, run: Run) -> BaseException | None:
         """Return the error of the job, so that asyncio does not end its loop for SystemExit."""
         try:
             run._raise_loss()  # the process may have been stopped since its claim
             if self._runtime.has_blocking_work:
-                result = await self._runtime.call_work(self._function, run)
-            elif inspect.isawaitable(result := self._function(run)):
-                result = await result
-            if inspect.isgenerator(result) or inspect.isasyncgen(result):
+                value = await self._runtime.call_work(self._function, run)
+            elif inspect.isawaitable(value := self._function(run)):
+                value = await value
+            if inspect.isgenerator(value) or inspect.isasyncgen(value):
                 raise TypeError(f"{self._function!r} has not run, because it contains `yield`")
         except BaseException as error:
             return error
@@ -205,35 +204,35 @@ class Job:
             run._lose("its process is stopping")
         exits = isinstance(error, SystemExit | KeyboardInterrupt)
         kills = self.options.kills and not call.is_done
-        ending = None
+        result = None
         if run._is_overdue:
             runtime.log.error("{run} has failed: it has exceeded its time limit", run=run.title)
-            ending = Ending(seconds, f"{TIMED_OUT} of {self.options.time_limit:g} s", kills)
+            result = Result(seconds, f"{TIMED_OUT} of {self.options.time_limit:g} s", kills)
         elif run._loss is not None:
-            runtime.log.warn("{loss}; it will be repeated", loss=run._loss)
+            runtime.log.warn("{loss}; it will be retried", loss=run._loss)
         else:
             text = describe_error(error)
             if error is not None and text is not None:
                 runtime.log_error("{run} has failed", error, run=run.title)
-            ending = Ending(seconds, text, exits and text is not None)
+            result = Result(seconds, text, exits and text is not None)
         if not call.is_done:
             self.stuck += 1
-            self.company.keep(run)
+            self.isolation.keep(run)
             runtime.spawn(self._outlast(run, call))
         if kills:
             runtime.log.error("{run} is stuck, so this process is killed", run=run.title)
-            if ending is not None:
-                await runtime.start(record(ending)).wait(RECORD_SECONDS)
+            if result is not None:
+                await runtime.start(record(result)).wait(RECORD_SECONDS)
             kill_process()
             return
-        await record(ending)
+        await record(result)
         if error is not None and exits:
             self._on_exit(error)
 
     async def _outlast(self, run: Run, call: Task[Any]) -> None:
         await call.wait()
         self.stuck -= 1
-        self.company.leave(run)
+        self.isolation.leave(run)
         self._on_free()
 
 

@@ -14,7 +14,7 @@ from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.errors import UringError
-from uring.recipes.timers import Claim, Keys, Record
+from uring.recipes.timers import ClaimInfo, Keys, Record
 
 CONFLICTS_MAX = 3
 """After this many conflicts, a timer is overwritten without regard to its current state."""
@@ -40,7 +40,7 @@ async def change_timer(
         if old is not None and new is not None and new.continues(old):
             if old.with_options_of(new) == old:
                 return True, old
-            stored = _continued(old, new, Claim.of(claim))
+            stored = _continued(old, new, ClaimInfo.of(claim))
         elif conflicts >= CONFLICTS_MAX:
             return await _overwrite(next(tries), keys, name, new), new
         is_same = [
@@ -55,7 +55,7 @@ async def change_timer(
     return timer is not None, stored
 
 
-def _continued(old: Record, new: Record, claim: Claim | None) -> Record:
+def _continued(old: Record, new: Record, claim: ClaimInfo | None) -> Record:
     """Return the record with the state of ``old``, and the options and data of ``new``."""
     if claim is None or claim.merges or claim.id != old.id:
         return old.with_options_of(new)

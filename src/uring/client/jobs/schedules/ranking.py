@@ -11,10 +11,8 @@ from collections.abc import Iterable
 from hashlib import blake2b
 from typing import NamedTuple
 
-from uring.client.context import process_name
 from uring.client.results import Item
-from uring.client.schedules.clock import JobClock
-from uring.recipes.schedules.state import Offer, Worker, encode
+from uring.recipes.schedules.state import Offer, WorkerInfo
 
 TURN_SECONDS = 1.0
 """The time that each process has for starting a run, before the next one tries as well."""
@@ -39,7 +37,7 @@ class Order(NamedTuple):
         return before is None or self.rank < before.rank or self.newest != before.newest
 
 
-class Turns:
+class Ranking:
     def __init__(self) -> None:
         self._offers: dict[str, dict[str, Offer]] = {}
         """By the key of each process, and by the name of the schedule."""
@@ -52,7 +50,7 @@ class Turns:
         self._orders.clear()
         self._offers.pop(key, None)
         if item is not None:
-            self._offers[key] = Worker.decode(item.value).schedules
+            self._offers[key] = WorkerInfo.decode(item.value).schedules
 
     def order(self, name: str, own: str) -> Order | None:
         """Return the order of a schedule; None until the process with the key ``own`` is in it.
@@ -81,15 +79,6 @@ class Turns:
             self._stand_ins, self._stand_ins_until = 0, now + TURN_SECONDS
         self._stand_ins += 1
         return 0 if self._stand_ins <= STAND_INS_MAX else min(late, STAND_IN_WAIT_MAX)
-
-
-def encode_offers(offers: dict[str, Offer], clock: JobClock | None = None) -> str:
-    """Return the value of a worker's key, and correct offers that a wrong clock has postdated."""
-    if clock is None or not clock.ahead:
-        return encode(Worker(process_name(), offers))
-    for each in offers.values():
-        each.since = min(each.since, clock.now_ms())
-    return encode(Worker(process_name(), offers, clock.ahead))
 
 
 def digest(text: str) -> str:

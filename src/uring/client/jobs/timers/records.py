@@ -13,10 +13,10 @@ from attrs import frozen
 
 from uring.client.arguments import KEY_BYTES_MAX, check_length, check_seconds, check_text
 from uring.client.errors import InvalidType, InvalidValue
-from uring.client.schedules.timetable import check_time, check_zone, make_timetable
+from uring.client.jobs.timetable import check_time, check_zone, make_timetable
 from uring.client.transport import json_text
-from uring.recipes.schedules.timetable import TIME_MAX, Timetable
 from uring.recipes.timers import DATA_BYTES_MAX, Record
+from uring.recipes.timetable import TIME_MAX, Timetable
 
 
 @frozen

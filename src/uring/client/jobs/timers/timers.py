@@ -10,12 +10,12 @@ from zoneinfo import ZoneInfo
 
 from uring.client.arguments import CONCURRENCY, check_number, check_text, check_ttl
 from uring.client.errors import InvalidValue
-from uring.client.schedules.job import Job, Options
-from uring.client.schedules.run import Run
-from uring.client.schedules.service import Service, Waiter
-from uring.client.timers.changes import change_timer
-from uring.client.timers.records import Timer, as_timer, check_name, make_record
-from uring.client.timers.worker import Worker
+from uring.client.jobs.job import Job, Options
+from uring.client.jobs.lifecycle import Service, Waiter
+from uring.client.jobs.run import Run
+from uring.client.jobs.timers.changes import change_timer
+from uring.client.jobs.timers.records import Timer, as_timer, check_name, make_record
+from uring.client.jobs.timers.worker import TimerWorker
 from uring.recipes.timers import NAME_BYTES_MAX, SET_NAME_BYTES_MAX, Keys, Record
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ class Timers(Service):
         if "/" in check_name("the name of a set of timers", name, SET_NAME_BYTES_MAX):
             raise InvalidValue(f"the name of a set of timers cannot contain a slash: {name!r}")
         self.name, self._keys, self._ttl = name, Keys(name), check_ttl(ttl)
-        self._worker: Worker | None = None
+        self._worker: TimerWorker | None = None
 
     # -- from any process ------------------------------------------------------------------------
 
@@ -158,7 +158,7 @@ class Timers(Service):
         check_number("concurrency", concurrency, 1, CONCURRENCY_MAX)
 
         def serve(job: Job) -> Awaitable[None]:
-            self._worker = Worker(self._context, self.name, self._ttl, job, concurrency)
+            self._worker = TimerWorker(self._context, self.name, self._ttl, job, concurrency)
             return self._worker.serve()
 
         self._start(function, options, serve, waiter)

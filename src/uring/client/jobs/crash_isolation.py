@@ -1,0 +1,115 @@
+"""Separates the jobs that keep crashing from the other jobs of a client, which crash with them."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, TypeAlias
+
+from uring.recipes.retries import SUSPECT_CRASHES
+from uring.runtime.base import Cancellable, Condition, Runtime
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+Mark: TypeAlias = Callable[[bool], Awaitable[object]]
+"""Stores in the cluster whether an attempt is the only one of its client."""
+DRAIN_SECONDS = 10.0
+"""The longest time that an isolated job waits for the jobs that are running already."""
+
+
+class CrashIsolation:
+    def __init__(self, runtime: Runtime) -> None:
+        self._runtime = runtime
+        self._has_suspect = False
+        self._isolated: tuple[object, Cancellable] | None = None
+        """The run that keeps other jobs from starting, and the timer that limits this."""
+        self._waiting: dict[Callable[[], None], None] = {}
+        self._runs: dict[object, Mark | None] = {}
+        self._marked: object = None
+        self._is_marking = False
+        self._changed = Condition(runtime)
+
+    @classmethod
+    def of(cls, context: Context) -> CrashIsolation:
+        return context.state.shared(cls).setdefault(None, cls(context.runtime))
+
+    # -- before a claim; after False, ``wake`` is called when it is worth asking again ------------
+
+    def is_open(self, wake: Callable[[], None]) -> bool:
+        """Return whether any job may be claimed now."""
+        if self._isolated is not None:
+            self._waiting[wake] = None
+        return self._isolated is None
+
+    def acquire(self, crashes: int, wake: Callable[[], None]) -> bool:
+        """Return whether a job that has crashed so often may be claimed; then :meth:`release`."""
+        if crashes < SUSPECT_CRASHES:
+            return True
+        if self._has_suspect:
+            self._waiting[wake] = None
+            return False
+        self._has_suspect = True
+        return True
+
+    def release(self, crashes: int) -> None:
+        if crashes >= SUSPECT_CRASHES:
+            self._has_suspect = False
+            self._wake_waiting()
+
+    def _wake_waiting(self) -> None:
+        waiting, self._waiting = self._waiting, {}
+        for wake in waiting:
+            wake()
+
+    # -- during an attempt -----------------------------------------------------------------------
+
+    async def enter(self, run: object, mark: Mark | None, isolation_seconds: float) -> None:
+        """Wait until a job may start.  It has a ``mark`` if its crash can give its run up."""
+        if isolation_seconds:
+            self._end_isolation()
+            self._isolated = run, self._runtime.call_later(isolation_seconds, self._end_isolation)
+            await self._changed.until(lambda: not self._runs, DRAIN_SECONDS)
+        self._runs[run] = mark
+        if self._is_marking or self._marked is not self._alone():
+            await self._update_marks()
+
+    def keep(self, run: object) -> None:
+        """Count a job that is still running after its attempt is over."""
+        self._runs[run] = None
+
+    def leave(self, run: object) -> None:
+        self._runs.pop(run, None)
+        if self._marked is run:
+            self._marked = None
+        if self._alone() is not None:
+            self._runtime.spawn(self._update_marks())
+        if self._isolated is not None and self._isolated[0] is run:
+            self._end_isolation()
+        self._changed.notify()
+
+    def _end_isolation(self) -> None:
+        isolated, self._isolated = self._isolated, None
+        if isolated is not None:
+            isolated[1].cancel()
+            self._runtime.call_soon(self._wake_waiting)
+
+    def _alone(self) -> object:
+        """Return the run that should be marked, if any."""
+        if len(self._runs) != 1:
+            return None
+        ((run, mark),) = self._runs.items()
+        return None if mark is None else run
+
+    async def _update_marks(self) -> None:
+        await self._changed.until(lambda: not self._is_marking)
+        self._is_marking = True
+        try:
+            while self._marked is not (alone := self._alone()):
+                is_alone = self._marked is None
+                run = alone if is_alone else self._marked
+                self._marked = alone if is_alone else None
+                if (mark := self._runs[run]) is not None:
+                    await mark(is_alone)
+        finally:
+            self._is_marking = False
+            self._changed.notify()

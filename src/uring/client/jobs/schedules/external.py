@@ -1,0 +1,169 @@
+"""The keys of schedules whose due times another scheduler computes, such as Celery's.
+
+The processes elect no leader.  Each one tries to claim a run that is due, and a transaction lets
+one of them succeed.  So a process that dies or hangs delays only the run that it has claimed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, NamedTuple
+
+from attrs import evolve
+
+from uring.client.errors import RETRY_SECONDS, is_transient
+from uring.client.jobs.claim import Claim, Operations
+from uring.client.jobs.schedules.claim import ScheduleClaim, is_unchanged, put_history, put_state
+from uring.client.jobs.schedules.ranking import digest
+from uring.client.jobs.schedules.worker import ScheduleSession
+from uring.client.results import Item
+from uring.client.transactions import delete_op, put_op
+from uring.errors import UringError
+from uring.recipes.retries import INTERRUPTED
+from uring.recipes.schedules.keys import (
+    REMOVED,
+    RUN,
+    STATE,
+    all_keys,
+)
+from uring.recipes.schedules.state import Attempt, Offer, State, encode
+from uring.recipes.timetable import Timetable
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+WATCH_SECONDS = 1.0
+"""The longest wait for the watch, which only saves requests: transactions compare revisions."""
+REMOVED_SECONDS = 3600
+"""The time for which a schedule that no process offers can return with its state."""
+
+
+class Stored(NamedTuple):
+    """The keys of a schedule, as the watch has last shown them."""
+
+    item: Item | None
+    """The key of the state."""
+    claim: int
+    """The revision of the key of the run; 0 without one."""
+
+    @property
+    def state(self) -> State | None:
+        return State.of(self.item)
+
+
+class ExternalSchedules(ScheduleSession):
+    """The schedules of one process.  All other external ones with the ``prefix`` are removed.
+
+    A run cannot be stopped when the lease is lost; another process retries it.
+    """
+
+    def __init__(self, context: Context, prefix: str, ttl: float) -> None:
+        super().__init__(context, ttl, None)
+        self._prefix = prefix
+        self._offered: dict[str, Offer] = {}
+
+    async def offer(self, timetables: Mapping[str, Timetable]) -> None:
+        """Tell the other processes which schedules this one has, until :meth:`close`."""
+        offers, now = {}, self.clock.now_ms()
+        for name, timetable in timetables.items():
+            new, old = Offer(digest(repr(timetable)), now), self._offered.get(name)
+            offers[name] = old if old is not None and old.digest == new.digest else new
+        self._offered = offers
+        self.publish_soon()
+        self.open()
+        await self._changed.until(lambda: self.key in self.keys or self.error, WATCH_SECONDS)
+
+    def _offers(self) -> dict[str, Offer]:
+        return self._offered
+
+    async def own(self) -> list[str]:
+        """Return the schedules for which this process has the newest timetable.
+
+        There are none while the cluster cannot be reached, or while the clock by which the other
+        scheduler computes due times is wrong.  Raises the errors that will not pass.
+        """
+        if self.error is not None:
+            raise self.error
+        if self.clock.is_wrong():
+            return []
+        orders = ((name, self.order(name)) for name in self._offered)
+        return [name for name, it in orders if it and it.newest == self._offered[name].digest]
+
+    def stored(self, name: str) -> Stored:
+        """Return the keys of a schedule.  Any thread can call this."""
+        item, claim = self.keys.get(STATE + name), self.keys.get(RUN + name)
+        return Stored(item, 0 if claim is None else claim.revision)
+
+    # -- changes, which have no effect if another process was faster -----------------------------
+
+    async def create(self, name: str, stored: Stored, state: State) -> None:
+        """Store ``state``, or the one that the schedule had if it was removed a short time ago."""
+        with _transient_errors_ignored():
+            removed = State.of(await self.calls.get(REMOVED + name, detail=True))
+            await self.change(name, stored, removed or state, [delete_op(REMOVED + name)])
+
+    async def change(self, name: str, stored: Stored, state: State, also: Operations = ()) -> None:
+        changes = [*put_state(name, state), *also]
+        await Claim(self, name, RUN + name).retry_txn(is_unchanged(name, stored.item), changes)
+        await self._await_change(name, stored)
+
+    async def claim(
+        self, name: str, stored: Stored, state: State, new: Attempt
+    ) -> ScheduleClaim | None:
+        """Store ``state`` with the attempt ``new``; return None if that must not begin."""
+        if self.lease is None:
+            return None
+        begun = evolve(state, current=new, count=state.count + 1)
+        also: Operations = ()
+        if state.current is not None and state.current.ended is None:
+            also = put_history(name, state, evolve(state.current, error=INTERRUPTED))
+        claim = ScheduleClaim(self, name, begun, self.lease)
+        is_acquired = await claim.acquire(stored.item, also, replaces=stored.claim)
+        await self._await_change(name, stored)
+        return claim if is_acquired else None
+
+    async def record(
+        self, name: str, claim: ScheduleClaim, ended: Attempt, is_retried: bool
+    ) -> None:
+        """Finish the attempt, unless another one has begun.  A run that is retried stays open."""
+        stored, history = self.stored(name), put_history(name, claim.state, ended)
+        await claim.release(lambda state: state.end(ended, is_retried), lambda _: history)
+        if stored.claim == claim.token:
+            await self._await_change(name, stored)
+
+    async def _await_change(self, name: str, stored: Stored) -> None:
+        """Wait until the watch shows this process's transaction, or the one that was faster."""
+        await self._changed.until(lambda: self.stored(name) != stored or self.error, WATCH_SECONDS)
+
+    # -- schedules that no process has any more --------------------------------------------------
+
+    async def _on_offers(self) -> None:
+        with _transient_errors_ignored():
+            for key in [each for each in self.keys if each.startswith(STATE + self._prefix)]:
+                await self._remove_if_unoffered(key.removeprefix(STATE))
+            return
+        self._have_offers_changed = True
+        await self.runtime.sleep(RETRY_SECONDS)
+
+    async def _remove_if_unoffered(self, name: str) -> None:
+        if name in self._offered or self.ranking.is_offered_by_others(name, self.key):
+            return
+        stored = self.stored(name)
+        if (state := stored.state) is None or not state.external:
+            return
+        # The only process that has the schedule may just be restarting, as during a deployment.
+        lease = await self.calls.grant(REMOVED_SECONDS)
+        changes = [*map(delete_op, all_keys(name)), put_op(REMOVED + name, encode(state), lease)]
+        done = await self.calls.txn(is_unchanged(name, stored.item), changes)
+        if not done.succeeded:
+            await self.calls.revoke(lease)
+
+
+@contextmanager
+def _transient_errors_ignored() -> Iterator[None]:
+    try:
+        yield
+    except UringError as error:
+        if not is_transient(error):
+            raise

@@ -1,0 +1,273 @@
+"""The work of one process for one schedule: wait for a run, claim it, call the job, record it."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from attrs import evolve
+from msgspec.structs import replace
+
+from uring.client.context import process_name
+from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
+from uring.client.jobs.claim import Operations
+from uring.client.jobs.job import STUCK_MAX, Job, Result
+from uring.client.jobs.lifecycle import LOOK_SECONDS
+from uring.client.jobs.run import Run
+from uring.client.jobs.schedules.claim import ScheduleClaim, is_unchanged, put_history, put_state
+from uring.client.jobs.schedules.ranking import Order, digest
+from uring.client.jobs.schedules.worker import ScheduleWorker
+from uring.client.jobs.timetable import now_ms
+from uring.client.results import Item
+from uring.client.transactions import delete_op, put_op
+from uring.errors import UringError
+from uring.recipes.retries import GIVEN_UP, INTERRUPTED
+from uring.recipes.schedules.keys import CRASHES, RUN, STATE
+from uring.recipes.schedules.state import Attempt, Crashes, Missed, Offer, State, encode, run_id
+from uring.recipes.timetable import Timetable
+from uring.runtime.base import Condition
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+FEW_SCHEDULES, EARLY_MS = 200, 4000
+"""A client with more schedules claims each run so long before it is due.  Many runs are due at the
+full minute, and every process has to read the claims of all others, which would delay the jobs."""
+
+
+class Runner:
+    def __init__(
+        self,
+        context: Context,
+        name: str,
+        timetable: Timetable,
+        missed: Missed,
+        ttl: float,
+        job: Job,
+    ) -> None:
+        self.name, self._timetable, self._missed, self._job = name, timetable, missed, job
+        self._context, self._runtime = context, context.runtime
+        self._crashes_key = CRASHES + name
+        self._offer = Offer(digest(repr(timetable)), now_ms(self._runtime))
+        self._order: Order | None = None
+        self._is_awake = False
+        self._changed = Condition(self._runtime)
+        self._worker = ScheduleWorker.shared(context, ttl, job.options.silent_for)
+        self._worker.add(self)
+
+    # -- waiting for a due time ------------------------------------------------------------------
+
+    def _wake(self) -> None:
+        self._worker.offer(self, not (self._job.is_stopping or self._job.stuck))
+        self._is_awake = True
+        self._changed.notify()
+
+    async def serve(self) -> None:
+        """Work until the job is stopping."""
+        worker = self._worker
+        try:
+            while not self._job.is_stopping:
+                if worker.error is not None:
+                    raise worker.error
+                self._is_awake = False
+                try:
+                    wait = await self._step()
+                except InvalidValue as error:  # a foreign value, or a zone that is unknown here
+                    self._runtime.log.error(
+                        "{name} cannot run: {error}", name=self.name, error=error
+                    )
+                    wait = LOOK_SECONDS
+                except UringError as error:
+                    if not is_transient(error):
+                        raise
+                    wait = RETRY_SECONDS
+                await self._changed.until(lambda: self._is_awake, min(wait, LOOK_SECONDS))
+        except GeneratorExit:  # after which nothing can be awaited
+            raise
+        except BaseException:
+            await worker.remove(self)
+            raise
+        await worker.remove(self)
+
+    async def _step(self) -> float:
+        """Do what the keys ask of this process; return the seconds until it may have to do more.
+
+        After a write, the watch tells of this change, or of a faster one.
+        """
+        worker, now = self._worker, self._worker.clock.now_ms()
+        order = self._order = self._find_order()
+        if order is None:
+            return LOOK_SECONDS
+        item = worker.keys.get(STATE + self.name)
+        state = None if item is None else State.decode(item.value)
+        wait, own = LOOK_SECONDS, self._timetable
+        if order.newest == self._offer.digest and (state is None or state.timetable != own):
+            wait = self._wait_for_turn(order.rank, now - self._offer.since)
+            if not wait:
+                state = state.with_timetable(own, now) if state else State(own, own.after(now))
+                await self._store(item, state)
+                return LOOK_SECONDS
+        if state is None or RUN + self.name in worker.keys:
+            return wait
+        return min(wait, await self._run_if_due(item, state, order))
+
+    def _find_order(self) -> Order | None:
+        """A process with a stuck job leaves the runs to the others, if there are any."""
+        if not self._job.stuck:
+            return self._worker.order(self.name)
+        if self._job.stuck < STUCK_MAX and self._worker.is_needed(self.name):
+            return Order(0, 1, "", self._offer.since)
+        return None
+
+    async def _run_if_due(self, item: Item | None, state: State, order: Order) -> float:
+        worker, now, current = self._worker, self._worker.clock.now_ms(), state.current
+        noted = worker.keys.get(self._crashes_key)
+        crashes = Crashes.of(state, None if noted is None else noted.value)
+        rank = (order.rank - state.failures) % order.processes  # a retry goes to the next one
+        if current is not None and current.ended is None and not crashes.is_over:
+            if wait := self._wait_for_turn(rank, now):  # many schedules crash together
+                return wait
+            if state.is_early and current.attempt == 1 and current.started > now:
+                await self._store(item, state.take_back())  # its process has ended meanwhile
+            else:
+                await self._record_crash(item, state, current, crashes)
+            return LOOK_SECONDS
+        if (start := state.pending) is None:
+            return LOOK_SECONDS
+        if not self._job.isolation.is_open(self._wake):
+            return LOOK_SECONDS
+        if not rank and now < start and noted is None and (lead := self._lead(state)):
+            if now < start - lead:
+                return (start - lead - now) / 1000
+            await self._attempt(item, state.begin_early(process_name()), crashes)
+            return LOOK_SECONDS
+        if wait := self._wait_for_turn(rank, now - max(start, crashes.not_before)):
+            return wait
+        begun = state.begin(now, process_name(), self._missed, order.since)
+        if begun.current is None:
+            await self._store(item, begun)
+        elif self._job.isolation.acquire(crashes.crashes, self._wake):
+            try:
+                await self._attempt(item, begun, crashes)
+            finally:
+                self._job.isolation.release(crashes.crashes)
+        return LOOK_SECONDS
+
+    def _lead(self, state: State) -> int:
+        """Return the milliseconds by which the next run is claimed early."""
+        if self._worker.count <= FEW_SCHEDULES or state.current is not None or state.former:
+            return 0
+        # A frequent schedule would otherwise be claimed all the time.
+        return max(0, min(EARLY_MS, (state.next - state.begun) // 2))
+
+    def _wait_for_turn(self, rank: int, late_ms: int) -> float:
+        return self._worker.ranking.wait(rank, late_ms / 1000, self._runtime.seconds())
+
+    async def _record_crash(
+        self, item: Item | None, state: State, crashed: Attempt, before: Crashes
+    ) -> None:
+        now, crashed = self._worker.clock.now_ms(), evolve(crashed, error=INTERRUPTED)
+        if self._job.options.rules.gives_up(state.counted_attempts, before.is_alone):
+            crashed = evolve(crashed, ended=max(now, crashed.started), error=GIVEN_UP)
+            state = state.end(crashed, is_repeated=False)
+        also = [*self._put_crashes(before.one_more(now)), *put_history(self.name, state, crashed)]
+        if await self._store(item, state, also) and crashed.error == GIVEN_UP:
+            self._runtime.log.error("a run of {name!r} is {error}", name=self.name, error=GIVEN_UP)
+
+    async def _store(self, read: Item | None, state: State, also: Operations = ()) -> bool:
+        """Replace the state; return False if another process was faster."""
+        name, changes = self.name, [*put_state(self.name, state), *also]
+        return (
+            await self._worker.writer.write(name, is_unchanged(name, read), changes)
+        ).revision > 0
+
+    def _put_crashes(self, crashes: Crashes) -> Operations:
+        return [put_op(self._crashes_key, encode(crashes))]
+
+    # -- one attempt -----------------------------------------------------------------------------
+
+    async def _attempt(self, item: Item | None, state: State, before: Crashes) -> None:
+        worker, lease, attempt, name = self._worker, self._worker.lease, state.current, self.name
+        assert lease is not None and attempt is not None
+        due, crashes = (
+            state.timetable.as_datetime(attempt.due),
+            Crashes(state.count, before.crashes),
+        )
+        claim = ScheduleClaim(worker, name, state, lease, lambda: self._job.is_stopping)
+        also = self._put_crashes(crashes) if self._crashes_key in worker.keys else ()
+        if not await claim.acquire(item, also):
+            return
+
+        async def mark(is_alone: bool) -> None:
+            await claim.write(self._put_crashes(replace(crashes, is_alone=is_alone)))
+
+        identity = run_id(name, attempt.due)
+        run = Run(
+            self._context, lease, RUN + name, name, identity, due, attempt.attempt, claim.token
+        )
+        try:
+            if state.is_early and not await self._until_due(run, attempt.due):
+                # If this is lost, the next process takes the claim back.
+                await claim.release(State.take_back, lambda _: (), needs_lease=True)
+                return
+            self._check(run)
+            attempt = evolve(attempt, started=worker.clock.now_ms())
+            record = partial(self._record, claim, attempt, crashes)
+            await self._job.attempt(run, state.counted_attempts, crashes.crashes, mark, record)
+        except GeneratorExit:  # in a forked child, for example, which must leave the lease alone
+            raise
+        except BaseException:
+            if lease is worker.lease:  # other schedules would renew the key of the run
+                worker.lose_lease(f"{run.title} could not be recorded")
+            raise
+        if self._job.stuck:
+            self._wake()
+
+    async def _until_due(self, run: Run, due: int) -> bool:
+        """Wait after an early claim; return whether the job should start."""
+        run._prepare_thread(EARLY_MS / 1000)
+        while (left := due - self._worker.clock.now_ms()) > 0:
+            if self._job.is_stopping or left > EARLY_MS:  # the clock was set back
+                return False
+            await self._changed.wait(left / 1000)
+        self._check(run)
+        run._check()
+        item = self._worker.keys.get(STATE + self.name)
+        changed = State.of(item) if item and item.revision > run.token else None
+        return not (self._job.is_stopping or (changed and changed.paused) or run._loss)
+
+    def _check_run(self) -> None:
+        for run in list(self._job.runs):
+            self._check(run)
+
+    def _check(self, run: Run) -> None:
+        worker, item = self._worker, self._worker.keys.get(run.key)
+        if run._lease is not worker.lease:
+            run._lose("its lease has ended")
+        elif worker.revision >= run.token and (item is None or item.created != run.token):
+            run._lose("its key was removed")
+
+    async def _record(
+        self, claim: ScheduleClaim, attempt: Attempt, crashes: Crashes, result: Result | None
+    ) -> None:
+        """Store the outcome.  That needs no lease, as long as no other attempt has started."""
+        state, rules = claim.state, self._job.options.rules
+        if result is None:
+            history = put_history(self.name, state, evolve(attempt, error=INTERRUPTED))
+            no_crash = self._put_crashes(replace(crashes, is_over=True))
+            await claim.release(State.interrupt, lambda _: [*history, *no_crash], needs_lease=True)
+            return
+        counted, ended = state.counted_attempts, attempt.started + round(result.seconds * 1000)
+        attempt = evolve(attempt, ended=ended, error=result.error)
+        is_retried = result.error is not None and rules.allows_retry(state.failures + 1, counted)
+        is_noted = self._crashes_key in self._worker.keys or rules.is_last(counted)
+
+        def also(item: Item) -> Operations:
+            history = put_history(self.name, state, attempt)
+            if result.exits:
+                return [*history, *self._put_crashes(crashes.one_more(ended))]
+            if is_noted or item.revision != claim.token:  # another process may have noted a crash
+                return [*history, delete_op(self._crashes_key)]
+            return history
+
+        await claim.release(lambda current: current.end(attempt, is_retried), also)

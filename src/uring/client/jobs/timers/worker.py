@@ -1,0 +1,333 @@
+"""The work of one process for a set of timers: claim those that are due, and record their runs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine, Iterable
+from functools import partial
+from itertools import count
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+from msgspec.structs import replace
+
+from uring.client.context import process_name
+from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
+from uring.client.jobs.claim import Claim, JobSession, Operations
+from uring.client.jobs.job import STUCK_MAX, Job, Result, describe_error
+from uring.client.jobs.lifecycle import LOOK_SECONDS
+from uring.client.jobs.run import Run
+from uring.client.jobs.timers.changes import as_operations
+from uring.client.jobs.timers.due_queue import Due, DueQueue
+from uring.client.leases import HeldLease
+from uring.client.results import Item
+from uring.client.transactions import compare, delete_op, get_op, put_op
+from uring.client.watches.followed_keys import FollowedKeys
+from uring.errors import UringError
+from uring.recipes.retries import GIVEN_UP, INTERRUPTED
+from uring.recipes.timers import ClaimInfo, Entry, Keys, Record, WorkerInfo
+from uring.recipes.timetable import is_known_zone
+from uring.runtime.base import Cancellable, Condition
+from uring.runtime.threads import ReusedThreads
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+Transition: TypeAlias = Callable[[Record], Record | None]
+
+
+class TimerWorker(JobSession):
+    """Claims a timer only when its job can start immediately, so that a crash delays no others."""
+
+    def __init__(self, context: Context, name: str, ttl: float, job: Job, concurrency: int) -> None:
+        super().__init__(context, Keys(name).worker, ttl, job.options.silent_for)
+        self._name, self._keys, self._job = name, Keys(name), job
+        self._process, self._numbers = process_name(), count(1)
+        self._concurrency, self._threads = concurrency, ReusedThreads(self.runtime._run_in_thread)
+        self._busy: set[int] = set()
+        """The numbers of the claims whose job has not ended."""
+        self._unfinished = 0
+        """The number of tasks that hold or release a claim."""
+        self._idle = Condition(self.runtime)
+        self._queue = DueQueue(context, self._keys, self._dispatch)
+        self._suspects: list[Due] = []
+        """The suspects that are due, and wait for the end of another suspect."""
+        self._alarm: Cancellable | None = None
+        self._alarm_at = 0
+        self._is_dispatching = False
+        self._may_have_orphans = True
+
+    async def serve(self) -> None:
+        """Work until the job is stopping."""
+        workers = FollowedKeys(self._context, self._keys.worker)
+        self.open(self._follow(workers), self._queue.follow(), self._recover_orphans())
+        try:
+            await self._idle.until(
+                lambda: (self._job.is_stopping or self.error) and not self._unfinished
+            )
+            if self.error is not None and not self._job.is_stopping:
+                raise self.error
+        except GeneratorExit:  # after which nothing can be awaited
+            raise
+        except BaseException:
+            self._job.interrupt()
+            await self._abandon()
+            raise
+        await self.close()
+
+    def wake(self) -> None:
+        for due in self._suspects:
+            self._queue.put_back(due)
+        self._suspects.clear()
+        self._dispatch()
+        self._idle.notify()
+
+    # -- the other workers -----------------------------------------------------------------------
+
+    def _value(self) -> str:
+        return WorkerInfo(self._process, self.clock.ahead).encode()
+
+    def _on_keys(self, changed: Iterable[str]) -> None:
+        self._may_have_orphans = True
+        self._on_registered()
+
+    def _on_registered(self) -> None:
+        if self.lease is not None and self.key in self.keys:
+            rank = sorted(self.keys).index(self.key)
+            self._queue.share(rank, len(self.keys), self.lease.id % 2**32)
+            self._dispatch()
+
+    def _on_lease_lost(self) -> None:
+        for run in list(self._job.runs):
+            run._lose("its lease has ended")
+
+    def _on_closed(self) -> None:
+        super()._on_closed()
+        self._set_alarm(None)
+        self._idle.notify()
+
+    async def _recover_orphans(self) -> None:
+        """Record the crashes of the timers whose workers are gone."""
+        while True:
+            await self._changed.until(lambda: self._may_have_orphans and self.revision)
+            self._may_have_orphans = False
+            try:
+                async for item in self.calls.keys(self._keys.run):
+                    if (info := ClaimInfo.of(item)) is not None:
+                        self._recover_if_orphan(item, info)
+            except UringError as error:
+                if not is_transient(error):
+                    raise
+                self._may_have_orphans = True
+                await self.runtime.sleep(RETRY_SECONDS)
+
+    def _recover_if_orphan(self, item: Item, info: ClaimInfo) -> None:
+        """In a copy of the cluster, a later worker can have the lease of a claim."""
+        key = self.key_of(info.lease)
+        since = self.keys[key].created if key in self.keys else 0
+        if not 0 < since < item.created:
+            is_orphan = [
+                compare(item.key, "revision", item.revision),
+                compare(key, "created", since),
+            ]
+            self._spawn(self._record_crash(item.key.removeprefix(self._keys.run), info, is_orphan))
+
+    async def _record_crash(self, name: str, info: ClaimInfo, is_orphan: Operations) -> None:
+        def crash(record: Record) -> Record:
+            now, rules = self.clock.now_ms(), self._job.options.rules
+            return record.begin(info.started).crash(now, rules, info.is_alone)
+
+        claim = self._claim_of(name)
+        try:
+            stored = await self._release(claim, info, is_orphan, None, crash, INTERRUPTED)
+        except InvalidValue as error:  # the claim remains for a worker that can use the record
+            self._log_error(name, f"cannot be retried by this worker: {error}")
+            return
+        if stored is not None and stored.error == GIVEN_UP:
+            self._log_error(name, f"is {GIVEN_UP}")
+
+    def _log_error(self, name: str, text: str) -> None:
+        message = "the timer {timer!r} of {name!r} {text}"
+        self.runtime.log.error(message, timer=name, name=self._name, text=text)
+
+    # -- waiting for a due time ------------------------------------------------------------------
+
+    def _dispatch(self) -> None:
+        """Claim what is due, and set the alarm for the next timer."""
+        if self._is_dispatching:  # in Twisted, a task begins within the call that starts it
+            return
+        self._is_dispatching = True
+        try:
+            now, queue = self.clock.now_ms(), self._queue
+            while (lease := self._lease_for_claim()) and (due := queue.peek()):
+                if due.turn > now:
+                    self._set_alarm(due.turn)
+                    return
+                queue.take()
+                if not self._job.isolation.acquire(due.entry.crashes, self.wake):
+                    self._suspects.append(due)
+                    continue
+                number = next(self._numbers)
+                info = ClaimInfo(due.entry.id, lease.id, self._process, now, number, merges=True)
+                self._busy.add(number)
+                self._spawn(self._handle(due, info, lease), partial(self._handled, due, info))
+        finally:
+            self._is_dispatching = False
+
+    def _lease_for_claim(self) -> HeldLease | None:
+        """Return the lease if another job can start."""
+        busy = len(self._busy) + max(0, self._job.stuck - STUCK_MAX)
+        if busy >= self._concurrency or self._job.is_stopping or not self.registered_at:
+            return None
+        return self.lease if self._job.isolation.is_open(self.wake) else None
+
+    def _set_alarm(self, time: int | None) -> None:
+        if self._alarm is not None:
+            if time is not None and time >= self._alarm_at:
+                return
+            self._alarm.cancel()
+            self._alarm = None
+        if time is not None:
+            wait = min((time - self.clock.now_ms()) / 1000, LOOK_SECONDS)
+            self._alarm_at = time
+            self._alarm = self.runtime.call_later(max(wait, 0.001), self._ring)
+
+    def _ring(self) -> None:
+        self._alarm = None
+        self._dispatch()
+
+    def _spawn(
+        self, work: Coroutine[Any, Any, None], on_end: Callable[[], None] = lambda: None
+    ) -> None:
+        """Start a task whose error ends the worker, so that others take over its claims."""
+
+        def ended(result: None, error: BaseException | None) -> None:
+            self._unfinished -= 1
+            if error is not None:
+                self.fail(error)
+            on_end()
+            if not self._unfinished:
+                self._idle.notify()
+
+        self._unfinished += 1
+        self.runtime.drive(work, ended)
+
+    # -- one attempt -----------------------------------------------------------------------------
+
+    def _claim_of(self, name: str) -> Claim:
+        return Claim(self, name, self._keys.run + name, lambda: self._job.is_stopping)
+
+    async def _handle(self, due: Due, info: ClaimInfo, lease: HeldLease) -> None:
+        claim, own, timer = (
+            self._claim_of(due.name),
+            self.key_of(lease.id),
+            self._keys.timer + due.name,
+        )
+        conditions = [
+            compare(due.key, "revision", due.revision),
+            compare(own, "lease", lease.id),  # nobody looks for the claims of a former worker
+        ]
+        changes = [delete_op(due.key), get_op(timer)]
+        done = await claim.acquire(info.encode(), conditions, changes, lease, is_leased=False)
+        if done is not None and done.revision and timer not in done.found:  # the answer was lost
+            read = await claim.retry_txn([], [get_op(timer)], lease)
+            done = None if read is None else done._replace(found=read.found)
+        elif done is not None and not done.revision and own not in done.found:
+            if lease is self.lease:
+                self.lose_lease("the lease has ended")
+            done = None
+        if done is None:
+            self._queue.put_back(due)
+            return
+        self._queue.forget(due)
+        if done.revision:
+            await self._attempt(claim, due, info, lease, done.revision, done.found.get(timer))
+        else:
+            self._queue.step_back(due, info.started, self.clock.now_ms())
+
+    def _handled(self, due: Due, info: ClaimInfo) -> None:
+        self._free(info)
+        self._job.isolation.release(due.entry.crashes)
+
+    def _free(self, info: ClaimInfo) -> None:
+        if info.number in self._busy:
+            self._busy.remove(info.number)
+            self._dispatch()
+
+    async def _attempt(
+        self,
+        claim: Claim,
+        due: Due,
+        info: ClaimInfo,
+        lease: HeldLease,
+        token: int,
+        item: Item | None,
+    ) -> None:
+        is_own, record = [compare(claim.key, "created", token)], Record.of(item)
+        release = partial(self._release, claim, info, is_own, item)
+        if (
+            record is None
+            or (record.id, record.start, record.failed) != (info.id, due.time, False)
+            or not is_known_zone(record.timetable.zone)
+        ):
+            await release(lambda unchanged: unchanged)  # this corrects the key in the index
+            return
+        try:
+            begun = record.begin(info.started)
+            time, data = begun.timetable.as_datetime(begun.due), begun.decode_data()
+        except InvalidValue as error:
+            self._log_error(due.name, f"cannot run: {error}")
+            await release(partial(replace, start=self._later(), error=describe_error(error)))
+            return
+
+        async def mark(is_alone: bool) -> None:
+            put = put_op(claim.key, replace(info, is_alone=is_alone).encode())
+            await claim.retry_txn(is_own, [put], lease, once=True)
+
+        async def finish(result: Result | None) -> None:
+            self._free(info)  # so that the next claim shares the transaction
+            if result is None:
+                await release(begun.interrupt().with_options_of)
+                return
+            rules = self._job.options.rules
+            ended = begun.end(self.clock.now_ms(), result.error, rules, result.exits)
+            await release(lambda current: ended and ended.with_options_of(current), result.error)
+
+        context, name = self._context, self._name
+        run = Run(context, lease, claim.key, name, begun.run_id, time, begun.attempts, token)
+        run.timer, run.data, run._threads = due.name, data, self._threads.run
+        if lease is not self.lease:
+            run._lose("its lease has ended")
+        await self._job.attempt(run, begun.counted_attempts, begun.crashes, mark, finish)
+
+    async def _release(
+        self,
+        claim: Claim,
+        info: ClaimInfo,
+        conditions: Operations,
+        item: Item | None,
+        transition: Transition,
+        error: str | None = None,
+    ) -> Record | None:
+        """Delete a claim and change its timer; return the new record if this call has stored it.
+
+        A timer that was replaced in the meantime only gets the ``error``.
+        """
+        keys, name = self._keys, claim.name
+        new: Record | None = None
+
+        def changes(item: Item | None) -> Operations:
+            nonlocal new
+            old = new = Record.of(item)
+            if old is None and item is not None:  # a later release may be able to run it
+                self._log_error(name, "cannot run: this release cannot read its record")
+                return [put_op(keys.due_key(name, self._later()), Entry(info.id).encode())]
+            if old is not None and old.id == info.id:
+                new = transition(old)
+            elif old is not None and error is not None:
+                new = replace(old, error=error)
+            return as_operations(keys.release(name, old, new))
+
+        return new if await claim.release(conditions, keys.timer + name, item, changes) else None
+
+    def _later(self) -> int:
+        """Return the time at which a timer that cannot run is tried again."""
+        return self.clock.now_ms() + round(LOOK_SECONDS * 1000)

@@ -1,0 +1,191 @@
+"""A key that shows that this process is running, and is registered again after a lease is lost."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Iterable
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from uring.client.errors import RETRY_SECONDS, is_transient
+from uring.client.leases import RENEWALS, HeldLease
+from uring.client.locks.lock import RELEASE_SECONDS
+from uring.client.results import Item
+from uring.client.transactions import put_op
+from uring.client.values import Value
+from uring.client.watches.followed_keys import FollowedKeys
+from uring.errors import Conflict, UringError
+from uring.recipes.locks import lock_key
+from uring.runtime.base import Condition, Task
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+
+class Session:
+    """Keeps a key in ``folder`` under a lease, from :meth:`open` to :meth:`close`.
+
+    The witness renews the lease of a blocked event loop for at least ``silent_for`` seconds.
+    """
+
+    def __init__(
+        self,
+        context: Context,
+        folder: str,
+        ttl: float,
+        silent_for: float | None = None,
+        uses_witness: bool = True,
+    ) -> None:
+        self.calls, self.runtime, self.ttl = context.lease_calls(ttl), context.runtime, ttl
+        self.lease: HeldLease | None = None
+        self.registered_at = 0
+        """The revision at which the key was stored under the current lease, or 0."""
+        self.keys: dict[str, Item] = {}
+        """The keys that :meth:`_follow` has seen, as of :attr:`revision`."""
+        self.revision = 0
+        self.error: BaseException | None = None
+        """Why the session is closed."""
+        self._context, self._state, self._folder = context, context.state, folder.removesuffix("/")
+        self._silent_for = silent_for and silent_for + ttl / RENEWALS  # since the last renewal
+        self._uses_witness, self._is_published = uses_witness, False
+        self._changed = Condition(self.runtime)
+        self._tasks: list[Task[None]] = []
+
+    @property
+    def key(self) -> str:
+        """The key of this process; empty while it has no lease."""
+        return "" if self.lease is None else self.key_of(self.lease.id)
+
+    def key_of(self, lease: int) -> str:
+        return lock_key(self._folder, lease)
+
+    # -- hooks -----------------------------------------------------------------------------------
+
+    def _value(self) -> Value:
+        raise NotImplementedError
+
+    async def _prepare(self) -> None:
+        """Called with a new lease, before the key is stored."""
+
+    def _on_registered(self) -> None:
+        """Called when the key is stored under a new lease."""
+
+    def _on_keys(self, changed: Iterable[str]) -> None:
+        """Called after each change of :attr:`keys`."""
+
+    def _on_lease_lost(self) -> None:
+        """Stop the work that relies on the lease."""
+
+    def _on_closed(self) -> None:
+        """Called once, when :attr:`error` is set."""
+
+    # -- opening and closing ---------------------------------------------------------------------
+
+    def open(self, *tasks: Awaitable[None]) -> None:
+        """Register in the background.  The session is closed if one of ``tasks`` exits."""
+        self._state.resources[self] = None
+        for task in (*tasks, self._stay_registered()):
+            self._tasks.append(self.runtime.start(task, self._check_tasks))
+        self._check_tasks()
+
+    async def close(self) -> None:
+        """Revoke the lease; in the background, if no node answers."""
+        lease = self.lease
+        self.fail(self.runtime.Cancelled())
+        if lease is not None:
+            with suppress(UringError, TimeoutError):
+                await self.runtime.timeout(min(self.ttl, RELEASE_SECONDS), lease.end())
+
+    async def _abandon(self) -> None:
+        """Stop renewing the lease, but leave it to the work that has not finished yet."""
+        self.fail(self.runtime.Cancelled())
+
+    def fail(self, error: BaseException) -> None:
+        """Close the session, and let the lease expire."""
+        if self.error is not None:
+            return
+        self.error = error
+        self.lose_lease("the client was closed")
+        for task in self._tasks:
+            task.cancel()
+        self._on_closed()
+        self._changed.notify()
+
+    def _check_tasks(self) -> None:
+        for task in self._tasks:
+            if task.is_done:
+                self.fail(task.error or self.runtime.Cancelled())
+
+    # -- the lease and the key -------------------------------------------------------------------
+
+    async def _stay_registered(self) -> None:
+        has_failed = False
+        while True:
+            await self._changed.until(lambda: not self._is_published)
+            try:
+                await self.publish()
+                has_failed = False
+            except UringError as error:
+                if not is_transient(error):
+                    raise
+                self._is_published = False
+                if not has_failed:
+                    text = "this process waits for the cluster to register in {folder}: {error}"
+                    self.runtime.log.warn(text, folder=self._folder, error=error)
+                has_failed = True
+            # Further changes of the value are then stored together.
+            await self.runtime.sleep(RETRY_SECONDS)
+
+    async def publish(self) -> None:
+        """Store the key, with a new lease if there is none.  Raises UringError."""
+        lease = self.lease
+        if lease is None:
+            witness = self._context.witness if self._uses_witness else None
+            lease = HeldLease(
+                self.calls, self.runtime, self.ttl, self.lose_lease, witness, self._silent_for
+            )
+            await lease.begin()
+            self.lease = lease
+            await self._prepare()
+            if self.lease is not lease:
+                return
+        self._is_published = True
+        own_key = self.key, self._value()
+        try:
+            done = await self.calls.txn(then=[put_op(*own_key, lease.id)], repeatable=True)
+        except Conflict:
+            self.lose_lease("the lease has ended")
+            return
+        lease.own_key = own_key
+        if self.lease is lease and not self.registered_at:
+            self.registered_at = done.revision
+            self._on_registered()
+            self._check_key()
+
+    def publish_soon(self) -> None:
+        self._is_published = False
+        self._changed.notify()
+
+    def lose_lease(self, reason: str) -> None:
+        """Give the lease up, so that other processes take over what it holds."""
+        lease, self.lease, self.registered_at = self.lease, None, 0
+        if lease is not None:
+            if self.error is None:
+                text = "this process registers in {folder} again: {reason}"
+                self.runtime.log.warn(text, folder=self._folder, reason=reason)
+                lease.discard()
+            lease.stop()
+            self._on_lease_lost()
+            self.publish_soon()
+
+    async def _follow(self, followed: FollowedKeys) -> None:
+        """Keep :attr:`keys` up to date.  They must include the key of this process."""
+        async with followed:
+            async for self.keys, changed in followed:
+                self.revision = followed.revision
+                self._check_key()
+                self._on_keys(changed)
+                self._changed.notify()
+
+    def _check_key(self) -> None:
+        if 0 < self.registered_at <= self.revision and self.key not in self.keys:
+            self.lose_lease("the lease has ended")

@@ -1,0 +1,36 @@
+"""JSON values in keys, which a later release or another program may have written."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Protocol, Self, TypeVar
+
+import msgspec
+
+T = TypeVar("T")
+
+
+class HasValue(Protocol):
+    @property
+    def value(self) -> str | bytes: ...
+
+
+def decode(kind: type[T], value: str | bytes) -> T | None:
+    """Ignore unknown fields, and return None for a value that is not of this ``kind``."""
+    with suppress(msgspec.DecodeError, UnicodeError, RecursionError):
+        return msgspec.json.decode(value, type=kind)
+    return None
+
+
+class Stored(msgspec.Struct, frozen=True, omit_defaults=True):
+    def encode(self) -> str:
+        return msgspec.json.encode(self).decode()
+
+    @classmethod
+    def decode(cls, value: str | bytes) -> Self | None:
+        return decode(cls, value)
+
+    @classmethod
+    def of(cls, item: HasValue | None) -> Self | None:
+        """Decode a key that may be missing."""
+        return None if item is None else decode(cls, item.value)
