@@ -62,6 +62,29 @@ class TimerTests(CommandTestCase):
         self.timers("cancel", "mail", "bad")
         self.uring("doctor")
 
+    def test_set_many_checks_the_whole_file_and_can_keep_existing_timers(self):
+        self.timers("set", "mail", "a", "--after=1h", "--data=1")
+        self.timers("set", "mail", "a", "--after=1h", "--data=2", "--no-replace")
+        timers = {"a": {"after": "2h"}, "b": {"at": "2200-01-01T08:00", "zone": "asia/tokyo"}}
+        for wrong in ({"after": "soon"}, {"befor": 1}, 5):
+            self.log.write_text(json.dumps(timers | {"c": wrong}))
+            self.assertIn("timer 'c'", self.timers("set-many", "mail", str(self.log), code=2))
+        self.assertEqual(len(self.objects("list", "mail")), 1)
+        self.log.write_text(json.dumps(timers))
+        self.timers("set-many", "mail", str(self.log), "--no-replace")
+        first, second = self.objects("list", "mail")
+        self.assertEqual((first["data"], second["due"]), (1, "2200-01-01T08:00:00+09:00"))
+
+    def test_retry_makes_failed_timers_due(self):
+        timers = self.client.timers("mail")
+        timers.set_many({name: {"after": 0} for name in ("a", "b/1", "b/2")})
+        timers.start(lambda run: 1 / 0)
+        self.wait_until(lambda: all(each.failed for each in timers.list()))
+        self.client.close()
+        self.timers("retry", "mail", "a")
+        self.assertIn("no failed run", self.timers("retry", "mail", "a", code=1))
+        self.assertEqual(self.objects("retry", "mail", "--failed"), [{"count": 2}])
+
     def test_copy_and_import(self):
         """Timers that wait or are running both run in the other cluster, as the same runs."""
         runs, timers = queue.Queue(), self.client.timers("mail")

@@ -30,6 +30,7 @@ CLASSES = (
     "uring.client.jobs.run.Run",
     "uring.client.jobs.schedules.schedule.Schedule",
     "uring.client.jobs.timers.timers.Timers",
+    "uring.client.rate_limits.rate_limit.RateLimit",
     "uring.client.live_settings.Settings",
     "uring.client.base.BaseClient",
 )
@@ -46,7 +47,7 @@ LEFT_OUT = {
 }
 HELD = {"is_held": False, "is_current": False, "now": ()}
 """The attributes that have another value in a forked child."""
-CONSTANT = {"Run": {"name", "id", "due", "attempt", "token", "timer", "data"}}
+CONSTANT = {"Run": {"name", "id", "due", "attempt", "token", "timer", "data", "is_last_attempt"}}
 """The fields that never change, so that a job reads them without waiting for a busy loop."""
 LOADING = {
     "Partitions": {"count", "number"},

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 from itertools import islice
-from typing import Any
+from typing import IO, Any
 
 import click
 import msgspec
@@ -12,23 +12,30 @@ from attrs import asdict
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
+from uring.cli.json_input import read_document
 from uring.cli.output import local_time, one_line, show, show_json, show_table, timetable_text
-from uring.cli.parameters import KEY_PREFIX, Duration, Parsed
+from uring.cli.parameters import KEY_PREFIX, Duration, Parsed, UserFile, literal_prefix, name_of
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_blocking_client
 from uring.client import Timer
+from uring.client.jobs.timetable import check_zone
 from uring.client.sync import Client
+from uring.inputs.files import InputError
+from uring.inputs.units import parse_duration
 from uring.recipes.timers import Keys
 from uring.recipes.timetable import find_zone
 
 _set = click.argument("set_name", metavar="SET")
 _name = click.argument("name")
+_replace = click.option(
+    "--replace/--no-replace", default=True, help="With --no-replace, keep an existing timer."
+)
 
 
 @click.group(invoke_without_command=True)
 @click.pass_context
 def timers(context: click.Context) -> None:
-    """Show, set and cancel the timers of client.timers(SET)."""
+    """Show, set, retry and cancel the timers of client.timers(SET)."""
     context.obj.accepts_etcd = True
     if context.invoked_subcommand is None:
         context.invoke(list_)
@@ -127,6 +134,7 @@ def _parse_data(text: str) -> Any:
     help="Which of the times at which nobody could run are run later.",
 )
 @click.option("--data", type=Parsed("json", _parse_data), help="The value of run.data.")
+@_replace
 @with_blocking_client
 def set_(
     client: Client, settings: Settings, set_name: str, name: str, zone: str | None, **options: Any
@@ -140,9 +148,70 @@ def set_(
     if options["at"] is not None and options["at"].tzinfo is None:
         if zone is None:
             raise click.UsageError("--at needs an offset, such as Z or +01:00, or else --zone")
-        options["at"] = options["at"].replace(tzinfo=find_zone(zone))
+        options["at"] = options["at"].replace(tzinfo=find_zone(check_zone(zone)))
     timer = client.timers(set_name).set(name, zone="UTC" if zone is None else zone, **options)
     show(settings, asdict(timer, recurse=False), local_time(timer.due.timestamp()))
+
+
+@timers.command("set-many")
+@_set
+@click.argument("file", type=UserFile("rb"), default="-")
+@_replace
+@with_blocking_client
+def set_many(
+    client: Client, settings: Settings, set_name: str, file: IO[bytes], replace: bool
+) -> None:
+    """Set the timers in the JSON FILE, or in standard input, and print their number.
+
+    Each name has the options of `set`, as in {"order/17": {"after": "1h", "data": 17}}.  Nothing is
+    set if one of them is invalid.
+    """
+    document = read_document(file, name_of(file))
+    if not isinstance(document, dict):
+        raise InputError(name_of(file), 'it must be an object, such as {"order/17": {"after": 60}}')
+    for name, options in document.items():
+        try:
+            _parse_options(options)
+        except ValueError as error:
+            raise InputError(name_of(file), f"the timer {name!r}: {error}") from None
+    client.timers(set_name).set_many(document, replace=replace)
+    show(settings, {"count": len(document)}, str(len(document)))
+
+
+def _parse_options(options: Any) -> None:
+    """Convert the durations and the time in the options of one timer."""
+    if not isinstance(options, dict):
+        raise ValueError('its options must be an object, such as {"after": 60}')
+    for name in ("after", "every"):
+        if options.get(name) is not None:
+            options[name] = parse_duration(options[name])
+    if options.get("at") is not None:
+        at = options["at"] = _parse_time(str(options["at"]))
+        if at.tzinfo is None and isinstance(options.get("zone"), str):
+            options["at"] = at.replace(tzinfo=find_zone(check_zone(options["zone"])))
+
+
+@timers.command()
+@_set
+@click.argument("name", metavar="[NAME]", required=False)
+@click.option("--failed", is_flag=True, help="Retry all failed timers; NAME is then a prefix.")
+@with_blocking_client
+def retry(
+    client: Client, settings: Settings, set_name: str, name: str | None, failed: bool
+) -> None:
+    """Make the failed timer NAME of SET due now.  With --failed, print the number of timers."""
+    of_set = client.timers(set_name)
+    if failed:
+        count = of_set.retry_failed(literal_prefix(name or ""))
+        show(settings, {"count": count}, str(count))
+    elif name is None:
+        raise click.UsageError("give the NAME of a timer, or --failed for all of them")
+    elif of_set.retry(name):
+        show(settings, {"name": name})
+    elif of_set.get(name) is None:
+        raise _missing(set_name, name)
+    else:
+        raise Stop(exit_codes.NOT_FOUND, f"the timer {name!r} has no failed run to retry")
 
 
 @timers.command()

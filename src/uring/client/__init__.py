@@ -30,6 +30,8 @@ _MODULES = {
     "partitions.owners": ("Owner",),
     "partitions.partition": ("Partition",),
     "partitions.partitions": ("Partitions",),
+    "jobs.retry_options": ("GiveUp", "Snooze"),
+    "rate_limits.rate_limit": ("RateLimit", "RateLimited"),
     "results": ("Item", "Page", "Reply", "RingNode", "Swap", "TxnResult"),
     "jobs.schedules.control": ("PastRun",),
     "jobs.run": ("Run",),

@@ -23,12 +23,14 @@ if TYPE_CHECKING:
     from zoneinfo import ZoneInfo
 
     from uring.client.groups import Group
+    from uring.client.jobs.retry_options import Backoff
     from uring.client.jobs.schedules.schedule import Schedule
     from uring.client.jobs.timers.timers import Timers
     from uring.client.live_settings import Settings
     from uring.client.locks.elections import Election
     from uring.client.locks.lock import Lock
     from uring.client.partitions.partitions import Partitions
+    from uring.client.rate_limits.rate_limit import RateLimit
     from uring.client.transport.failover import Transport
     from uring.client.watches.watch import Watch
     from uring.client.websocket_session import WebSocketSession
@@ -228,22 +230,25 @@ class BaseClient(KeyCalls, ClusterCalls):
         max_attempts: int | None = None,
         time_limit: float | None = None,
         on_stuck: Literal["kill"] | None = None,
+        backoff: Backoff = None,
     ) -> Schedule:
         """Return the schedule ``name``, whose job runs in one of the processes that run it.
 
         It is due at the times of the expression ``cron`` in the time ``zone``, or ``every`` so many
         seconds.  ``missed`` says which of the times at which nobody could run are run later.  A job
-        that raises is repeated up to ``retries`` times.  If a machine fails, its runs are repeated
-        after ``ttl`` seconds.  The name alone is enough to pause, resume, trigger or remove it.
+        that raises is retried up to ``retries`` times.  ``backoff=(5, 3600)`` waits 5, 10, 20 and
+        at most 3600 seconds in between; it can also be a function of the number of failures.  If a
+        machine fails, its runs are retried after ``ttl`` seconds.  The name alone is enough to
+        pause, resume, trigger or remove the schedule.
 
         A run whose job ends its process is given up after ``max_attempts``.  A run has failed after
         ``time_limit`` seconds, and with ``on_stuck="kill"``, a job that still does not end is
         killed with its process.  Raises ValueError or TypeError for an invalid argument.
         """
-        from uring.client.jobs.job import Options
+        from uring.client.jobs.retry_options import Options
         from uring.client.jobs.schedules.schedule import Schedule
 
-        options = Options.check(retries, max_attempts, time_limit, on_stuck)
+        options = Options.check(retries, max_attempts, time_limit, on_stuck, backoff)
         return Schedule(self._context, name, cron, every, zone, missed, ttl, options)
 
     def timers(self, name: str, *, ttl: float = TTL_SECONDS) -> Timers:
@@ -260,6 +265,18 @@ class BaseClient(KeyCalls, ClusterCalls):
         from uring.client.jobs.lifecycle import run_all
 
         await run_all(self._context)
+
+    def rate_limit(
+        self, name: str, rate: float, per: float | timedelta = 1, *, burst: int = 1
+    ) -> RateLimit:
+        """Return the rate limit ``name``, which all processes share.
+
+        It grants ``rate`` calls in ``per`` seconds, and up to ``burst`` together after an idle
+        time.  Raises ValueError or TypeError for an invalid argument.
+        """
+        from uring.client.rate_limits.rate_limit import RateLimit
+
+        return RateLimit(self._context, name, rate, per, burst)
 
     def settings(
         self, prefix: str, *, decode: Callable[[Any], Decoded] | None = None, lazy: bool = False

@@ -3,6 +3,8 @@
 from uring.client.fencing import LockLost as LockLost
 from uring.client.groups import Group as Group
 from uring.client.groups import Member as Member
+from uring.client.jobs.retry_options import GiveUp as GiveUp
+from uring.client.jobs.retry_options import Snooze as Snooze
 from uring.client.jobs.run import Run as Run
 from uring.client.jobs.schedules.control import PastRun as PastRun
 from uring.client.jobs.schedules.schedule import Schedule as Schedule
@@ -19,6 +21,8 @@ from uring.client.locks.lock import Lock as Lock
 from uring.client.partitions.owners import Owner as Owner
 from uring.client.partitions.partition import Partition as Partition
 from uring.client.partitions.partitions import Partitions as Partitions
+from uring.client.rate_limits.rate_limit import RateLimit as RateLimit
+from uring.client.rate_limits.rate_limit import RateLimited as RateLimited
 from uring.client.results import Item as Item
 from uring.client.results import Page as Page
 from uring.client.results import Reply as Reply

@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import operator
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from uring.client.errors import InvalidType
-from uring.client.values import Value, key_to_json, to_json
+from uring.client.values import Value, from_json, key_to_json, to_json, value_bytes
+
+if TYPE_CHECKING:
+    from uring.client.results import Item
+
+_OPERATORS = {"=": operator.eq, "!=": operator.ne, "<": operator.lt, ">": operator.gt}
 
 
 def compare(key: str, target: str, to: Value | int, op: str = "=") -> dict[str, Any]:
@@ -28,6 +34,14 @@ def get_op(key: str) -> dict[str, Any]:
 def delete_op(key: str) -> dict[str, Any]:
     """Remove ``key`` within a transaction."""
     return {"Delete": {"key": key_to_json(key)}}
+
+
+def holds(comparison: Mapping[str, Any], item: Item | None) -> bool:
+    """Evaluate a result of :func:`compare` for its key, as a node would."""
+    target, test = comparison["target"], _OPERATORS[comparison["op"]]
+    if target != "value":
+        return test(getattr(item, target, 0), comparison["to"])
+    return item is not None and test(*map(value_bytes, (item.value, from_json(comparison["to"]))))
 
 
 def as_list(name: str, elements: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:

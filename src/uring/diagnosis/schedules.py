@@ -112,7 +112,7 @@ def _check_set(found: Mapping[str, Any]) -> Iterator[Finding]:
         yield finding(Kind.OVERDUE, "late", f"{text}: {reason}", remedy)
     if found["examples"]["failed"]:
         text = f"the last attempt of {_timers(found['failed'])} has failed"
-        remedy = f"{cancel}  # or set it again, after the cause is removed"
+        remedy = f"uring timers retry {name} --failed  # after fixing the cause; or: {cancel}"
         yield finding(Kind.FAILED_RUN, "failed", text, look, remedy)
 
 

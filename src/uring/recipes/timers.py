@@ -19,7 +19,6 @@ from uring.recipes.retries import (
     INTERRUPTED,
     Rules,
     crash_pause,
-    retry_pause,
 )
 from uring.recipes.stored import Stored
 from uring.recipes.timetable import Timetable, latest_due
@@ -95,10 +94,18 @@ class Record(Stored, frozen=True):
     """Whether a timer for one time is given up."""
     uncounted: int = 0
     """The number of attempts for ``due`` that do not count towards ``max_attempts``."""
+    is_padded: bool = False
+    """Whether ``attempts`` is 1 instead of 0, so that workers of 0.4 do not move ``due`` on."""
+    failed_due: int | None = None
+    """The due time of a recurring timer's last run, if that was given up."""
 
     @property
     def is_recurring(self) -> bool:
         return self.timetable.cron is not None or self.timetable.every is not None
+
+    @property
+    def past_attempts(self) -> int:
+        return self.attempts - self.is_padded
 
     @property
     def counted_attempts(self) -> int:
@@ -136,21 +143,40 @@ class Record(Stored, frozen=True):
             self.timetable.after(due)  # raise now, and not after the job has run
             if self.missed == "last" and not self.attempts:
                 due = latest_due(self.timetable.after, due, now)
-        return replace(self, due=due, attempts=self.attempts + 1)
+        return replace(self, due=due, attempts=self.past_attempts + 1, is_padded=False)
 
     def interrupt(self) -> Self:
         """Record that the worker has given the attempt back, for example at its shutdown."""
         return replace(self, uncounted=self.uncounted + 1)
 
-    def end(self, now: int, error: str | None, rules: Rules, exits: bool) -> Self | None:
+    def snooze(self, until: int) -> Self:
+        """Take the attempt back, and start it again later."""
+        return replace(self, start=until, crashes=0)._with_attempts(self.attempts - 1)
+
+    def retry(self, now: int) -> Self:
+        """Make the failed run due ``now``; return this record itself if there is none."""
+        if self.failed:
+            again = replace(self, failed=False, uncounted=self.attempts)
+        elif self.error is not None and self.attempts:  # it waits for its next retry
+            return replace(self, start=now) if self.start > now else self
+        elif self.failed_due is not None:
+            again = replace(self, due=self.failed_due, failed_due=None)._with_attempts(0)
+        else:
+            return self
+        return replace(again, start=now, failures=0, crashes=0, error=None)
+
+    def _with_attempts(self, attempts: int) -> Self:
+        return replace(self, attempts=max(1, attempts), is_padded=not attempts)
+
+    def end(self, now: int, error: str | None, retry_in: int | None, exits: bool) -> Self | None:
         """Record the end of the attempt; return None if nothing is left of the timer."""
         if error is None and not self.is_recurring:
             return None
-        crashes, failures = self.crashes + 1 if exits else 0, self.failures + 1
-        ended = replace(self, error=error, crashes=crashes, failures=failures)
-        if error is not None and rules.allows_retry(failures, self.counted_attempts):
-            return replace(ended, start=now + max(retry_pause(failures), crash_pause(crashes)))
-        return ended._leave_due(now)
+        crashes = self.crashes + 1 if exits else 0
+        ended = replace(self, error=error, crashes=crashes, failures=self.failures + 1)
+        if retry_in is None:
+            return ended._leave_due(now)
+        return replace(ended, start=now + max(retry_in, crash_pause(crashes)))
 
     def crash(self, now: int, rules: Rules, was_alone: bool) -> Self:
         """Record that the process of the attempt has died, or has lost its lease."""
@@ -165,7 +191,10 @@ class Record(Stored, frozen=True):
         due = self.timetable.after(self.due)
         # A timer that is catching up queues behind those that are due already.
         start = self._after_pause(max(due, now), now)
-        return replace(self, due=due, start=start, attempts=0, failures=0, uncounted=0)
+        failed_due = None if self.error is None else self.due
+        return replace(
+            self, due=due, start=start, attempts=0, failures=0, uncounted=0, failed_due=failed_due
+        )
 
     def _after_pause(self, time: int, now: int) -> int:
         pause = crash_pause(self.crashes)

@@ -6,7 +6,7 @@ from queue import Queue
 
 from tests.client.all_classes.base import for_all_classes
 from tests.support.patience import WAIT_SECONDS
-from uring.client import LockLost
+from uring.client import GiveUp, LockLost, RateLimited, Snooze
 from uring.errors import NotFound
 
 
@@ -25,6 +25,24 @@ class TimerTests:
         self.assertEqual([(each.name, each.data) for each in timers.list()], [("later", [1])])
         self.assertEqual([timers.cancel("later"), timers.cancel("later")], [True, False])
         self.assertEqual(self.keys(), [])
+
+    def test_job_snoozes_at_a_rate_limit_and_gives_up(self):
+        runs, timers = [], self.client.timers("hooks")
+        limit = self.client.rate_limit("hooks", 1, 3600)
+        limit.acquire()
+        refusal = self.assertRaises(RateLimited, limit.acquire, wait=1)
+        self.assertGreater(refusal.retry_after, 3000)
+
+        def job(run):
+            runs.append((run.id, run.attempt, run.is_last_attempt))
+            raise [Snooze(0), RateLimited("other", 0.01), OSError(), GiveUp("gone")][len(runs) - 1]
+
+        timers.set_many({"a": {"after": 0}})
+        timers.start(self.flavour.work(job), retries=5, backoff=(0, 0))
+        self.wait_until(lambda: timers.get("a").failed)
+        self.assertEqual([each[1:] for each in runs], [(1, False)] * 3 + [(2, False)])
+        self.assertEqual(len({each[0] for each in runs}), 1)
+        self.flushLoggedErrors(OSError, GiveUp)
 
     def test_large_data(self):
         """Many timers of the greatest size are claimed together."""

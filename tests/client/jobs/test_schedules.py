@@ -95,7 +95,7 @@ class ScheduleTests(SchedulesTestCase):
         """A process that is first in the order, but does nothing, delays a run by a second."""
         names = [f"job-{number}" for number in range(10)]
         offer = Offer(digest(repr(make_timetable(None, 5, "UTC", 0))), 0)
-        self.put("schedules/live/worker/x"(dict.fromkeys(names, offer)))
+        self.put("schedules/live/worker/x", encode(WorkerInfo("x", dict.fromkeys(names, offer))))
         self.process("a", names, every=5)
         self.pass_time(6)
         self.assertEqual(sorted(each[0] for each in self.runs), names)
@@ -144,7 +144,11 @@ class EarlierReleaseTests(SchedulesTestCase):
 
     def test_state(self):
         again = json.loads(encode(State.decode(self.STORED)))
-        self.assertEqual(again, json.loads(self.STORED) | {"external": False, "uncounted": 0})
+        self.assertEqual(
+            again,
+            json.loads(self.STORED)
+            | {"external": False, "uncounted": 0, "retry_at": None, "is_snoozed": False},
+        )
         self.put(STATE + "job", self.STORED)
         self.process("a", cron="0 3 * * *", zone="Europe/Berlin", missed="all")
         self.pass_time(5)

@@ -11,7 +11,7 @@ from attrs import define
 from uring.client.errors import is_transient
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
-from uring.client.transactions import get_op
+from uring.client.transactions import get_op, holds
 from uring.client.transport.commands import Command
 from uring.client.transport.requests import Answer
 from uring.errors import Unavailable, UringError
@@ -34,10 +34,7 @@ class Outcome(NamedTuple):
 
     def holds(self, comparisons: Sequence[dict[str, Any]]) -> bool:
         """Tell after a failure whether these comparisons have held."""
-        return all(
-            getattr(self.found.get(each["key"]), each["target"], 0) == each["to"]
-            for each in comparisons
-        )
+        return all(holds(each, self.found.get(each["key"])) for each in comparisons)
 
 
 @define(eq=False)

@@ -2,23 +2,16 @@
 
 from __future__ import annotations
 
-import sys
-import time
 from collections.abc import Callable
-from statistics import median_high
 from typing import TYPE_CHECKING
 
-from uring.client.configuration import TESTING_VARIABLE
-from uring.client.errors import is_transient
-from uring.client.transport.operations import Operation
+from uring.client.cluster_time import TRUST_VARIABLE, read_origin, trusts_own_clock
 from uring.errors import UringError
-from uring.inputs.environment import getenv
 from uring.runtime.base import Condition
 
 if TYPE_CHECKING:
     from uring.client.context import Context
 
-TRUST_VARIABLE = "URING_TRUST_CLOCK"
 AHEAD_SECONDS_MAX = 60
 CHECK_SECONDS, RECHECK_SECONDS, RETRY_SECONDS = 3600, 10, 1
 """The interval between comparisons of the clocks: normally, while they differ, after an error."""
@@ -67,11 +60,10 @@ class JobClock:
         await self._changed.until(lambda: self._is_wanted)
         while True:
             try:
-                self._origin = None if self._is_trusted() else await self._read_origin()
-            except UringError as error:
-                if is_transient(error):
-                    await self._runtime.sleep(RETRY_SECONDS)
-                    continue
+                self._origin = await read_origin(self._context)
+            except UringError:
+                await self._runtime.sleep(RETRY_SECONDS)
+                continue
             self._report(round(self._excess()))
             self._was_compared, self._is_wanted = True, False
             self._changed.notify()
@@ -86,24 +78,7 @@ class JobClock:
         if self._origin is None:
             return 0
         ahead = self._runtime.wall_time() - (self._origin + self._runtime.seconds())
-        return ahead if ahead > AHEAD_SECONDS_MAX and not self._is_trusted() else 0
-
-    def _is_trusted(self) -> bool:
-        if self._context.configuration.etcd or getenv(TESTING_VARIABLE):
-            return True
-        trusts = (getenv(TRUST_VARIABLE) or "").lower()
-        return trusts in ("1", "true", "yes", "on") or _is_time_mocked()
-
-    async def _read_origin(self) -> float | None:
-        """The median keeps one node with a wrong clock from misleading the workers."""
-        answer = await self._context.transport.ask(Operation("GetCluster", {}))
-        members = answer.expect(200).data
-        times = [
-            each["wall_time"] + each.get("age", 0)
-            for each in (members if isinstance(members, list) else ())
-            if isinstance(each, dict) and each.get("wall_time")
-        ]
-        return median_high(times) - self._runtime.seconds() if times else None
+        return ahead if ahead > AHEAD_SECONDS_MAX and not trusts_own_clock(self._context) else 0
 
     def _report(self, ahead: int) -> None:
         if bool(ahead) == bool(self.ahead):
@@ -120,11 +95,3 @@ class JobClock:
         else:
             self._runtime.log.info("this machine's clock agrees with the cluster's again")
         self._on_change()
-
-
-def _is_time_mocked() -> bool:
-    """Return whether a test has moved the clock with freezegun or time-machine."""
-    time_machine = sys.modules.get("time_machine")
-    if time_machine is not None and time_machine.escape_hatch.is_travelling():
-        return True
-    return getattr(time.time, "__module__", "") == "freezegun.api"

@@ -8,16 +8,14 @@ import os
 import signal
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
-from attrs import frozen
-
-from uring.client.arguments import check_number, check_seconds, check_timeout
-from uring.client.errors import InvalidValue
 from uring.client.jobs.crash_isolation import CrashIsolation, Mark
+from uring.client.jobs.retry_options import GiveUp, Options, Snooze, check_delay, default_backoff
 from uring.client.jobs.run import Run
+from uring.client.rate_limits.rate_limit import RateLimited, join_queue
 from uring.client.witness.program import MARGIN
-from uring.recipes.retries import TIMED_OUT, Rules, isolation_time
+from uring.recipes.retries import TIMED_OUT, isolation_time
 from uring.runtime.base import Task
 
 if TYPE_CHECKING:
@@ -32,37 +30,13 @@ STUCK_MAX = 8
 """The number of stuck calls of a job that a process leaves behind, before it waits for them."""
 
 
-@frozen
-class Options:
-    """The options for a job that fails, hangs or ends its process."""
+class Progress(NamedTuple):
+    """What has happened to a run before the current attempt."""
 
-    rules: Rules
-    time_limit: float | None
-    kills: bool
-
-    @classmethod
-    def check(
-        cls,
-        retries: int,
-        max_attempts: int | None,
-        time_limit: float | None,
-        on_stuck: Literal["kill"] | None,
-    ) -> Options:
-        """Return the options for the arguments of a user.  Raises ValueError or TypeError."""
-        if max_attempts is not None:
-            check_number("max_attempts", max_attempts, 1)
-        if time_limit is not None:
-            time_limit = check_timeout("time_limit", check_seconds("time_limit", time_limit, 0.001))
-        if on_stuck not in (None, "kill"):
-            raise InvalidValue(f'on_stuck must be "kill" or None, not {on_stuck!r}')
-        return cls(
-            Rules(check_number("retries", retries), max_attempts), time_limit, bool(on_stuck)
-        )
-
-    @property
-    def silent_for(self) -> float | None:
-        """How long a job may block the event loop, which then cannot enforce the time limit."""
-        return None if self.kills else self.time_limit
+    attempts: int
+    """The attempts that count towards ``max_attempts``, including the current one."""
+    failures: int
+    crashes: int
 
 
 class Result(NamedTuple):
@@ -70,8 +44,14 @@ class Result(NamedTuple):
 
     seconds: float
     error: str | None
-    exits: bool
+    exits: bool = False
     """Whether the process exits or is killed because of it, which counts as a crash."""
+    retry_in: int | None = None
+    """The milliseconds until the next attempt; None if the run is over."""
+
+    @property
+    def is_snoozed(self) -> bool:
+        return self.error is None and self.retry_in is not None
 
 
 Record: TypeAlias = Callable[[Result | None], Awaitable[None]]
@@ -100,7 +80,7 @@ class Job:
         """The runs for which the job is being called."""
         self.stuck = 0
         self.is_stopping = self._is_interrupted = False
-        self._runtime, self._function = context.runtime, function
+        self._context, self._runtime, self._function = context, context.runtime, function
         self._on_exit, self._on_free = on_exit, on_free
 
     def interrupt(self) -> None:
@@ -109,21 +89,22 @@ class Job:
         for run in list(self.runs):
             run._lose("its process is stopping")
 
-    async def attempt(
-        self, run: Run, counted: int, crashes: int, mark: Mark, record: Record
-    ) -> None:
+    async def attempt(self, run: Run, progress: Progress, mark: Mark, record: Record) -> None:
         """Call the job, and then ``record``; with None if the run was lost and must be retried."""
         assert run._lease is not None
-        is_last = self.options.rules.is_last(counted)
+        rules = self.options.rules
+        run.is_last_attempt = not rules.allows_retry(progress.failures + 1, progress.attempts)
         with run._lease.in_use():
-            isolation = isolation_time(crashes) / 1000 if is_last else 0
-            await self._attempt(run, isolation, mark if is_last else None, record)
+            await self._attempt(run, progress, mark, record)
 
-    async def _attempt(self, run: Run, isolation: float, mark: Mark | None, record: Record) -> None:
+    async def _attempt(self, run: Run, progress: Progress, mark: Mark, record: Record) -> None:
         self.runs[run] = None
         call: Task[BaseException | None] | None = None
         try:
-            await self.isolation.enter(run, mark, isolation)
+            if self.options.rules.is_last(progress.attempts):
+                await self.isolation.enter(run, mark, isolation_time(progress.crashes) / 1000)
+            else:
+                await self.isolation.enter(run, None, 0)
             if self._is_interrupted:
                 run._lose("its process is stopping")
             began = self._runtime.seconds()
@@ -131,7 +112,7 @@ class Job:
             call = self._runtime.start(self._call(run), run._returned)
             await self._wait(run, call)
             self._end(run)
-            await self._conclude(run, call, self._runtime.seconds() - began, record)
+            await self._conclude(run, call, progress, self._runtime.seconds() - began, record)
         except GeneratorExit:  # in a forked child, for example, which must not act for its parent
             raise
         except BaseException:
@@ -195,6 +176,7 @@ class Job:
         self,
         run: Run,
         call: Task[BaseException | None],
+        progress: Progress,
         seconds: float,
         record: Record,
     ) -> None:
@@ -210,11 +192,15 @@ class Job:
             result = Result(seconds, f"{TIMED_OUT} of {self.options.time_limit:g} s", kills)
         elif run._loss is not None:
             runtime.log.warn("{loss}; it will be retried", loss=run._loss)
+        elif isinstance(error, Snooze | RateLimited):
+            result = Result(seconds, None, retry_in=await self._snooze_ms(error))
         else:
             text = describe_error(error)
             if error is not None and text is not None:
                 runtime.log_error("{run} has failed", error, run=run.title)
             result = Result(seconds, text, exits and text is not None)
+        if result and result.error and not (run.is_last_attempt or isinstance(error, GiveUp)):
+            result = result._replace(retry_in=self._backoff_ms(run, progress.failures + 1))
         if not call.is_done:
             self.stuck += 1
             self.isolation.keep(run)
@@ -228,6 +214,19 @@ class Job:
         await record(result)
         if error is not None and exits:
             self._on_exit(error)
+
+    async def _snooze_ms(self, error: Snooze | RateLimited) -> int:
+        if isinstance(error, Snooze):
+            return math.ceil(error.seconds * 1000)
+        return math.ceil(await join_queue(self._context, error) * 1000)
+
+    def _backoff_ms(self, run: Run, failures: int) -> int:
+        try:
+            seconds = check_delay("the result of backoff", self.options.backoff(failures))
+        except Exception as error:
+            self._runtime.log_error("{run} gets the default backoff", error, run=run.title)
+            seconds = default_backoff(failures)
+        return math.ceil(seconds * 1000)
 
     async def _outlast(self, run: Run, call: Task[Any]) -> None:
         await call.wait()

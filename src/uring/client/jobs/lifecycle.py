@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
-from uring.client.jobs.job import Job, Options
+from uring.client.jobs.job import Job
+from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import Run
 from uring.runtime.base import Task
 

@@ -42,6 +42,8 @@ class Run(FencedKey):
     """The name of the timer; None for a schedule."""
     data: Any = None
     """The data of the timer."""
+    is_last_attempt: bool = True
+    """Whether a failure will be final, because no retry is left."""
     _threads: InThread | None = None
     _deadline: float = field(default=math.inf, init=False)
     _is_overdue: bool = field(default=False, init=False)

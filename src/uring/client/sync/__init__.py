@@ -26,6 +26,7 @@ from uring.client.sync.generated import Lock as Lock
 from uring.client.sync.generated import Member as Member
 from uring.client.sync.generated import Partition as Partition
 from uring.client.sync.generated import Partitions as Partitions
+from uring.client.sync.generated import RateLimit as RateLimit
 from uring.client.sync.generated import Run as Run
 from uring.client.sync.generated import Schedule as Schedule
 from uring.client.sync.generated import Settings as Settings
@@ -35,6 +36,7 @@ from uring.runtime.threaded import ThreadedRuntime
 
 if TYPE_CHECKING:
     from uring.client import Change as Change
+    from uring.client import GiveUp as GiveUp
     from uring.client import Item as Item
     from uring.client import Leader as Leader
     from uring.client import LockLost as LockLost
@@ -43,10 +45,12 @@ if TYPE_CHECKING:
     from uring.client import Owner as Owner
     from uring.client import Page as Page
     from uring.client import PastRun as PastRun
+    from uring.client import RateLimited as RateLimited
     from uring.client import Reply as Reply
     from uring.client import RingNode as RingNode
     from uring.client import SelfDeadlock as SelfDeadlock
     from uring.client import Snapshot as Snapshot
+    from uring.client import Snooze as Snooze
     from uring.client import Swap as Swap
     from uring.client import Timer as Timer
     from uring.client import TxnResult as TxnResult

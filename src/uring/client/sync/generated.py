@@ -19,10 +19,11 @@ if TYPE_CHECKING:
     from uring.client.fencing import P
     from uring.client.groups import Group as CoreGroup
     from uring.client.groups import Member as CoreMember
+    from uring.client.jobs.retry_options import Backoff
     from uring.client.jobs.run import Run as CoreRun
     from uring.client.jobs.schedules.control import PastRun
     from uring.client.jobs.schedules.schedule import Schedule as CoreSchedule
-    from uring.client.jobs.timers.records import Timer
+    from uring.client.jobs.timers.records import Timer, TimerArguments
     from uring.client.jobs.timers.timers import Timers as CoreTimers
     from uring.client.live_settings import Settings as CoreSettings
     from uring.client.locks.elections import Election as CoreElection
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
     from uring.client.partitions.owners import Owner
     from uring.client.partitions.partition import Partition as CorePartition
     from uring.client.partitions.partitions import Partitions as CorePartitions
+    from uring.client.rate_limits.rate_limit import RateLimit as CoreRateLimit
     from uring.client.results import Item, Page, Reply, RingNode, Swap, TxnResult
     from uring.client.values import Value
     from uring.client.watches.subscription import T
@@ -624,6 +626,11 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
         """The data of the timer."""
         return self._core.data
 
+    @property
+    def is_last_attempt(self) -> bool:
+        """Whether a failure will be final, because no retry is left."""
+        return self._core.is_last_attempt
+
 
 class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
     """The schedule ``name``, made by :meth:`Client.schedule`."""
@@ -655,9 +662,11 @@ class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
         """Do as :meth:`run` does, in the background, until :meth:`stop` or ``client.close()``."""
         self._call(self._core.start, job)
 
-    def local_run(self, due: datetime | None = None, token: int = 1) -> Run:
+    def local_run(
+        self, due: datetime | None = None, token: int = 1, *, is_last_attempt: bool = True
+    ) -> Run:
         """Return a run with which a test can call the job.  It is always held."""
-        return self._call(self._core.local_run, due, token)
+        return self._call(self._core.local_run, due, token, is_last_attempt=is_last_attempt)
 
     def history(self) -> list[PastRun]:
         """Return the recent attempts that have ended, the newest first.  Raises NotFound."""
@@ -712,13 +721,14 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         zone: str | ZoneInfo = "UTC",
         missed: Literal["all", "last"] = "last",
         data: Any = None,
+        replace: bool = True,
     ) -> Timer:
         """Set the timer ``name``, replacing any existing one, and return it.
 
         It is due once, ``after`` some seconds or ``at`` a time, or recurs like a schedule.  A
         recurring timer that is set again with the same ``cron`` or ``every`` keeps its due time and
         its retries.  The job gets ``data``, which is JSON of a limited size
-        (docs/reference/limits.md).
+        (docs/reference/limits.md).  With ``replace=False``, an existing timer stays as it is.
         Raises ValueError or TypeError for an invalid argument.
         """
         return self._wait(
@@ -731,15 +741,35 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
             zone=zone,
             missed=missed,
             data=data,
+            replace=replace,
         )
+
+    def set_many(self, timers: Mapping[str, TimerArguments], *, replace: bool = True) -> None:
+        """Set any number of timers, each with the arguments of :meth:`set`.
+
+        All arguments are checked before anything is sent.  The timers are then stored in batches,
+        so some may be set after UringError; it is safe to call this again.
+        """
+        self._wait(self._core.set_many, timers, replace=replace)
 
     def check(self, name: str, **arguments: Any) -> None:
         """Raise what :meth:`set` would raise for invalid arguments, without a request."""
         self._call(self._core.check, name, **arguments)
 
     def cancel(self, name: str) -> bool:
-        """Delete the timer ``name``, and return whether there was one.  A running job goes on."""
+        """Delete the timer ``name``, and return whether there was one.  A running job continues."""
         return self._wait(self._core.cancel, name)
+
+    def retry(self, name: str) -> bool:
+        """Make the failed run of the timer ``name`` due now, and return whether there was one.
+
+        The run keeps its ``due`` and ``id``.  If it was given up, it gets all its retries again.
+        """
+        return self._wait(self._core.retry, name)
+
+    def retry_failed(self, prefix: str = "") -> int:
+        """Retry all failed timers whose names begin with ``prefix``, and return their number."""
+        return self._wait(self._core.retry_failed, prefix)
 
     def get(self, name: str) -> Timer | None:
         """Return the timer ``name``, or None."""
@@ -758,6 +788,7 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         max_attempts: int | None = None,
         time_limit: float | None = None,
         on_stuck: Literal["kill"] | None = None,
+        backoff: Backoff = None,
     ) -> None:
         """Call ``job(run)`` for each timer that this process gets, until SIGTERM or :meth:`stop`.
 
@@ -772,6 +803,7 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
             max_attempts=max_attempts,
             time_limit=time_limit,
             on_stuck=on_stuck,
+            backoff=backoff,
         )
 
     def start(
@@ -783,6 +815,7 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         max_attempts: int | None = None,
         time_limit: float | None = None,
         on_stuck: Literal["kill"] | None = None,
+        backoff: Backoff = None,
     ) -> None:
         """Do as :meth:`run` does, in the background, until :meth:`stop` or ``client.close()``."""
         self._call(
@@ -793,13 +826,45 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
             max_attempts=max_attempts,
             time_limit=time_limit,
             on_stuck=on_stuck,
+            backoff=backoff,
         )
 
     def local_run(
-        self, name: str, data: Any = None, due: datetime | None = None, token: int = 1
+        self,
+        name: str,
+        data: Any = None,
+        due: datetime | None = None,
+        token: int = 1,
+        *,
+        is_last_attempt: bool = True,
     ) -> Run:
         """Return a run with which a test can call the job.  It is always held."""
-        return self._call(self._core.local_run, name, data, due, token)
+        return self._call(
+            self._core.local_run, name, data, due, token, is_last_attempt=is_last_attempt
+        )
+
+
+class RateLimit(Facade, core="uring.client.rate_limits.rate_limit.RateLimit"):
+    """The rate limit ``name``, made by :meth:`Client.rate_limit`."""
+
+    _core: CoreRateLimit
+    _can_fork = True
+
+    @property
+    def name(self) -> str:
+        return self._get(lambda: self._core.name)
+
+    def acquire(self, cost: int = 1, *, wait: float | timedelta | None = None) -> None:
+        """Wait until the limit has room for ``cost`` calls, and use it.
+
+        Raises RateLimited, and reserves nothing, if that would take longer than ``wait`` seconds.
+        None means no limit.  Raises UringError if no node answers.
+        """
+        self._wait(self._core.acquire, cost, wait=wait)
+
+    def pause(self, seconds: float | timedelta) -> None:
+        """Grant no calls to any process for ``seconds``, as after the HTTP status 429."""
+        self._wait(self._core.pause, seconds)
 
 
 class Settings(Facade, Mapping[str, Decoded], core="uring.client.live_settings.Settings"):
@@ -1329,13 +1394,16 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         max_attempts: int | None = None,
         time_limit: float | None = None,
         on_stuck: Literal["kill"] | None = None,
+        backoff: Backoff = None,
     ) -> Schedule:
         """Return the schedule ``name``, whose job runs in one of the processes that run it.
 
         It is due at the times of the expression ``cron`` in the time ``zone``, or ``every`` so many
         seconds.  ``missed`` says which of the times at which nobody could run are run later.  A job
-        that raises is repeated up to ``retries`` times.  If a machine fails, its runs are repeated
-        after ``ttl`` seconds.  The name alone is enough to pause, resume, trigger or remove it.
+        that raises is retried up to ``retries`` times.  ``backoff=(5, 3600)`` waits 5, 10, 20 and
+        at most 3600 seconds in between; it can also be a function of the number of failures.  If a
+        machine fails, its runs are retried after ``ttl`` seconds.  The name alone is enough to
+        pause, resume, trigger or remove the schedule.
 
         A run whose job ends its process is given up after ``max_attempts``.  A run has failed after
         ``time_limit`` seconds, and with ``on_stuck="kill"``, a job that still does not end is
@@ -1353,6 +1421,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
             max_attempts=max_attempts,
             time_limit=time_limit,
             on_stuck=on_stuck,
+            backoff=backoff,
         )
 
     def timers(self, name: str, *, ttl: float = TTL_SECONDS) -> Timers:
@@ -1365,6 +1434,16 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def run_schedules(self) -> None:
         """Do as :meth:`Schedule.run` does, for all schedules and timers that ``start`` begins."""
         self._wait(self._core.run_schedules)
+
+    def rate_limit(
+        self, name: str, rate: float, per: float | timedelta = 1, *, burst: int = 1
+    ) -> RateLimit:
+        """Return the rate limit ``name``, which all processes share.
+
+        It grants ``rate`` calls in ``per`` seconds, and up to ``burst`` together after an idle
+        time.  Raises ValueError or TypeError for an invalid argument.
+        """
+        return self._call(self._core.rate_limit, name, rate, per, burst=burst)
 
     def settings(
         self, prefix: str, *, decode: Callable[[Any], Decoded] | None = None, lazy: bool = False

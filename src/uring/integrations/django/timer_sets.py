@@ -131,7 +131,7 @@ class Handler(Job):
         return f"the handler of the timers {self.name!r}"
 
     def check(self) -> None:
-        from uring.client.jobs.job import Options
+        from uring.client.jobs.retry_options import Options
         from uring.client.jobs.timers.timers import CONCURRENCY_MAX
 
         super().check()

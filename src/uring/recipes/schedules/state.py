@@ -63,6 +63,10 @@ class State:
     """Whether another scheduler, such as Celery's, sets ``next``.  ``cron`` is then any text."""
     uncounted: int = 0
     """The number of attempts of the current run that do not count towards ``max_attempts``."""
+    retry_at: int | None = None
+    """The time at which the failed attempt is retried; None for the default backoff."""
+    is_snoozed: bool = False
+    """Whether the current attempt starts again, at the time that :class:`Crashes` has."""
 
     @classmethod
     def decode(cls, value: str | bytes) -> Self:
@@ -85,6 +89,8 @@ class State:
             return self.next if self.requested is None else 0
         if self.current.ended is None:
             return 0
+        if self.retry_at is not None:
+            return self.retry_at
         pause = retry_pause(self.failures)
         return self.current.ended + (min(pause, EXTERNAL_RETRY_MS_MAX) if self.external else pause)
 
@@ -127,6 +133,9 @@ class State:
 
         ``offered_since`` is the time since which one of the present processes runs the schedule.
         """
+        if self.current is not None and self.is_snoozed:
+            resumed = evolve(self.current, process=process, started=now)
+            return evolve(self, current=resumed, is_snoozed=False)
         if self.current is not None:
             state, due, attempt = self, self.current.due, self.current.attempt + 1
         elif self.requested is not None:
@@ -152,16 +161,20 @@ class State:
         assert self.current is not None
         return evolve(self, current=None, next=self.current.due, count=self.count - 1)
 
-    def end(self, ended: Attempt, is_repeated: bool) -> Self:
+    def end(self, ended: Attempt, is_retried: bool, retry_at: int | None = None) -> Self:
         """Record that the current attempt has returned, has raised, or is given up."""
-        state = evolve(self, is_early=False, last=ended)
-        if is_repeated:
+        state = evolve(self, is_early=False, is_snoozed=False, last=ended, retry_at=retry_at)
+        if is_retried:
             return evolve(state, current=ended, failures=self.failures + 1)
         return evolve(state, current=None, failures=0, uncounted=0)
 
     def interrupt(self) -> Self:
         """Record that the process has given the attempt back, for example at its shutdown."""
         return evolve(self, is_early=False, uncounted=self.uncounted + 1)
+
+    def snooze(self) -> Self:
+        """Processes of 0.4 take this for an interruption, and so retry the run too."""
+        return evolve(self, is_early=False, is_snoozed=True)
 
     def _unused(self, time: int) -> int:
         """Return the due time of a triggered run, which must not be that of another run."""

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from uring.client.context import process_name
 from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
 from uring.client.jobs.claim import Operations
-from uring.client.jobs.job import STUCK_MAX, Job, Result
+from uring.client.jobs.job import STUCK_MAX, Job, Progress, Result
 from uring.client.jobs.lifecycle import LOOK_SECONDS
 from uring.client.jobs.run import Run
 from uring.client.jobs.schedules.claim import ScheduleClaim, is_unchanged, put_history, put_state
@@ -169,7 +169,7 @@ class Runner:
         now, crashed = self._worker.clock.now_ms(), evolve(crashed, error=INTERRUPTED)
         if self._job.options.rules.gives_up(state.counted_attempts, before.is_alone):
             crashed = evolve(crashed, ended=max(now, crashed.started), error=GIVEN_UP)
-            state = state.end(crashed, is_repeated=False)
+            state = state.end(crashed, is_retried=False)
         also = [*self._put_crashes(before.one_more(now)), *put_history(self.name, state, crashed)]
         if await self._store(item, state, also) and crashed.error == GIVEN_UP:
             self._runtime.log.error("a run of {name!r} is {error}", name=self.name, error=GIVEN_UP)
@@ -213,7 +213,8 @@ class Runner:
             self._check(run)
             attempt = evolve(attempt, started=worker.clock.now_ms())
             record = partial(self._record, claim, attempt, crashes)
-            await self._job.attempt(run, state.counted_attempts, crashes.crashes, mark, record)
+            progress = Progress(state.counted_attempts, state.failures, crashes.crashes)
+            await self._job.attempt(run, progress, mark, record)
         except GeneratorExit:  # in a forked child, for example, which must leave the lease alone
             raise
         except BaseException:
@@ -257,10 +258,14 @@ class Runner:
             no_crash = self._put_crashes(replace(crashes, is_over=True))
             await claim.release(State.interrupt, lambda _: [*history, *no_crash], needs_lease=True)
             return
-        counted, ended = state.counted_attempts, attempt.started + round(result.seconds * 1000)
+        ended = attempt.started + round(result.seconds * 1000)
+        retry_at = None if result.retry_in is None else ended + result.retry_in
+        if result.is_snoozed:
+            pause = self._put_crashes(Crashes(state.count, 0, retry_at or 0, is_over=True))
+            await claim.release(State.snooze, lambda _: pause, needs_lease=True)
+            return
         attempt = evolve(attempt, ended=ended, error=result.error)
-        is_retried = result.error is not None and rules.allows_retry(state.failures + 1, counted)
-        is_noted = self._crashes_key in self._worker.keys or rules.is_last(counted)
+        is_noted = self._crashes_key in self._worker.keys or rules.is_last(state.counted_attempts)
 
         def also(item: Item) -> Operations:
             history = put_history(self.name, state, attempt)
@@ -270,4 +275,6 @@ class Runner:
                 return [*history, delete_op(self._crashes_key)]
             return history
 
-        await claim.release(lambda current: current.end(attempt, is_retried), also)
+        await claim.release(
+            lambda current: current.end(attempt, retry_at is not None, retry_at), also
+        )

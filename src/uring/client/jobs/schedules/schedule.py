@@ -10,8 +10,9 @@ from zoneinfo import ZoneInfo
 
 from uring.client.arguments import check_length, check_number, check_text, check_ttl
 from uring.client.errors import RETRY_SECONDS, InvalidValue
-from uring.client.jobs.job import Job, Options
+from uring.client.jobs.job import Job
 from uring.client.jobs.lifecycle import Service, Waiter
+from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import Run
 from uring.client.jobs.schedules import control
 from uring.client.jobs.schedules.control import PastRun
@@ -69,12 +70,16 @@ class Schedule(Service):
         """Do as :meth:`run` does, in the background, until :meth:`stop` or ``client.close()``."""
         self._begin(job, None)
 
-    def local_run(self, due: datetime | None = None, token: int = 1) -> Run:
+    def local_run(
+        self, due: datetime | None = None, token: int = 1, *, is_last_attempt: bool = True
+    ) -> Run:
         """Return a run with which a test can call the job.  It is always held."""
         time = now_ms(self._runtime) if due is None else check_time("due", due)
         due = (self._timetable or Timetable(None, None, "UTC")).as_datetime(time)
         name, token = self.name, check_number("token", token, 1)
-        return Run(self._context, None, RUN + name, name, run_id(name, time), due, 1, token)
+        run = Run(self._context, None, RUN + name, name, run_id(name, time), due, 1, token)
+        run.is_last_attempt = is_last_attempt
+        return run
 
     def _begin(self, function: Callable[[Run], Any], waiter: Waiter | None) -> None:
         timetable = self._timetable

@@ -1,80 +1,215 @@
-"""Sets and cancels one timer, while workers and other processes may be changing it too."""
+"""Sets, cancels and retries timers, while workers and other processes may be changing them too."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections import deque
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from itertools import count
-from typing import Any
+from typing import Any, NamedTuple
 
+from attrs import define, field, frozen
 from msgspec.structs import replace
 
 from uring.client.errors import InvalidValue
+from uring.client.jobs.batching import CHARACTERS_MAX
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
-from uring.client.transactions import compare, delete_op, get_op, put_op
+from uring.client.transactions import compare, delete_op, get_op, holds, put_op
 from uring.errors import UringError
 from uring.recipes.timers import ClaimInfo, Keys, Record
 
 CONFLICTS_MAX = 3
 """After this many conflicts, a timer is overwritten without regard to its current state."""
+OPERATIONS_MAX = 124
+"""This leaves room for the marker that makes a transaction idempotent on etcd."""
 
 
 def as_operations(changes: Mapping[str, str | None]) -> list[dict[str, Any]]:
     return [delete_op(key) if it is None else put_op(key, it) for key, it in changes.items()]
 
 
-async def change_timer(
-    calls: KeyCalls, keys: Keys, name: str, new: Record | None
-) -> tuple[bool, Record | None]:
-    """Set a timer, or cancel it; return whether there was one, and the record that is stored now.
+@frozen
+class TimerChange:
+    """Sets the timer ``name``, or cancels it if ``record`` is None.
 
-    The first try assumes that there is no timer, so that a new one needs a single request.
+    The change is refused unless ``conditions`` hold.  ``also`` is written in the same transaction,
+    even if the timer stays as it is.
     """
-    timer_key, run_key = keys.timer + name, keys.run + name
+
+    name: str
+    record: Record | None
+    replace: bool = True
+    conditions: Sequence[dict[str, Any]] = ()
+    also: Sequence[dict[str, Any]] = ()
+
+    def overwrites(self, old: Record | None) -> bool:
+        """Return whether the result does not depend on the state of the stored timer."""
+        new = self.record
+        if old is None or new is None:
+            return True
+        return self.replace and new.id != old.id and not new.continues(old)
+
+    def applied_to(self, old: Record | None, claim: ClaimInfo | None) -> Record | None:
+        new = self.record
+        if old is None or new is None or self.overwrites(old):
+            return new
+        if not self.replace or new.id == old.id:
+            return old
+        kept = old.with_options_of(new)
+        if kept == old or claim is None or claim.merges or claim.id != old.id:
+            return kept
+        # A worker of 0.4 would overwrite the change, so replace the timer from its next due time.
+        with suppress(InvalidValue):
+            following = old.timetable.after(old.begin(claim.started).due)
+            return replace(new, due=following, start=following)
+        return new
+
+
+@frozen
+class TimerRetry(TimerChange):
+    """Makes the failed run of a timer due ``now``."""
+
+    now: int = 0
+
+    def overwrites(self, old: Record | None) -> bool:
+        return False
+
+    def applied_to(self, old: Record | None, claim: ClaimInfo | None) -> Record | None:
+        return old if old is None or claim is not None else old.retry(self.now)
+
+
+class Changed(NamedTuple):
+    is_applied: bool
+    """False if the conditions of the change did not hold."""
+    existed: bool
+    before: Record | None
+    stored: Record | None
+
+
+async def change_timers(
+    calls: KeyCalls, keys: Keys, changes: Sequence[TimerChange]
+) -> list[Changed]:
+    """Apply changes to different timers, in as few transactions as possible.
+
+    The first try assumes that a timer does not exist, so that new ones need a single request.  The
+    timeout starts again whenever a change is done.  After UringError, some changes may be done.
+    """
+    pending = [_Pending(keys, each) for each in changes]
+    queue, tries = deque(pending), None
+    while queue:
+        tries = tries or calls._tries(f"the timer {queue[0].change.name!r}")
+        batch = _take_batch(queue)
+        if batch:
+            await _send(next(tries), batch)
+        if any(each.result for each in batch):
+            tries = None
+        failed = [each for each in batch if each.result is None]
+        queue.extendleft(each for each in reversed(failed) if not each.is_contended)
+        queue.extend(each for each in failed if each.is_contended)
+    return [each.result for each in pending if each.result]
+
+
+@define(eq=False)
+class _Pending:
+    """A change, with the keys of its timer as far as they are known."""
+
+    keys: Keys
+    change: TimerChange
     timer: Item | None = None
     claim: Item | None = None
-    tries = calls._tries(f"the timer {name!r}")
-    for conflicts in count():
-        old, stored = Record.of(timer), new
-        if old is not None and new is not None and new.continues(old):
-            if old.with_options_of(new) == old:
-                return True, old
-            stored = _continued(old, new, ClaimInfo.of(claim))
-        elif conflicts >= CONFLICTS_MAX:
-            return await _overwrite(next(tries), keys, name, new), new
-        is_same = [
-            compare(timer_key, "revision", 0 if timer is None else timer.revision),
-            compare(run_key, "created", 0 if claim is None else claim.created),
-        ]
-        changes = as_operations(keys.changes(name, old, stored, claim is not None))
-        done = await next(tries).txn(is_same, changes, [get_op(timer_key), get_op(run_key)])
-        if done.succeeded:
-            break
-        timer, claim = done.results
-    return timer is not None, stored
+    conflicts: int = 0
+    result: Changed | None = None
+    comparisons: list[dict[str, Any]] = field(factory=list)
+    writes: list[dict[str, Any]] = field(factory=list)
+    is_blind: bool = False
+    _planned: Changed = field(init=False)
+
+    @property
+    def is_contended(self) -> bool:
+        """Whether the timer keeps changing.  It then goes last and alone, and blocks no other."""
+        return self.conflicts >= CONFLICTS_MAX
+
+    def plan(self) -> None:
+        """Prepare the next try, or set the result if there is nothing to write."""
+        keys, change, name, old = self.keys, self.change, self.change.name, Record.of(self.timer)
+        new, exists = change.applied_to(old, ClaimInfo.of(self.claim)), self.timer is not None
+        self._planned = Changed(True, exists, old, new)
+        self.is_blind = self.is_contended and change.replace and change.overwrites(old)
+        self.comparisons = list(change.conditions)
+        changes: Mapping[str, str | None] = {}
+        if self.is_blind:
+            changes = keys.changes(name, None, new) | {keys.failed + name: None}
+        else:
+            self.comparisons += [
+                compare(keys.timer + name, "revision", self.timer.revision if self.timer else 0),
+                compare(keys.run + name, "created", self.claim.created if self.claim else 0),
+            ]
+            if new != old or (exists and change.overwrites(old)):
+                changes = keys.changes(name, old, new, self.claim is not None)
+        self.writes = [*as_operations(changes), *change.also]
+        if exists and not self.writes and not change.conditions:
+            self.result = self._planned
+
+    def succeed(self) -> None:
+        self.result = self._planned
+
+    def learn(self, found: Mapping[str, Item]) -> None:
+        """Take the keys that a failed transaction has read."""
+        name = self.change.name
+        if not self.is_blind:
+            known = self.timer, self.claim
+            self.timer, self.claim = (
+                found.get(self.keys.timer + name),
+                found.get(self.keys.run + name),
+            )
+            self.conflicts += known != (self.timer, self.claim)
+        if not all(holds(each, found.get(each["key"])) for each in self.change.conditions):
+            old = Record.of(self.timer)
+            self.result = Changed(False, self.timer is not None, old, old)
 
 
-def _continued(old: Record, new: Record, claim: ClaimInfo | None) -> Record:
-    """Return the record with the state of ``old``, and the options and data of ``new``."""
-    if claim is None or claim.merges or claim.id != old.id:
-        return old.with_options_of(new)
-    # A worker of 0.4 would overwrite the change, so replace the timer from its next due time on.
-    with suppress(InvalidValue):
-        following = old.timetable.after(old.begin(claim.started).due)
-        return replace(new, due=following, start=following)
-    return new
+def _take_batch(queue: deque[_Pending]) -> list[_Pending]:
+    batch: list[_Pending] = []
+    comparisons = writes = characters = 0
+    while queue and not (batch and (batch[0].is_contended or queue[0].is_contended)):
+        pending = queue[0]
+        pending.plan()
+        if pending.result is None:
+            comparisons, writes = (
+                comparisons + len(pending.comparisons),
+                writes + len(pending.writes),
+            )
+            characters += sum(len(it["Put"]["store"]) for it in pending.writes if "Put" in it)
+            characters += 6 * len(pending.change.name.encode())  # in keys
+            if batch and (max(comparisons, writes) > OPERATIONS_MAX or characters > CHARACTERS_MAX):
+                break
+            batch.append(pending)
+        queue.popleft()
+    return batch
 
 
-async def _overwrite(calls: KeyCalls, keys: Keys, name: str, new: Record | None) -> bool:
-    """Replace a timer that changes faster than a round trip; return whether there was one.
+async def _send(calls: KeyCalls, batch: Sequence[_Pending]) -> None:
+    comparisons = [each for pending in batch for each in pending.comparisons]
+    writes = [each for pending in batch for each in pending.writes]
+    reads = [get_op(key) for key in dict.fromkeys(each["key"] for each in comparisons)]
+    done = await calls.txn(comparisons, writes, reads)
+    found = _by_key(done.results)
+    for each in batch:
+        if not done.succeeded:
+            each.learn(found)
+            continue
+        each.succeed()
+        if each.is_blind:
+            await _clean_index(calls, each, found.get(each.keys.timer + each.change.name))
 
-    Its key in the index is deleted afterwards.  If that fails, a worker finds the key out of date.
-    """
-    changes = keys.changes(name, None, new) | {keys.failed + name: None}
-    replaced = (await calls.txn(then=as_operations(changes))).results[0]
-    if old := Record.of(replaced):
-        key = keys.due_key(name, old.start)
+
+def _by_key(items: Iterable[Item | None]) -> dict[str, Item]:
+    return {item.key: item for item in items if item is not None}
+
+
+async def _clean_index(calls: KeyCalls, pending: _Pending, overwritten: Item | None) -> None:
+    """If this fails, a worker deletes the key when it finds it out of date."""
+    if (old := Record.of(overwritten)) is not None:
+        key = pending.keys.due_key(pending.change.name, old.start)
         with suppress(UringError):
             await calls.txn([compare(key, "value", old.entry.encode())], [delete_op(key)])
-    return replaced is not None

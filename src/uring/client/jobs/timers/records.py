@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import os
 from datetime import datetime, timedelta
-from typing import Any, Literal
+from typing import Any, Literal, TypedDict
 from zoneinfo import ZoneInfo
 
 import msgspec
@@ -17,6 +17,19 @@ from uring.client.jobs.timetable import check_time, check_zone, make_timetable
 from uring.client.transport import json_text
 from uring.recipes.timers import DATA_BYTES_MAX, Record
 from uring.recipes.timetable import TIME_MAX, Timetable
+
+
+class TimerArguments(TypedDict, total=False):
+    """The arguments of ``Timers.set``."""
+
+    after: float | timedelta | None
+    at: datetime | None
+    cron: str | None
+    every: float | timedelta | None
+    zone: str | ZoneInfo
+    missed: Literal["all", "last"]
+    data: Any
+    replace: bool
 
 
 @frozen
@@ -35,7 +48,7 @@ class Timer:
     attempts: int
     """The number of attempts for ``due`` that are over."""
     failed: bool
-    """Whether it is given up.  It then stays until it is set again or cancelled."""
+    """Whether it is given up.  It then stays until it is retried, set again or cancelled."""
 
 
 def as_timer(name: str, record: Record) -> Timer:
@@ -52,7 +65,7 @@ def as_timer(name: str, record: Record) -> Timer:
         timetable.cron,
         timetable.every and timetable.every / 1000,
         timetable.zone,
-        record.attempts,
+        record.past_attempts,
         record.failed,
     )
 

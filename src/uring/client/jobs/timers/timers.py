@@ -2,26 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 from zoneinfo import ZoneInfo
 
-from uring.client.arguments import CONCURRENCY, check_number, check_text, check_ttl
-from uring.client.errors import InvalidValue
-from uring.client.jobs.job import Job, Options
+from uring.client.arguments import CONCURRENCY, check_flag, check_number, check_text, check_ttl
+from uring.client.errors import InvalidType, InvalidValue
+from uring.client.jobs.job import Job
 from uring.client.jobs.lifecycle import Service, Waiter
+from uring.client.jobs.retry_options import Backoff, Options
 from uring.client.jobs.run import Run
-from uring.client.jobs.timers.changes import change_timer
-from uring.client.jobs.timers.records import Timer, as_timer, check_name, make_record
+from uring.client.jobs.timers.changes import Changed, TimerChange, TimerRetry, change_timers
+from uring.client.jobs.timers.records import (
+    Timer,
+    TimerArguments,
+    as_timer,
+    check_name,
+    make_record,
+)
 from uring.client.jobs.timers.worker import TimerWorker
+from uring.client.jobs.timetable import now_ms
 from uring.recipes.timers import NAME_BYTES_MAX, SET_NAME_BYTES_MAX, Keys, Record
 
 if TYPE_CHECKING:
     from uring.client.context import Context
 
 CONCURRENCY_MAX = 1000
+CHECKS_PER_TURN = 1000
 
 
 class Timers(Service):
@@ -47,32 +56,72 @@ class Timers(Service):
         zone: str | ZoneInfo = "UTC",
         missed: Literal["all", "last"] = "last",
         data: Any = None,
+        replace: bool = True,
     ) -> Timer:
         """Set the timer ``name``, replacing any existing one, and return it.
 
         It is due once, ``after`` some seconds or ``at`` a time, or recurs like a schedule.  A
         recurring timer that is set again with the same ``cron`` or ``every`` keeps its due time and
         its retries.  The job gets ``data``, which is JSON of a limited size
-        (docs/reference/limits.md).
+        (docs/reference/limits.md).  With ``replace=False``, an existing timer stays as it is.
         Raises ValueError or TypeError for an invalid argument.
         """
-        now = self._runtime.wall_time()
-        record = make_record(now, after, at, cron, every, zone, missed, data)
-        _, stored = await change_timer(self._context.calls, self._keys, _check_name(name), record)
-        return as_timer(name, stored or record)
+        record = make_record(self._runtime.wall_time(), after, at, cron, every, zone, missed, data)
+        change = TimerChange(_check_name(name), record, check_flag("replace", replace))
+        return as_timer(name, (await self._change(change)).stored or record)
+
+    async def set_many(self, timers: Mapping[str, TimerArguments], *, replace: bool = True) -> None:
+        """Set any number of timers, each with the arguments of :meth:`set`.
+
+        All arguments are checked before anything is sent.  The timers are then stored in batches,
+        so some may be set after UringError; it is safe to call this again.
+        """
+        if not isinstance(timers, Mapping):
+            raise InvalidType("set_many needs a dictionary, such as {'order/17': {'after': 60}}")
+        now, changes = self._runtime.wall_time(), []
+        for name, arguments in list(timers.items()):
+            try:
+                changes.append(_prepare(now, name, {"replace": replace, **arguments}))
+            except (ValueError, TypeError) as error:
+                kind = InvalidType if isinstance(error, TypeError) else InvalidValue
+                raise kind(f"the timer {name!r:.100}: {error}") from None
+            if len(changes) % CHECKS_PER_TURN == 0:
+                await self._runtime.sleep(0)  # leases must be renewed meanwhile
+        await change_timers(self._context.calls, self._keys, changes)
 
     def check(self, name: str, **arguments: Any) -> None:
         """Raise what :meth:`set` would raise for invalid arguments, without a request."""
-        _check_name(name)
-        defaults = dict(Timers.set.__kwdefaults__ or {})
-        if unknown := arguments.keys() - defaults.keys():
-            raise TypeError(f"set() got an unexpected keyword argument {min(unknown)!r}")
-        make_record(self._runtime.wall_time(), **defaults | arguments)
+        _prepare(self._runtime.wall_time(), name, arguments)
 
     async def cancel(self, name: str) -> bool:
-        """Delete the timer ``name``, and return whether there was one.  A running job goes on."""
-        existed, _ = await change_timer(self._context.calls, self._keys, _check_name(name), None)
-        return existed
+        """Delete the timer ``name``, and return whether there was one.  A running job continues."""
+        return (await self._change(TimerChange(_check_name(name), None))).existed
+
+    async def retry(self, name: str) -> bool:
+        """Make the failed run of the timer ``name`` due now, and return whether there was one.
+
+        The run keeps its ``due`` and ``id``.  If it was given up, it gets all its retries again.
+        """
+        return await self._retry([_check_name(name)]) > 0
+
+    async def retry_failed(self, prefix: str = "") -> int:
+        """Retry all failed timers whose names begin with ``prefix``, and return their number."""
+        index, cursor, count = self._keys.failed, None, 0
+        while True:
+            page = await self._context.calls.page(
+                index + check_text("prefix", prefix), cursor, 1000
+            )
+            count += await self._retry([item.key.removeprefix(index) for item in page.items])
+            if (cursor := page.cursor) is None:
+                return count
+
+    async def _retry(self, names: Sequence[str]) -> int:
+        retries = [TimerRetry(name, None, now=now_ms(self._runtime)) for name in names]
+        done = await change_timers(self._context.calls, self._keys, retries)
+        return sum(each.stored != each.before for each in done)
+
+    async def _change(self, change: TimerChange) -> Changed:
+        return (await change_timers(self._context.calls, self._keys, [change]))[0]
 
     async def get(self, name: str) -> Timer | None:
         """Return the timer ``name``, or None."""
@@ -104,13 +153,14 @@ class Timers(Service):
         max_attempts: int | None = None,
         time_limit: float | None = None,
         on_stuck: Literal["kill"] | None = None,
+        backoff: Backoff = None,
     ) -> None:
         """Call ``job(run)`` for each timer that this process gets, until SIGTERM or :meth:`stop`.
 
         Up to ``concurrency`` jobs run at a time.  The other options, and the ways of ending, are
         those of a schedule.
         """
-        options = Options.check(retries, max_attempts, time_limit, on_stuck)
+        options = Options.check(retries, max_attempts, time_limit, on_stuck, backoff)
         await self._run(partial(self._begin, job, concurrency, options))
 
     def start(
@@ -122,13 +172,20 @@ class Timers(Service):
         max_attempts: int | None = None,
         time_limit: float | None = None,
         on_stuck: Literal["kill"] | None = None,
+        backoff: Backoff = None,
     ) -> None:
         """Do as :meth:`run` does, in the background, until :meth:`stop` or ``client.close()``."""
-        options = Options.check(retries, max_attempts, time_limit, on_stuck)
+        options = Options.check(retries, max_attempts, time_limit, on_stuck, backoff)
         self._begin(job, concurrency, options, None)
 
     def local_run(
-        self, name: str, data: Any = None, due: datetime | None = None, token: int = 1
+        self,
+        name: str,
+        data: Any = None,
+        due: datetime | None = None,
+        token: int = 1,
+        *,
+        is_last_attempt: bool = True,
     ) -> Run:
         """Return a run with which a test can call the job.  It is always held."""
         now, after = self._runtime.wall_time(), 0 if due is None else None
@@ -146,6 +203,7 @@ class Timers(Service):
             token,
             name,
             timer.data,
+            is_last_attempt,
         )
 
     def _begin(
@@ -166,6 +224,16 @@ class Timers(Service):
     def _wake(self) -> None:
         if self._worker is not None:
             self._worker.wake()
+
+
+def _prepare(now: float, name: str, arguments: Mapping[str, Any]) -> TimerChange:
+    """Return the change that ``set`` makes with these arguments."""
+    defaults = Timers.set.__kwdefaults__ or {}
+    if unknown := arguments.keys() - defaults.keys():
+        raise TypeError(f"set() got an unexpected keyword argument {min(unknown)!r}")
+    given = {**defaults, **arguments}
+    replace = check_flag("replace", given.pop("replace"))
+    return TimerChange(_check_name(name), make_record(now, **given), replace)
 
 
 def _check_name(name: str) -> str:

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from uring.client.context import process_name
 from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
 from uring.client.jobs.claim import Claim, JobSession, Operations
-from uring.client.jobs.job import STUCK_MAX, Job, Result, describe_error
+from uring.client.jobs.job import STUCK_MAX, Job, Progress, Result, describe_error
 from uring.client.jobs.lifecycle import LOOK_SECONDS
 from uring.client.jobs.run import Run
 from uring.client.jobs.timers.changes import as_operations
@@ -287,8 +287,11 @@ class TimerWorker(JobSession):
             if result is None:
                 await release(begun.interrupt().with_options_of)
                 return
-            rules = self._job.options.rules
-            ended = begun.end(self.clock.now_ms(), result.error, rules, result.exits)
+            now = self.clock.now_ms()
+            if result.is_snoozed:
+                await release(begun.snooze(now + (result.retry_in or 0)).with_options_of)
+                return
+            ended = begun.end(now, result.error, result.retry_in, result.exits)
             await release(lambda current: ended and ended.with_options_of(current), result.error)
 
         context, name = self._context, self._name
@@ -296,7 +299,8 @@ class TimerWorker(JobSession):
         run.timer, run.data, run._threads = due.name, data, self._threads.run
         if lease is not self.lease:
             run._lose("its lease has ended")
-        await self._job.attempt(run, begun.counted_attempts, begun.crashes, mark, finish)
+        progress = Progress(begun.counted_attempts, begun.failures, begun.crashes)
+        await self._job.attempt(run, progress, mark, finish)
 
     async def _release(
         self,

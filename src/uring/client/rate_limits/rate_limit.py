@@ -1,0 +1,123 @@
+"""A rate limit for outgoing calls."""
+
+from __future__ import annotations
+
+import math
+from contextlib import suppress
+from datetime import timedelta
+from typing import TYPE_CHECKING
+
+from uring.client.arguments import (
+    check_length,
+    check_number,
+    check_seconds,
+    check_text,
+    check_timeout,
+)
+from uring.client.errors import InvalidType, InvalidValue
+from uring.client.rate_limits.storage import Storage
+from uring.errors import UringError
+from uring.recipes.rate_limits import PREFIX, State
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+LATE_SECONDS = 0.5
+"""A caller that misses its time by more, as during a failover, reserves another one."""
+
+
+class RateLimited(Exception):
+    """The rate limit has no room for a call within the time to wait.
+
+    A job that does not catch this is snoozed.
+    """
+
+    def __init__(self, name: str, retry_after: float, interval: float = 0.0) -> None:
+        super().__init__(name, retry_after, interval)
+        self.name = name
+        """The name of the rate limit."""
+        self.retry_after = retry_after
+        """The seconds after which there is room, unless another call takes it first."""
+        self._interval = interval
+
+    def __str__(self) -> str:
+        return f"the rate limit {self.name!r} has no room for {self.retry_after:.3f} s"
+
+
+class RateLimit:
+    """The rate limit ``name``, made by :meth:`uring.client.Client.rate_limit`."""
+
+    name: str
+    _can_fork = True
+
+    def __init__(
+        self, context: Context, name: str, rate: float, per: float | timedelta, burst: int
+    ) -> None:
+        what = "the name of a rate limit"
+        if not check_length(what, check_text(what, name), len(PREFIX)):
+            raise InvalidValue(f"{what} must not be empty")
+        if isinstance(rate, bool) or not isinstance(rate, int | float):
+            raise InvalidType(f"rate must be a number of calls, not {rate!r}")
+        if not 0 < rate < math.inf:
+            raise InvalidValue(f"rate must be a positive number of calls, not {rate!r}")
+        self._context, self._runtime, self.name = context, context.runtime, name
+        self._interval = _check_duration("per", per, 0.001) / rate
+        self._burst = check_number("burst", burst, 1)
+
+    async def acquire(self, cost: int = 1, *, wait: float | timedelta | None = None) -> None:
+        """Wait until the limit has room for ``cost`` calls, and use it.
+
+        Raises RateLimited, and reserves nothing, if that would take longer than ``wait`` seconds.
+        None means no limit.  Raises UringError if no node answers.
+        """
+        if check_number("cost", cost, 1) > self._burst:
+            raise InvalidValue(f"cost={cost} can never be granted with burst={self._burst}")
+        wait = check_timeout("wait", wait.total_seconds() if isinstance(wait, timedelta) else wait)
+        runtime, storage = self._runtime, Storage.of(self._context)
+        deadline, was_late = math.inf if wait is None else runtime.seconds() + wait, False
+        while True:
+            time, is_delayed = await self._reserve(storage, cost * self._interval, deadline)
+            if is_delayed:
+                await runtime.sleep(time - runtime.seconds())
+                if await storage.is_paused(self.name):
+                    continue
+            if was_late or runtime.seconds() < time + LATE_SECONDS:
+                return
+            was_late = True  # only once, or a slow network would grant nothing
+
+    async def _reserve(self, storage: Storage, cost: float, deadline: float) -> tuple[float, bool]:
+        """Return the reserved time on the monotonic clock, and whether it was in the future."""
+
+        def reserve(state: State, now: float) -> tuple[State, tuple[float, float, bool]]:
+            reserved, time = state.reserve(now, cost, self._burst * self._interval)
+            delay, monotonic = time - now, self._runtime.seconds()
+            is_granted = not delay or monotonic + delay <= deadline
+            return reserved if is_granted else state, (monotonic + delay, delay, is_granted)
+
+        time, delay, is_granted = await storage.update(self.name, reserve)
+        if not is_granted:
+            raise RateLimited(self.name, delay, cost)
+        return time, delay > 0
+
+    async def pause(self, seconds: float | timedelta) -> None:
+        """Grant no calls to any process for ``seconds``, as after the HTTP status 429."""
+        duration = _check_duration("the pause", seconds, 0)
+        storage = Storage.of(self._context)
+        await storage.update(self.name, lambda state, now: (state.pause(now + duration), None))
+
+
+async def join_queue(context: Context, refusal: RateLimited) -> float:
+    """Return the seconds after which a refused job should run again, behind the other ones."""
+
+    def enqueue(state: State, now: float) -> tuple[State, float]:
+        queued, time = state.enqueue(now + refusal.retry_after, refusal._interval)
+        return queued, time - now
+
+    with suppress(UringError):
+        return await Storage.of(context).update(refusal.name, enqueue)
+    return refusal.retry_after
+
+
+def _check_duration(name: str, duration: float | timedelta, least: float) -> float:
+    seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
+    return check_seconds(name, seconds, least, 366 * 24 * 3600)
