@@ -20,9 +20,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater, react
 
 from contrib import Cluster, UringServer
-from contrib.cluster import Node
+from contrib.cluster import Node, free_ports
 from contrib.load import Load
-from tests.integration.base import free_ports
 from tests.support.browser import Browser, Page
 from uring.client import Client, Lock
 

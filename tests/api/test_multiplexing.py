@@ -2,11 +2,11 @@
 
 import msgspec
 from attrs import evolve
-from twisted.internet.task import deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.fake_engine import FakeEngine
 from tests.support.http import SiteTestCase, WebSocketClient, masked
+from tests.support.waiting import until
 from uring.api.client_limits import Limits
 from uring.api.schema import replies
 from uring.api.websocket.session import Session
@@ -189,12 +189,10 @@ class SocketTests(SiteTestCase):
         socket.raw.transport.pauseProducing()
         socket.raw.write(masked(b'{"Get":{"rid":1,"key":"k"}}') * 100)
         (protocol,) = self.site.websockets.open
-        while not protocol.session.full():
-            await deferLater(self.reactor, 0.01)
+        await until(lambda: protocol.session.full())
         applied = self.engine.applied
         socket.send({"KeepAlive": {"rid": 2, "lease": 1}})
-        while self.engine.applied == applied:
-            await deferLater(self.reactor, 0.01)
+        await until(lambda: self.engine.applied != applied)
         self.assertIsNotNone(protocol.session)
 
     async def test_many_large_reads(self):

@@ -11,6 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.http import SiteTestCase, complete, parse
 from tests.support.memory_state import MemoryState
+from tests.support.waiting import until
 from uring.api.http import connection
 from uring.api.http.connection import ABORT_SECONDS, EAGER_BYTES
 from uring.api.http.fast_parser import PlainParser, PlainRequest
@@ -248,8 +249,7 @@ class ConversationTests(SiteTestCase):
         self.engine.holding = True
         client = await self.connect()
         client.write(POST + POST)
-        while not self.engine.held:
-            await self.turn()
+        await until(lambda: self.engine.held)
         client.write(GET)
         await self.turn()
         self.assertEqual(len(self.engine.held), 1)
@@ -273,8 +273,7 @@ class ConversationTests(SiteTestCase):
         self.engine.holding = True
         client = await self.connect()
         client.write(POST + GET * 20_000)
-        while not self.engine.held:
-            await self.turn()
+        await until(lambda: self.engine.held)
         for _ in range(20):
             await self.turn()
         (channel,) = self.site.channels
@@ -312,11 +311,9 @@ class ConversationTests(SiteTestCase):
         self.engine.holding = True
         client = await self.connect()
         client.write(POST + GET)
-        while not self.engine.held:
-            await self.turn()
+        await until(lambda: self.engine.held)
         client.transport.abortConnection()  # type: ignore[union-attr]
-        while self.site.channels:
-            await self.turn()
+        await until(lambda: not self.site.channels)
         self.engine.holding = False
         self.engine.release()
         self.assertEqual(self.engine.applied, 1)

@@ -5,7 +5,6 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -13,22 +12,20 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import wait_until
 from uring.client.sync import Client
 from uring.testbed.node import fresh_node
 
 
 class CommandTestCase(SynchronousTestCase):
+    wait_until = staticmethod(wait_until)
+
     def setUp(self):
         self.node = self.enterContext(fresh_node())
         self.client = self.enterContext(Client(self.node.endpoint))
         self.command = [sys.executable, "-m", "uring", "-e", self.node.endpoint]
         self.log = Path(self.mktemp())
         self.log.touch()
-
-    def enterContext(self, context):
-        entered = context.__enter__()
-        self.addCleanup(context.__exit__, None, None, None)
-        return entered
 
     def uring(self, *arguments, code=0):
         done = subprocess.run([*self.command, *arguments], capture_output=True, text=True)
@@ -42,12 +39,6 @@ class CommandTestCase(SynchronousTestCase):
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
         return process
-
-    def wait_until(self, holds):
-        deadline = time.monotonic() + WAIT_SECONDS
-        while not holds():
-            self.assertLess(time.monotonic(), deadline, "waited too long")
-            time.sleep(0.02)
 
 
 @slow

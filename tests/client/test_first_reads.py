@@ -1,7 +1,8 @@
 """The reads for which the blocking client waits: the first ones of an object, and of a process."""
 
+from contrib.cluster import free_ports
 from tests.client import test_hosts
-from tests.integration.base import ProcessTestCase, free_ports
+from tests.integration.base import ProcessTestCase
 from tests.selection import slow
 
 

@@ -8,9 +8,9 @@ from importlib.util import find_spec
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import SkipTest
 
-from tests.engine.test_engines import run_etcd
 from tests.integration.base import ProcessTestCase
 from tests.selection import slow
+from tests.support.etcd import shared_etcd
 
 HEAD = """
 import os, signal, sys, time
@@ -70,7 +70,7 @@ class HostTests(HostTestCase):
         await self.check(EVERYTHING)
 
     async def test_etcd(self):
-        (server,) = run_etcd()
+        server = shared_etcd()
         await self.check(EVERYTHING, address=f"etcd://{server.endpoint}/hosts")
 
     async def test_fork(self):

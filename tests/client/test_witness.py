@@ -18,6 +18,7 @@ from twisted.web.resource import Resource
 from twisted.web.server import Site
 
 from contrib.certificates import Authority
+from tests.support.waiting import until
 from uring.client import Client
 from uring.client.arguments import TTL_SECONDS_MAX
 from uring.client.former_leases import FormerLeases
@@ -101,12 +102,10 @@ class WatcherTests(TestCase):
         return worker
 
     async def until_requested(self, request: str) -> None:
-        while request not in self.lease.requests[1:]:
-            await deferLater(self.reactor, 0.01)
+        await until(lambda: request in self.lease.requests[1:])
 
     async def until_closed(self) -> None:
-        while self.connections:
-            await deferLater(self.reactor, 0.01)
+        await until(lambda: not self.connections)
 
     async def test_revoked(self) -> None:
         """The lease of a dead worker is revoked by a node that can serve, with TLS and a token."""
@@ -166,8 +165,7 @@ class WatcherTests(TestCase):
         worker = self.watch(silent_for=1.5 * TTL, on_stuck="kill")
         await self.until_requested("POST /lease/7")
         self.assertIsNone(worker.poll())
-        while worker.poll() is None:
-            await deferLater(self.reactor, 0.01)
+        await until(lambda: worker.poll() is not None)
         self.channel.close()
         await self.until_requested("DELETE /lease/7")
 
@@ -182,8 +180,7 @@ class WatcherTests(TestCase):
 
         self.patch(socket, "getaddrinfo", look_up)
         worker = self.watch(on_stuck="kill")
-        while worker.poll() is None:
-            await deferLater(self.reactor, 0.01)
+        await until(lambda: worker.poll() is not None)
 
     async def test_relative_path(self) -> None:
         """The witness finds the file of the authority, although it has another directory."""

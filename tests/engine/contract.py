@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
+from tests.support.waiting import until
 from tests.support.watching import Recorder, read_names
 from uring.api.schema.kv import found
 from uring.engine.interface import Engine
@@ -34,8 +35,6 @@ from uring.keyspace.commands import (
 from uring.keyspace.keys import after
 from uring.watch import Notification, Sink, Subscription, Watch
 
-WAIT_SECONDS = 0.005
-
 
 @define(eq=False)
 class EventRecorder(Recorder):
@@ -56,12 +55,6 @@ async def turn(seconds: float = 0) -> None:
     from twisted.internet import reactor
 
     await deferLater(reactor, seconds)  # type: ignore[arg-type]
-
-
-async def until(condition: Callable[[], object]) -> None:
-    """Wait for an event of another process; the time-out of the test ends this."""
-    while not condition():
-        await turn(WAIT_SECONDS)
 
 
 class EngineContract:

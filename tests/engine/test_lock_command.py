@@ -1,9 +1,9 @@
 """The commands Lock and Unlock of the WebSocket, with a real node and with etcd."""
 
 from tests.api.test_multiplexing import Peer
-from tests.engine.contract import until
 from tests.engine.test_engines import EtcdTestCase, NodeTestCase
 from tests.selection import slow
+from tests.support.waiting import until
 from uring.api.guard import Guard
 from uring.engine.requests import write
 from uring.etcd_engine.engine import EtcdEngine

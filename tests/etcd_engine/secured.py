@@ -4,15 +4,11 @@ import shutil
 import signal
 import subprocess
 from contextlib import ExitStack, suppress
-from datetime import UTC, datetime, timedelta
-from ipaddress import ip_address
 
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
-
-from tests.integration.base import free_ports
-from tests.long.etcd_clients.servers import HOST, Server, find, until
+from contrib.certificates import Authority
+from tests.support.etcd import HOST, Certificates, running_etcd
+from tests.support.programs import find
+from tests.support.waiting import wait_until
 from uring.errors import UringError
 from uring.etcd_engine.address import parse
 from uring.etcd_engine.grpc import methods
@@ -30,31 +26,15 @@ _PROMOTE_MEMBER = Method("Cluster/MemberPromote", m.MembersResponse)
 _LIST_MEMBERS = Method("Cluster/MemberList", m.MembersResponse, is_read=True)
 _CHANGE_PASSWORD = Method("Auth/UserChangePassword", m.Response)
 PASSWORD = "s3cret p@ss/word"
-
-
-def issue(directory, name, signer=None, is_authority=False):
-    """Write NAME.key, and NAME.pem with the certificates of the chain below the root.
-
-    Return what signs further certificates.
-    """
-    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
-    subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
-    issuer, signing_key, above = signer or (subject, key, b"")
-    certificate = (
-        x509.CertificateBuilder(issuer, subject, key.public_key(), x509.random_serial_number())
-        .not_valid_before(now - timedelta(days=1))
-        .not_valid_after(now + timedelta(days=1))
-        .add_extension(x509.BasicConstraints(is_authority, None), critical=True)
-        .add_extension(x509.SubjectAlternativeName([x509.IPAddress(ip_address(HOST))]), False)
-        .sign(signing_key, hashes.SHA256())
-    )
-    pem = serialization.Encoding.PEM
-    chain = certificate.public_bytes(pem) + above
-    (directory / f"{name}.pem").write_bytes(chain)
-    (directory / f"{name}.key").write_bytes(
-        key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    )
-    return subject, key, chain if signer else b""
+_OPTIONS = (
+    "--enable-grpc-gateway=false",
+    "--bcrypt-cost=4",
+    "--strict-reconfig-check=false",
+    "--heartbeat-interval=50",
+    "--election-timeout=500",
+    "--logger=zap",
+    "--log-level=error",
+)
 
 
 class SecuredEtcd(ExitStack):
@@ -62,33 +42,12 @@ class SecuredEtcd(ExitStack):
 
     def __init__(self, directory, count, *options):
         super().__init__()
-        self.directory, self._options = directory, options
-        ports = free_ports(2 * count)
-        self._peers = [f"http://{HOST}:{port}" for port in ports[:count]]
-        self.members = [
-            Server([], directory / f"etcd-{n}.log", port) for n, port in enumerate(ports[count:])
-        ]
-        self.hosts = ",".join(each.endpoint for each in self.members)
+        self.directory, self._count, self._options = directory, count, options
         self.files = f"ca={directory}/ca.pem&cert={directory}/client.pem&key={directory}/client.key"
-        self.address = f"etcds://app@{self.hosts}?{self.files}&password-file={directory}/password"
 
     def __enter__(self):
-        directory = self.directory
-        directory.mkdir(parents=True, exist_ok=True)
-        (directory / "password").write_text(f"{PASSWORD}\n")
-        root = issue(directory, "ca", is_authority=True)
-        self.intermediate = issue(directory, "intermediate", root, is_authority=True)
-        issue(directory, "server", self.intermediate)
-        issue(directory, "client", self.intermediate)
-        issue(directory, "root", root)  # its Common Name is the user
         try:
-            for number, member in enumerate(self.members):
-                self.callback(member.kill)
-                self.start(number, "new")
-            runtime = threaded.ThreadedRuntime(lambda each: each)
-            address = parse(f"etcds://{self.hosts}?{self.files.replace('/client.', '/root.')}")
-            self._channel = Channel(address, runtime, runtime.network(None))
-            self.callback(lambda: threaded.run(self._channel.close()))
+            self._start_members()
             self.until_healthy()
             for words in (
                 ["user", "add", "root:root"],
@@ -105,32 +64,23 @@ class SecuredEtcd(ExitStack):
             raise
         return self
 
-    def start(self, number, state="existing"):
-        member, peer, directory = self.members[number], self._peers[number], self.directory
-        options = {
-            "name": f"m{number}",
-            "data-dir": directory / f"etcd-{number}",
-            "initial-cluster": ",".join(f"m{n}={url}" for n, url in enumerate(self._peers)),
-            "initial-cluster-state": state,
-            "listen-peer-urls": peer,
-            "initial-advertise-peer-urls": peer,
-            "listen-client-urls": f"https://{member.endpoint}",
-            "advertise-client-urls": f"https://{member.endpoint}",
-            "client-cert-auth": "true",
-            "trusted-ca-file": directory / "ca.pem",
-            "cert-file": directory / "server.pem",
-            "key-file": directory / "server.key",
-            "enable-grpc-gateway": "false",
-            "bcrypt-cost": 4,
-            "strict-reconfig-check": "false",
-            "heartbeat-interval": 50,
-            "election-timeout": 500,
-            "logger": "zap",
-            "log-level": "error",
-        }
-        words = [f"--{name}={value}" for name, value in options.items()]
-        member.command = [find("etcd"), *words, *self._options]
-        member.start()
+    def _start_members(self):
+        directory, authority = self.directory, Authority.create(self.directory)
+        (directory / "password").write_text(f"{PASSWORD}\n")
+        self.intermediate = authority.intermediate("intermediate")
+        self.intermediate.issue("client")
+        root = authority.issue("root")  # its Common Name is the user
+        tls = Certificates(authority.path, self.intermediate.issue("server", HOST), root)
+        running = running_etcd(directory, self._count, *_OPTIONS, *self._options, tls=tls)
+        self.members = self.enter_context(running)
+        for member in self.members:
+            member.command.append("--initial-cluster-state=existing")  # for replace()
+        self.hosts = ",".join(each.endpoint for each in self.members)
+        self.address = f"etcds://app@{self.hosts}?{self.files}&password-file={directory}/password"
+        runtime = threaded.ThreadedRuntime(lambda each: each)
+        address = parse(f"etcds://{self.hosts}?{self.files.replace('/client.', '/root.')}")
+        self._channel = Channel(address, runtime, runtime.network(None))
+        self.callback(lambda: threaded.run(self._channel.close()))
 
     def etcdctl(self, *words):
         directory = self.directory
@@ -166,12 +116,12 @@ class SecuredEtcd(ExitStack):
         """Wait until every member serves linearizable reads.  Start those that have ended."""
 
         def serves(number):
-            if self.members[number].process.poll() is not None:
-                self.start(number)
+            if self.members[number].has_exited:
+                self.members[number].start()
             return self._ask(number, methods.RANGE, m.RangeRequest(b"a"))
 
         numbers = range(len(self.members))
-        until(lambda: all(map(serves, numbers)), f"see {self.directory}", 300)
+        wait_until(lambda: all(map(serves, numbers)), f"see {self.directory}", 300)
 
     def compact(self, physical=False):
         """Compact everything but the present revision, and return that."""
@@ -191,7 +141,7 @@ class SecuredEtcd(ExitStack):
 
     def replace(self, number):
         """Replace a member by one without data, which is a learner at first."""
-        peer = self._peers[number]
+        peer = self.members[number].peer_url
 
         def listed():
             members = self._insist(_LIST_MEMBERS, m.MemberListRequest(linearizable=True)).members
@@ -203,32 +153,29 @@ class SecuredEtcd(ExitStack):
 
         self.members[number].kill()
         old = listed().ID
-        until(lambda: attempt(_REMOVE_MEMBER, m.MemberRequest(old)) or not listed(), "removal", 300)
-        shutil.rmtree(self.directory / f"etcd-{number}")
-        until(
+        wait_until(
+            lambda: attempt(_REMOVE_MEMBER, m.MemberRequest(old)) or not listed(), "removal", 300
+        )
+        shutil.rmtree(self.members[number].data_dir)
+        wait_until(
             lambda: listed() or attempt(_ADD_MEMBER, m.MemberAddRequest((peer,), True)),
             "adding",
             300,
         )
 
         def is_voter():
-            if self.members[number].process.poll() is not None:
-                self.start(number)
+            if self.members[number].has_exited:
+                self.members[number].start()
             member = listed()
             if self.status(number):
                 attempt(_PROMOTE_MEMBER, m.MemberRequest(member.ID))
             return not member.isLearner
 
-        until(is_voter, "promotion", 300)
+        wait_until(is_voter, "promotion", 300)
 
     def _insist(self, method, request):
-        found = []
+        def answer():
+            self.call(methods.RANGE, m.RangeRequest(b"a"))  # etcd 3.4 lists members from memory
+            return self.call(method, request)
 
-        def answers():
-            with suppress(UringError):
-                self.call(methods.RANGE, m.RangeRequest(b"a"))  # etcd 3.4 lists members from memory
-                found.append(self.call(method, request))
-            return found
-
-        until(answers, method.name, 300)
-        return found[0]
+        return wait_until(answer, method.name, 300, ignoring=UringError)

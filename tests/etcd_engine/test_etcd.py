@@ -9,11 +9,12 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.engine.contract import EventRecorder, turn, until
+from tests.engine.contract import EventRecorder, turn
 from tests.engine.test_engines import EtcdTestCase
 from tests.etcd_engine.secured import COMPACT
-from tests.long.etcd_clients.servers import cluster, locate
 from tests.selection import slow
+from tests.support.etcd import running_etcd
+from tests.support.waiting import until
 from uring.auth import tokens
 from uring.engine.requests import read, update, write
 from uring.errors import (
@@ -358,11 +359,7 @@ class SharedEtcdTests(EtcdTestCase):
 
 class MemberFailureTests(EtcdTestCase):
     def setUp(self) -> None:
-        if locate("etcd") is None:
-            super().setUp()  # which skips the test
-        directory = Path(self.mktemp()).absolute()
-        directory.mkdir(parents=True)
-        running = cluster("etcd", directory, 3)
+        running = running_etcd(Path(self.mktemp()).absolute(), 3)
         self.servers = running.__enter__()
         self.addCleanup(running.__exit__, None, None, None)
 

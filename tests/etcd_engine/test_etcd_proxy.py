@@ -4,10 +4,12 @@ import socket
 import subprocess
 from functools import partial
 
+from contrib.cluster import free_ports
 from tests.engine.test_engines import EtcdTestCase
-from tests.integration.base import free_ports
-from tests.long.etcd_clients.servers import HOST, find, until
 from tests.selection import slow
+from tests.support.etcd import HOST
+from tests.support.programs import find
+from tests.support.waiting import wait_until
 from uring.client.witness.etcd import EtcdLease
 from uring.engine.requests import write
 from uring.keyspace.commands import Grant, KeepAlive
@@ -29,7 +31,7 @@ class ProxyTests(EtcdTestCase):
         proxy = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         self.addCleanup(proxy.wait)
         self.addCleanup(proxy.kill)
-        until(partial(is_listening, self.port), "the proxy")
+        wait_until(partial(is_listening, self.port), "the proxy")
         self.engine = await self.start_engine(f"etcd://{self.endpoint}/proxy")
         (self.lease,) = await write(self.engine, Grant(60_000))
 

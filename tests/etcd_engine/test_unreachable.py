@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.integration.base import free_ports
+from contrib.cluster import free_ports
 from uring.client.errors import Unreachable
 from uring.client.sync import Client
 

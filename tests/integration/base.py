@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -13,7 +13,6 @@ from typing import Any
 from twisted.internet.defer import Deferred, DeferredQueue
 from twisted.internet.error import ProcessExitedAlready
 from twisted.internet.protocol import ProcessProtocol
-from twisted.internet.task import deferLater
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.python.failure import Failure
 from twisted.trial.unittest import TestCase
@@ -21,13 +20,13 @@ from twisted.trial.unittest import TestCase
 from contrib import SOURCE, Cluster, RaftClient, UringServer
 from contrib.cluster import free_ports as free_ports
 from tests.integration import shared_clusters
+from tests.support.nodes import form
 from tests.support.patience import TEST_SECONDS, WAIT_SECONDS
-from uring.errors import UringError
+from tests.support.waiting import until
 
 START_SECONDS = WAIT_SECONDS
 REQUEST_SECONDS = 30.0
 """The time-out of requests that are expected to get an answer."""
-POLL_SECONDS = 0.05
 SMALL_JOURNAL = "--journal-mb=16"
 
 
@@ -35,6 +34,7 @@ class ProcessTestCase(TestCase):
     """Starts nodes, and sees to it that none outlives its test."""
 
     timeout = TEST_SECONDS
+    until = staticmethod(until)
 
     def setUp(self) -> None:
         from twisted.internet import reactor
@@ -66,10 +66,7 @@ class ProcessTestCase(TestCase):
 
     async def formed(self, count: int, *options: str) -> Cluster:
         """Return a running cluster of ``count`` members."""
-        cluster = self.cluster(count, *options)
-        await cluster.start(START_SECONDS)
-        await cluster.join(START_SECONDS)
-        return cluster
+        return await form(self.cluster(count, *options))
 
     async def shared(self, count: int) -> Cluster:
         """Return a running cluster without keys, which other tests use before and after this one.
@@ -81,9 +78,7 @@ class ProcessTestCase(TestCase):
         if cluster is None:
             cluster = self._describe(count)
             self.addCleanup(shared_clusters.give_back, cluster)
-            await cluster.start(START_SECONDS)
-            await cluster.join(START_SECONDS)
-            return cluster
+            return await form(cluster)
         self.addCleanup(shared_clusters.give_back, cluster)
         client = cluster.clients[0].rest
 
@@ -118,22 +113,6 @@ class ProcessTestCase(TestCase):
         )
         self.servers.append(server)
         return server
-
-    async def until(self, condition: Callable[[], Any], seconds: float = WAIT_SECONDS) -> Any:
-        """Await ``condition()`` again and again until it is true; return what it was."""
-        end = self.reactor.seconds() + seconds
-        while True:
-            try:
-                found = await condition()
-            except UringError as error:
-                found = None
-                last: object = error
-            else:
-                last = found
-            if found:
-                return found
-            self.assertLess(self.reactor.seconds(), end, f"waited too long; last: {last!r}")
-            await deferLater(self.reactor, POLL_SECONDS)
 
     async def leader(self, *clients: RaftClient, after: int = 0) -> int:
         """Return the ID of the leader that all these nodes know, and that succeeds ``after``."""
@@ -191,17 +170,17 @@ class CommandTestCase(ProcessTestCase):
 
     endpoints = ""
 
+    def _environment(self) -> dict[str, str]:
+        own = {"URING_ENDPOINTS": self.endpoints, "URING_OUTPUT": "text"}
+        return {**os.environ, "PYTHONPATH": str(SOURCE), **own}
+
     async def uring(self, *words: str, code: int = 0, warns: str = "") -> str:
         """Run the client, and return what it printed; its exit code must be ``code``.
 
         If it succeeds, its standard error output must be empty, or else contain ``warns``.
         """
-        environment = {
-            **os.environ,
-            "PYTHONPATH": str(SOURCE),
-            "URING_ENDPOINTS": self.endpoints,
-            "URING_OUTPUT": "text",
-            "URING_TIMEOUT": f"{REQUEST_SECONDS:g}" if code != 4 else "1",
+        environment = self._environment() | {
+            "URING_TIMEOUT": f"{REQUEST_SECONDS:g}" if code != 4 else "1"
         }
         out, err, found = await getProcessOutputAndValue(
             sys.executable, ["-m", "uring", *words], env=environment, path=str(self.directory)
@@ -219,16 +198,15 @@ class CommandTestCase(ProcessTestCase):
 
     def begin(self, *words: str, terminal: bool = False) -> Running:
         """Start the client, on a terminal of its own if need be, and let it run."""
-        environment = {
-            **os.environ,
-            "PYTHONPATH": str(SOURCE),
-            "URING_ENDPOINTS": self.endpoints,
-            "URING_OUTPUT": "text",
-        }
         running = Running()
         command = [sys.executable, "-m", "uring", *words]
         self.reactor.spawnProcess(
-            running, sys.executable, command, environment, str(self.directory), usePTY=terminal
+            running,
+            sys.executable,
+            command,
+            self._environment(),
+            str(self.directory),
+            usePTY=terminal,
         )
         self.addCleanup(running.end, "TERM")
         return running

@@ -9,7 +9,6 @@ import shutil
 import signal
 import sys
 import tempfile
-import time
 from pathlib import Path
 
 from contrib import SOURCE, sandbox
@@ -17,6 +16,7 @@ from contrib.sandbox import run
 from tests.manual.pages import ROOT, blocks
 from tests.manual.terminal import Terminal
 from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import wait_until
 
 PAGE = ROOT / "docs/operations/one-node.md"
 ADDRESSES = {f"db{n}": f"10.99.0.{n}" for n in (1, 2, 3)}
@@ -128,10 +128,7 @@ def follow(machines):
         machines.follow(block)
     (machines.folder / "admin/jobs.py").write_text(JOBS)
     admin.run("python jobs.py")
-    deadline = time.monotonic() + WAIT_SECONDS
-    while not list(Path("/mnt/backups").glob("*/*.backup")):
-        assert time.monotonic() < deadline, "the node has made no backup"
-        time.sleep(0.2)
+    wait_until(lambda: list(Path("/mnt/backups").glob("*/*.backup")), "a backup")
     lose_first_disk()
     for block in (*restore, *program, *grow):
         machines.follow(block)

@@ -8,7 +8,8 @@ import sys
 from twisted.internet.utils import getProcessOutputAndValue
 
 from contrib import RaftClient
-from tests.integration.base import CommandTestCase, ProcessTestCase, free_ports
+from contrib.cluster import free_ports
+from tests.integration.base import CommandTestCase, ProcessTestCase
 from uring.cli import exit_codes
 from uring.server.restore import check
 

@@ -10,7 +10,8 @@ from twisted.internet.defer import DeferredList
 
 from contrib import RaftClient, UringServer
 from contrib.certificates import Authority
-from tests.integration.base import ProcessTestCase, free_ports
+from contrib.cluster import free_ports
+from tests.integration.base import ProcessTestCase
 
 
 class BootstrapTests(ProcessTestCase):

@@ -11,7 +11,8 @@ from twisted.web.resource import Resource
 from twisted.web.server import Site
 
 from contrib import RaftClient
-from tests.integration.base import ProcessTestCase, free_ports
+from contrib.cluster import free_ports
+from tests.integration.base import ProcessTestCase
 from tests.support.browser import Browser, find_browser
 from tests.support.patience import WAIT_SECONDS
 

@@ -9,7 +9,8 @@ import sys
 from twisted.internet.defer import Deferred
 
 from contrib import SOURCE
-from tests.integration.base import CommandTestCase, Running, free_ports
+from contrib.cluster import free_ports
+from tests.integration.base import CommandTestCase, Running
 from uring.client import Client
 from uring.client.values import to_json
 from uring.errors import Unauthorized

@@ -18,8 +18,9 @@ from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 from twisted.web.client import Agent, HTTPConnectionPool
 
+from contrib.cluster import free_ports
 from examples.counters.service import vnode_of
-from tests.integration.base import ProcessTestCase, free_ports
+from tests.integration.base import ProcessTestCase
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 SIZE = 24

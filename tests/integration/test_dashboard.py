@@ -6,7 +6,7 @@ from base64 import b64encode
 
 import treq
 
-from tests.integration.base import free_ports
+from contrib.cluster import free_ports
 from tests.integration.browsing import DESKTOP, EVIL, PHONE, BrowserTestCase
 
 CONTRAST_MIN = 4.5

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from tests.integration.base import free_ports
+from contrib.cluster import free_ports
 from tests.integration.browsing import DESKTOP, BrowserTestCase
 
 

@@ -8,7 +8,8 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest
 
 from contrib import RaftClient, UringServer
-from tests.integration.base import START_SECONDS, ProcessTestCase, free_ports
+from contrib.cluster import free_ports
+from tests.integration.base import START_SECONDS, ProcessTestCase
 from uring.client import Client
 from uring.errors import DiskFull, UringError
 

@@ -9,7 +9,8 @@ from typing import Any
 
 from contrib import Cluster, UringServer
 from contrib.certificates import Authority
-from tests.integration.base import START_SECONDS, CommandTestCase, free_ports
+from contrib.cluster import free_ports
+from tests.integration.base import START_SECONDS, CommandTestCase
 from tests.support.patience import WAIT_SECONDS
 from uring.cli import exit_codes
 from uring.cli.doctor.command import examine

@@ -7,7 +7,8 @@ import shutil
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import SkipTest
 
-from tests.integration.base import START_SECONDS, ProcessTestCase, free_ports
+from contrib.cluster import free_ports
+from tests.integration.base import START_SECONDS, ProcessTestCase
 
 ETCDCTL = shutil.which("etcdctl")
 TXN = b'value("greeting") = "hello"\n\nput greeting goodbye\n\n\n'

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from tests.engine.test_engines import run_etcd
-from tests.integration.base import free_ports
+from contrib.cluster import free_ports
 from tests.integration.test_partitions import WorkerTestCase
+from tests.support.etcd import shared_etcd
 from uring.client import Client, LockTimeout
 from uring.testing import start_node
 
@@ -15,7 +15,7 @@ from uring.testing import start_node
 class EtcdEngineTests(WorkerTestCase):
     def setUp(self) -> None:
         super().setUp()
-        (server,) = run_etcd()
+        server = shared_etcd()
         self.etcd = f"etcd://{server.endpoint}/{self._testMethodName}"
 
     async def start_daemons(self, count: int = 2) -> list[Any]:

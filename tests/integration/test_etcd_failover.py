@@ -9,7 +9,8 @@ from typing import Any
 import treq
 from twisted.web.client import ResponseFailed
 
-from tests.integration.base import START_SECONDS, ProcessTestCase, free_ports
+from contrib.cluster import free_ports
+from tests.integration.base import START_SECONDS, ProcessTestCase
 
 KEY = b64encode(b"a").decode()
 COUNT = 20

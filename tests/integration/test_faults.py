@@ -15,7 +15,8 @@ from twisted.internet.task import deferLater
 from twisted.internet.utils import getProcessOutputAndValue
 
 from contrib import SOURCE, RaftClient
-from tests.integration.base import ProcessTestCase, free_ports
+from contrib.cluster import free_ports
+from tests.integration.base import ProcessTestCase
 from tests.support.http import RawClient
 from uring.errors import DiskFull
 

@@ -12,8 +12,9 @@ from twisted.internet.protocol import ProcessProtocol, connectionDone
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
+from contrib.cluster import free_ports
 from contrib.relay import dialler
-from tests.integration.base import ProcessTestCase, free_ports
+from tests.integration.base import ProcessTestCase
 from uring.peers.hello import HELLO_BYTES_MAX, MAGIC, OLDEST, Hello, encode_hello
 
 ROOT = Path(__file__).resolve().parents[2]

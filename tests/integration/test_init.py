@@ -15,9 +15,10 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib import SOURCE
-from tests.integration.base import free_ports
+from contrib.cluster import free_ports
 from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import wait_until
 from uring.client.sync import Client
 from uring.errors import Unauthorized
 
@@ -74,12 +75,6 @@ class InitTests(SynchronousTestCase):
         self.addCleanup(client.close)
         return client
 
-    def until(self, holds):
-        deadline = time.monotonic() + WAIT_SECONDS
-        while not holds():
-            self.assertLess(time.monotonic(), deadline, "waited too long")
-            time.sleep(0.1)
-
     def voters(self):
         return [each["id"] for each in self.client(2).cluster() if each["voter"]]
 
@@ -93,7 +88,7 @@ class InitTests(SynchronousTestCase):
     def test_client_certificates(self):
         printed = self.uring("init", self.address(1), "--client=app", "--require-certificates")
         self.start(1)
-        self.until(lambda: "serves at" in (self.folder / "1.log").read_text())
+        wait_until(lambda: "serves at" in (self.folder / "1.log").read_text())
         self.uring(*re.search(r"uring (token add .*)", printed)[1].split())
         self.environment["URING_SETTINGS"] = str(self.cluster / "client-app" / "config.toml")
         self.uring("put", "greeting", "hello")
@@ -102,14 +97,14 @@ class InitTests(SynchronousTestCase):
     def test_life_of_a_cluster(self):
         self.uring("init", *map(self.address, (1, 2, 3)), "--name=lb.example", "--valid-for=3d")
         copies = {node_id: self.start(node_id) for node_id in (3, 2)}
-        self.until(lambda: "serves at" in (self.folder / "2.log").read_text())
+        wait_until(lambda: "serves at" in (self.folder / "2.log").read_text())
         report = json.loads(self.uring("doctor", code=8))
         (waiting,) = (each for each in report["findings"] if each["subject"].startswith("node 2"))
         self.assertIn(f"these nodes do not answer: {self.address(1)}", waiting["next"][0])
         copies[1] = self.start(1)
         self.uring("put", "greeting", "hello")
         self.assertRaises(Unauthorized, self.client(1, token="0.wrong").get, "greeting")
-        self.until(lambda: self.voters() == [1, 2, 3])
+        wait_until(lambda: self.voters() == [1, 2, 3])
 
         findings = json.loads(self.uring("doctor", code=8))["findings"]
         expiring = [each["text"] for each in findings if each["name"] == "certificate-expires"]
@@ -117,11 +112,11 @@ class InitTests(SynchronousTestCase):
         old = self.serial(2)
         self.uring("init", "--renew")
         shutil.copy(self.cluster / "node-2" / "node.pem", copies[2])
-        self.until(lambda: self.serial(2) != old)
+        wait_until(lambda: self.serial(2) != old)
 
         printed = self.uring("init", "--add", self.address(4))
         self.start(4)
-        self.until(lambda: "is connected" in (self.folder / "4.log").read_text())
+        wait_until(lambda: "is connected" in (self.folder / "4.log").read_text())
         self.uring(*re.search(r"uring (members add .*)", printed)[1].split())
         self.assertEqual(self.client(4).get("greeting"), "hello")
 
@@ -136,7 +131,7 @@ class InitTests(SynchronousTestCase):
         admin.remove_member(1)
         shutil.rmtree(copies[1] / "data")
         self.start(1)
-        self.until(lambda: "waits to be added" in (self.folder / "1.log").read_text())
+        wait_until(lambda: "waits to be added" in (self.folder / "1.log").read_text())
         time.sleep(1)
         self.assertEqual(self.voters(), [2, 3, 4])
         admin.add_member(1, self.address(1))

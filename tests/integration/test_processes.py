@@ -10,7 +10,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.utils import getProcessOutputAndValue
 
 from contrib import SOURCE, RaftClient
-from tests.integration.base import ProcessTestCase, free_ports
+from contrib.cluster import free_ports
+from tests.integration.base import ProcessTestCase
 from tests.support.disk import JOURNAL_BYTES
 from uring.errors import OutcomeUnknown, Unavailable
 from uring.store.directory import open_directory

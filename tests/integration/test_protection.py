@@ -14,7 +14,8 @@ from twisted.internet.threads import deferToThread
 
 from contrib import RaftClient, UringServer
 from contrib.certificates import Authority
-from tests.integration.base import ProcessTestCase, free_ports
+from contrib.cluster import free_ports
+from tests.integration.base import ProcessTestCase
 
 
 class ProtectionTestCase(ProcessTestCase):

@@ -16,7 +16,8 @@ from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import SkipTest
 
 from contrib.certificates import Authority
-from tests.integration.base import SMALL_JOURNAL, ProcessTestCase, free_ports
+from contrib.cluster import free_ports
+from tests.integration.base import SMALL_JOURNAL, ProcessTestCase
 from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
 from uring.client import Client, sync

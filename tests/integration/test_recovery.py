@@ -7,7 +7,8 @@ import sys
 from twisted.internet.utils import getProcessOutputAndValue
 
 from contrib import RaftClient
-from tests.integration.base import ProcessTestCase, free_ports
+from contrib.cluster import free_ports
+from tests.integration.base import ProcessTestCase
 from uring.errors import PreconditionFailed
 
 

@@ -6,7 +6,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
 from contrib import RaftClient
-from tests.integration.base import ProcessTestCase, free_ports
+from contrib.cluster import free_ports
+from tests.integration.base import ProcessTestCase
 from uring.errors import UringError
 
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from contrib import RaftClient
-from tests.integration.base import START_SECONDS, ProcessTestCase, free_ports
+from contrib.cluster import free_ports
+from tests.integration.base import START_SECONDS, ProcessTestCase
 
 
 class StoryTests(ProcessTestCase):

@@ -14,7 +14,7 @@ from pathlib import Path
 from twisted.trial.unittest import TestCase
 
 from contrib import SOURCE
-from tests.integration.base import free_ports
+from contrib.cluster import free_ports
 from tests.support.patience import TEST_SECONDS, WAIT_SECONDS
 
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from contrib import RaftClient, UringServer
-from tests.integration.base import ProcessTestCase, free_ports
+from contrib.cluster import free_ports
+from tests.integration.base import ProcessTestCase
 from uring.node.members.cluster_version import VERSION
 
 NEWER = VERSION + 1

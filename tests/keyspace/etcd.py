@@ -1,7 +1,6 @@
 """Random transactions, answered by uring's state machine and by a real etcd.
 
-``python -m tests.keyspace.etcd --count 100000`` compares more of them than the tests do.  It needs
-the program ``etcd`` (Debian: apt install etcd-server).
+``python -m tests.keyspace.etcd --count 100000`` compares more of them than the tests do.
 """
 
 from __future__ import annotations
@@ -9,20 +8,17 @@ from __future__ import annotations
 import argparse
 import json
 import random
-import shutil
-import subprocess
 import sys
 import tempfile
-import time
 from base64 import b64decode, b64encode
 from collections.abc import Iterator
-from contextlib import contextmanager
-from http.client import HTTPConnection, HTTPException
+from http.client import HTTPConnection
+from pathlib import Path
 from typing import Any
 
 from msgspec.structs import replace
 
-from tests.integration.base import free_ports
+from tests.support.etcd import running_etcd
 from tests.support.memory_state import MemoryState
 from uring.keyspace.commands import (
     KEEP_LEASE,
@@ -68,33 +64,6 @@ class Etcd:
         self._connection.request("POST", f"/v3/{path}", json.dumps(body))
         answer: dict[str, Any] = json.loads(self._connection.getresponse().read())
         return answer
-
-
-@contextmanager
-def running_etcd() -> Iterator[Etcd]:
-    """Run an etcd of one member, with its data in a temporary directory."""
-    client, peer = free_ports(2)
-    address, peers = f"http://127.0.0.1:{client}", f"http://127.0.0.1:{peer}"
-    with tempfile.TemporaryDirectory() as folder:
-        words = ["--data-dir", folder, "--listen-client-urls", address, "--log-level", "error"]
-        words += ["--advertise-client-urls", address, "--listen-peer-urls", peers]
-        words += ["--initial-advertise-peer-urls", peers, "--initial-cluster", f"default={peers}"]
-        process = subprocess.Popen(["etcd", "--unsafe-no-fsync", *words], stderr=subprocess.DEVNULL)
-        try:
-            etcd, end = Etcd(client), time.monotonic() + SECONDS
-            while True:
-                try:
-                    etcd.ask("kv/range", {"key": "YQ=="})
-                    break
-                except (OSError, HTTPException):
-                    etcd = Etcd(client)
-                    if time.monotonic() > end or process.poll() is not None:
-                        raise
-                    time.sleep(0.05)
-            yield etcd
-        finally:
-            process.kill()
-            process.wait()
 
 
 class Uring:
@@ -346,8 +315,11 @@ def _refusal(answer: dict[str, Any]) -> str:
 
 def compare(count: int, seed: int) -> str:
     """Compare ``count`` random commands; return the first difference, or nothing."""
-    with running_etcd() as etcd:
-        uring, chance = Uring(), random.Random(seed)
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        running_etcd(Path(folder), 1, "--unsafe-no-fsync") as (member,),
+    ):
+        etcd, uring, chance = Etcd(member.port), Uring(), random.Random(seed)
         for place, command in zip(range(count), commands(seed, uring), strict=False):
             found = difference(uring, etcd, command) or old_difference(uring, etcd, chance)
             if found:
@@ -361,9 +333,6 @@ def main(words: list[str]) -> int:
     parser.add_argument("--count", type=int, default=100_000)
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 30))
     options = parser.parse_args(words)
-    if shutil.which("etcd") is None:
-        print("etcd is not installed (Debian: apt install etcd-server)", file=sys.stderr)
-        return 2
     found = compare(options.count, options.seed)
     print(found or f"{options.count} commands of seed {options.seed} had the same results")
     return bool(found)

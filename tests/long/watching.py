@@ -18,6 +18,8 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.task import deferLater, react
 
 from contrib.cluster import Cluster
+from tests.support.nodes import running_cluster
+from tests.support.waiting import until
 from uring.client import Change, Client, Snapshot, Watch
 from uring.errors import OutcomeUnknown, Unavailable
 
@@ -94,13 +96,11 @@ class Trial:
         self.chance.shuffle(events)
         places = sorted(self.chance.randrange(self.changes) for _ in events)
         for event, place in zip(events, places, strict=True):
-            while len(self.seen) < place and not self.done:
-                await deferLater(self.reactor, 0.002)
+            await until(lambda at=place: len(self.seen) >= at or self.done, interval=0.002)
             if event == "kill":
                 await self._kill()
                 continue
-            while not watch.is_connected:
-                await deferLater(self.reactor, 0.002)
+            await until(lambda: watch.is_connected, interval=0.002)
             self.dropped += 1
             transport = watch._context.transport
             for connection in list(transport._finder.connections):
@@ -130,10 +130,7 @@ class Trial:
 
 async def _main(reactor: Any, asked: argparse.Namespace) -> None:
     directory = Path(tempfile.mkdtemp(prefix="uring-watching-"))
-    cluster = Cluster.on_free_ports(3, directory, reactor=reactor)
-    try:
-        await cluster.start()
-        await cluster.join()
+    async with running_cluster(directory, 3) as cluster:
         seed = asked.seed if asked.seed is not None else int(time.time())
         trial = Trial(
             cluster, reactor, asked.changes, asked.disconnects, asked.kills, random.Random(seed)
@@ -148,8 +145,6 @@ async def _main(reactor: Any, asked: argparse.Namespace) -> None:
             print(mistake)
         if trial.mistakes():
             raise SystemExit(1)
-    finally:
-        await cluster.stop()
 
 
 def main(arguments: list[str]) -> None:
@@ -160,7 +155,7 @@ def main(arguments: list[str]) -> None:
     parser.add_argument("--kills", type=int, default=10)
     parser.add_argument("--seed", type=int)
     asked = parser.parse_args(arguments)
-    react(lambda reactor: Deferred.fromCoroutine(_main(reactor, asked)))
+    react(_main, [asked])
 
 
 if __name__ == "__main__":

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import doctest
 import re
-import time
 from importlib import import_module
 from pathlib import Path
 
 from tests.manual.pages import Block, Command, WrongPage
 from tests.manual.terminal import Terminal
 from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import TimedOut, wait_until
 from uring.client.sync import Client
 
 TEST_COMMAND = "bin/test\n"
@@ -118,15 +118,15 @@ class Reader:
             self._expect(terminal, command.output, self.seconds)
 
     def _retry(self, terminal: Terminal, command: Command) -> None:
-        deadline = time.monotonic() + self.seconds
-        while True:
-            try:
-                terminal.run(command.line)
-                return self._expect(terminal, command.output, 0)
-            except WrongPage:
-                if time.monotonic() > deadline:
-                    raise
-            time.sleep(1)
+        def succeeds() -> bool:
+            terminal.run(command.line)
+            self._expect(terminal, command.output, 0)
+            return True
+
+        try:
+            wait_until(succeeds, command.line, self.seconds, ignoring=WrongPage, interval=1)
+        except TimedOut as error:
+            raise WrongPage(error) from None
 
     def _expect(self, terminal: Terminal, lines: list[str], seconds: float) -> None:
         for line in lines:

@@ -19,6 +19,7 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 from contrib.certificates import Authority
 from tests.peers.base import LIMIT, hello
 from tests.support.http import RawClient
+from tests.support.waiting import until
 from uring.peers.address import client_endpoint
 from uring.peers.framing import encode_frame
 from uring.peers.hello import MAGIC, encode_hello
@@ -117,13 +118,6 @@ class TlsTestCase(TestCase):
         tls = PeerTls(node_id, files(self.authority, path), is_checked=not (names or more))
         return await self.member(node_id, tls)
 
-    async def until(self, condition: Callable[[], Any]) -> None:
-        for _ in range(500):
-            if condition():
-                return
-            await deferLater(self.reactor, 0.02, lambda: None)
-        self.fail(f"waited too long: {[member.lines[:5] for member in self.members]}")
-
     async def raw(self, member: Member) -> RawClient:
         host, port = member.address.split(":")
         endpoint = TCP4ClientEndpoint(self.reactor, host, int(port))
@@ -134,7 +128,7 @@ class TlsTestCase(TestCase):
     async def refused(self, one: Member, two: Member, here: str, there: str) -> None:
         """Check that both nodes refuse each other, with one line in each log."""
         two.mesh.add_seed(one.address)
-        await self.until(lambda: one.lines and two.lines)
+        await until(lambda: one.lines and two.lines)
         for _ in range(3):  # further attempts are not worth further lines
             await deferLater(self.reactor, 0.1, lambda: None)
         self.assertEqual((one.mesh.connected(), two.mesh.connected()), (set(), set()))
@@ -152,12 +146,12 @@ class MutualTests(TlsTestCase):
         one, two = await self.certified(1), await self.certified(2)
         seen = await self.tap(one)
         two.mesh.add_seed(f"127.0.0.1:{seen.port}")
-        await self.until(lambda: one.mesh.connected() == {2} and two.mesh.connected() == {1})
+        await until(lambda: one.mesh.connected() == {2} and two.mesh.connected() == {1})
         words = hello(2, address=SECRET_WORDS.decode())
         self.assertNotEqual(words, hello(2))
         beat = Heartbeat(to=1, from_=2, term=77, context=SECRET_WORDS)
         two.mesh.send(1, [beat])
-        await self.until(lambda: one.messages)
+        await until(lambda: one.messages)
         self.assertEqual(one.messages, [beat])
         self.assertGreater(len(seen.data), 500)
         self.assertNotIn(SECRET_WORDS, bytes(seen.data))
@@ -221,7 +215,7 @@ class MutualTests(TlsTestCase):
         client.transport.startTLS(CertificateOptions())  # type: ignore[union-attr]
         client.write(encode_frame(encode_hello(hello(2)), LIMIT))
         await client.until_closed()
-        await self.until(lambda: one.lines)
+        await until(lambda: one.lines)
         self.assertIn("has no certificate", one.lines[0])
         self.assertEqual(client.received, b"")
 
@@ -229,17 +223,17 @@ class MutualTests(TlsTestCase):
         """P5: a node without TLS and one with TLS refuse each other."""
         one, two = await self.certified(1), await self.member(2, None)
         two.mesh.add_seed(one.address)
-        await self.until(lambda: one.lines)
+        await until(lambda: one.lines)
         self.assertIn("does not speak TLS", one.lines[0])
         one.mesh.add_seed(two.address)
-        await self.until(lambda: any("--peer-ca" in line for line in two.lines))
+        await until(lambda: any("--peer-ca" in line for line in two.lines))
         self.assertEqual((one.mesh.connected(), two.mesh.connected()), (set(), set()))
 
     async def test_garbage(self) -> None:
         """P4: invalid data closes its own connection, and no other."""
         one, two = await self.certified(1), await self.certified(2)
         two.mesh.add_seed(one.address)
-        await self.until(lambda: one.mesh.connected() == {2})
+        await until(lambda: one.mesh.connected() == {2})
         chance = random.Random(7)
         for size in (1, 5, 100, 5000):
             client = await self.raw(one)
@@ -257,17 +251,17 @@ class RotationTests(TlsTestCase):
         one, two = await self.certified(1), await self.certified(2)
         assert one.mesh.tls is not None
         two.mesh.add_seed(one.address)
-        await self.until(lambda: two.mesh.connected() == {1})
+        await until(lambda: two.mesh.connected() == {1})
         renewed = Authority.create(self.directory)  # the same paths, a new authority
         renewed.issue("m1", "node-1.uring")
         renewed.issue("m2", "node-2.uring")
         one.mesh.tls.reload()
         self.assertEqual(two.mesh.connected(), {1})
         two.mesh.renew(1)
-        await self.until(lambda: any("refused" in line for line in two.lines))
+        await until(lambda: any("refused" in line for line in two.lines))
         assert two.mesh.tls is not None
         two.mesh.tls.reload()
-        await self.until(lambda: two.mesh.connected() == {1})
+        await until(lambda: two.mesh.connected() == {1})
 
     async def test_bad_files_change_nothing(self) -> None:
         """The error names the invalid file, and the old files stay in use."""
@@ -285,7 +279,7 @@ class RotationTests(TlsTestCase):
             self.assertIn(name, str(error))
             path.write_bytes(before)
         two.mesh.add_seed(one.address)
-        await self.until(lambda: two.mesh.connected() == {1})
+        await until(lambda: two.mesh.connected() == {1})
 
 
 class HttpsTests(TlsTestCase):
@@ -323,7 +317,7 @@ class HttpsTests(TlsTestCase):
         self.assertIn(b"https", answer)
         two = await self.member(2, None)
         two.mesh.add_seed(one.address)
-        await self.until(lambda: one.mesh.connected() == {2})
+        await until(lambda: one.mesh.connected() == {2})
 
     async def test_old_versions(self) -> None:
         """TLS versions before 1.2 are refused."""

@@ -22,8 +22,7 @@ import signal
 import subprocess
 import sys
 import tarfile
-import time
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -33,6 +32,7 @@ from websockets.sync.client import connect
 from tests.releases import jobs
 from tests.releases.contents import call, contents, request
 from tests.releases.fixture import FIXTURES
+from tests.support.waiting import wait_until
 
 FIRST_PORT = 18181
 TTL_SECONDS = 3600
@@ -66,11 +66,7 @@ class Release:
 
 
 def wait_for(address, path):
-    for _ in range(600):
-        with suppress(OSError):
-            return request(address, None, "GET", path)
-        time.sleep(0.1)
-    raise TimeoutError(f"{address}{path} does not answer")
+    wait_until(lambda: [request(address, None, "GET", path)], address + path, ignoring=OSError)
 
 
 class Writer:

@@ -9,7 +9,8 @@ from urllib.error import HTTPError
 from twisted.internet.utils import getProcessOutputAndValue
 from websockets.sync.client import connect
 
-from tests.integration.base import CommandTestCase, free_ports
+from contrib.cluster import free_ports
+from tests.integration.base import CommandTestCase
 from tests.releases import jobs
 from tests.releases.contents import TIMEOUT_SECONDS, call, contents, request
 from tests.releases.fixture import (

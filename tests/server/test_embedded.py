@@ -14,7 +14,7 @@ from twisted.logger import Logger
 from twisted.trial.unittest import TestCase
 
 from contrib import ROOT
-from tests.integration.base import free_ports
+from contrib.cluster import free_ports
 from tests.selection import slow
 from uring.client import Client
 from uring.errors import NodeFailure, Unavailable, stops_node_on_error

@@ -14,11 +14,11 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.internet.error import ProcessExitedAlready
 from twisted.internet.protocol import ProcessProtocol
-from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SkipTest
 
 from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import TimedOut, until
 
 NAMES = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable")
 OPTIONS = (
@@ -34,7 +34,6 @@ OPTIONS = (
     "--hide-scrollbars",
     "--remote-debugging-pipe",
 )
-POLL_SECONDS = 0.05
 KEPT_BYTES = 4096
 TO_BROWSER, FROM_BROWSER = 3, 4
 """The descriptors that ``--remote-debugging-pipe`` speaks on."""
@@ -154,19 +153,13 @@ class Page:
 
     async def until(self, expression: str, seconds: float = WAIT_SECONDS) -> Any:
         """Wait until ``expression`` is true; return what it was.  Raises BrowserFailed."""
-        reactor = self.browser.reactor
-        end = reactor.seconds() + seconds
-        while True:
-            try:
-                found, last = await self.evaluate(expression), ""
-            except BrowserFailed as failure:  # the page it was asked of may just have gone
-                found, last = None, str(failure)
-            if found:
-                return found
-            if reactor.seconds() >= end:
-                text = await self.text()
-                raise BrowserFailed(f"never {expression}; {last}; the page says: {text}")
-            await deferLater(reactor, POLL_SECONDS)
+        try:
+            # The page may just have been replaced.
+            return await until(
+                lambda: self.evaluate(expression), expression, seconds, ignoring=BrowserFailed
+            )
+        except TimedOut as error:
+            raise BrowserFailed(f"{error}; the page says: {await self.text()}") from None
 
     async def until_text(self, *parts: str) -> str:
         """Wait until the page shows all ``parts``; return all its text."""

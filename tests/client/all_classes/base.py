@@ -3,7 +3,6 @@
 import functools
 import sys
 import threading
-import time
 from concurrent.futures import Future
 from contextlib import ExitStack
 
@@ -15,12 +14,14 @@ from tests.client.all_classes.relay import NO_WEBSOCKET, OLD_NODE, SHARED, Relay
 from tests.integration.base import ProcessTestCase
 from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import wait_until
 
 
 class BlockingTestCase(ProcessTestCase):
     """Runs each test in a thread.  ``self.client`` reaches ``self.node`` through ``self.relay``."""
 
     mode = SHARED
+    wait_until = staticmethod(wait_until)
 
     async def run_blocking(self, test):
         self.node = await self.start_node()
@@ -69,12 +70,6 @@ class BlockingTestCase(ProcessTestCase):
 
         threading.Thread(target=run, daemon=True).start()
         return future
-
-    def wait_until(self, holds):
-        deadline = time.monotonic() + WAIT_SECONDS
-        while not holds():
-            self.assertLess(time.monotonic(), deadline, "waited too long")
-            time.sleep(0.01)
 
     def keys(self, prefix=""):
         return [item.key for item in self.client.keys(prefix)]

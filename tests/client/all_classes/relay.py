@@ -6,7 +6,7 @@ import threading
 import time
 from contextlib import suppress
 
-from tests.integration.base import free_ports
+from contrib.cluster import free_ports
 
 SHARED, OLD_NODE, NO_WEBSOCKET = "Shared", "OldNode", "NoWebSocket"
 _REMOVED = {

@@ -9,9 +9,9 @@ import subprocess
 import sys
 
 from contrib.certificates import Authority
+from contrib.cluster import free_ports
 from tests.client.all_classes.base import BlockingTestCase, for_all_classes
 from tests.client.all_classes.flavours import FLAVOURS
-from tests.integration.base import free_ports
 from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
 from uring.client.errors import CertificateRefused, WrongCertificate

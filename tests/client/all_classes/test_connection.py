@@ -3,8 +3,8 @@
 import os
 
 from contrib.certificates import Authority
+from contrib.cluster import free_ports
 from tests.client.all_classes.base import BlockingTestCase, for_all_classes
-from tests.integration.base import free_ports
 from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
 from uring.client.errors import TlsFailed, TlsNotSpoken, Unreachable, WrongCertificate

@@ -1,8 +1,8 @@
 """With the data in etcd, calls have the same results and errors as with a node."""
 
 from tests.client.all_classes.base import BlockingTestCase, for_all_classes
-from tests.engine.test_engines import run_etcd
 from tests.selection import slow
+from tests.support.etcd import shared_etcd
 from uring.errors import UringError
 
 VARYING = {"id", "token", "created", "seconds", "exact", "lease", "key", "keys", "plan", "revision"}
@@ -79,7 +79,7 @@ class WithOwnNode(BlockingTestCase):
 @for_all_classes(base=WithOwnNode)
 class OperationTests:
     def test_same_outcomes(self):
-        (server,) = run_etcd()
+        server = shared_etcd()
         on_etcd = outcomes(self.new_client(f"etcd://{server.endpoint}/{type(self).__name__}"))
         for direct, by_node in zip(on_etcd, outcomes(self.new_client()), strict=True):
             self.assertEqual(direct, by_node)

@@ -5,14 +5,14 @@ from tests.client.all_classes import test_partitions as partitions
 from tests.client.all_classes import test_recipes as recipes
 from tests.client.all_classes.base import BlockingTestCase, for_all_classes
 from tests.client.locks import test_blocks as blocks
-from tests.engine.test_engines import run_etcd
 from tests.selection import slow
+from tests.support.etcd import shared_etcd
 
 
 @slow
 class OnEtcd(BlockingTestCase):
     async def start_node(self):
-        (server,) = run_etcd()
+        server = shared_etcd()
         return f"etcd://{server.endpoint}/{type(self).__name__}/{self._testMethodName}"
 
     def prepare(self):

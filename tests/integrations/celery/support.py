@@ -1,12 +1,12 @@
 """Beats on a simulated clock, which share a real node, and a list in place of a broker."""
 
-import time
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
 from celery import Celery
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.support.waiting import wait_until
 from uring.client.sync import Client
 from uring.integrations.celery import Scheduler
 from uring.testbed.node import fresh_node
@@ -55,14 +55,9 @@ class World:
 
 class BeatTestCase(SynchronousTestCase):
     def setUp(self):
-        self.node = self.enter(fresh_node())
-        self.client = self.enter(Client())
+        self.node = self.enterContext(fresh_node())
+        self.client = self.enterContext(Client())
         self.world = World()
-
-    def enter(self, manager):
-        entered = manager.__enter__()
-        self.addCleanup(manager.__exit__, None, None, None)
-        return entered
 
     def start(self, app):
         """Return a beat that has joined the cluster, and has stored its entries."""
@@ -97,12 +92,16 @@ class BeatTestCase(SynchronousTestCase):
             self.settle(*beats)
 
     def until(self, holds, *beats):
-        deadline = time.monotonic() + 30
-        while not holds():
-            self.assertLess(time.monotonic(), deadline, "waited too long")
+        """Let these beats work until the condition holds."""
+
+        def step():
+            if holds():
+                return True
             for beat in beats:
                 beat.tick()
-            time.sleep(0.002)
+            return False
+
+        wait_until(step, interval=0.002)
 
     def listed(self):
         return {each["name"]: each for each in self.client.all_schedules()}

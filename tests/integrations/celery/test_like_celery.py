@@ -156,7 +156,7 @@ class ProbeTests(BeatTestCase):
             self.assertGreater(min(beat.tick() for _ in range(3)), 0)
 
     def test_sync_touches_the_schedule_file_if_it_can(self):
-        folder = Path(self.enter(tempfile.TemporaryDirectory()))
+        folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
         for path in (folder / "celerybeat-schedule", folder / "missing" / "file"):
             Scheduler(self.world.app({}), schedule_filename=str(path)).sync()
         self.assertEqual([each.name for each in folder.iterdir()], ["celerybeat-schedule"])

@@ -41,7 +41,7 @@ class ProgramTests(BeatTestCase):
             stderr=subprocess.STDOUT,
             text=True,
         )
-        self.enter(process)
+        self.enterContext(process)
         self.addCleanup(process.terminate)
         return process
 

@@ -11,10 +11,11 @@ import time
 from collections import Counter
 from itertools import pairwise
 
-from tests.integration.base import free_ports
+from contrib.cluster import free_ports
 from tests.long.celery_beat.program import PERIOD, SENDING_SECONDS
-from tests.long.recipes.__main__ import spread
-from tests.long.recipes.cluster import Site, wait_until
+from tests.long.recipes.cluster import Site, spread
+from tests.support.programs import python
+from tests.support.waiting import wait_until
 
 
 class Beats:
@@ -33,15 +34,7 @@ class Beats:
         self.redis = self.site.start(*command, cwd=self.site.directory, stdout=subprocess.DEVNULL)
 
     def celery(self, *words):
-        command = (
-            sys.executable,
-            "-m",
-            "celery",
-            "-q",
-            "-A",
-            "tests.long.celery_beat.program",
-            *words,
-        )
+        command = python("-m", "celery", "-q", "-A", "tests.long.celery_beat.program", *words)
         return self.site.start(*command, stderr=self.site.errors)
 
     def add(self):

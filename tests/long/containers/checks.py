@@ -14,7 +14,7 @@ from cryptography import x509
 
 from tests.long.containers.engine import PATIENCE, Container, Engine
 from tests.long.containers.image import CHECKOUT
-from tests.long.etcd_clients.servers import until
+from tests.support.waiting import wait_until
 
 WRITER = """
 import itertools, os, signal, time
@@ -59,7 +59,7 @@ class Cluster:
 
     def wait(self, *nodes):
         for node in nodes or self.nodes:
-            until(lambda node=node: self.is_ready(node), f"see {node.log}", PATIENCE)
+            wait_until(lambda node=node: self.is_ready(node), f"see {node.log}", PATIENCE)
 
     def expect_data(self):
         for number in range(1, len(self.nodes) + 1):
@@ -71,7 +71,7 @@ class Cluster:
 
     def wait_until_listening(self, *nodes):
         for node in nodes:
-            until(lambda node=node: self._certificate(node), f"see {node.log}", PATIENCE)
+            wait_until(lambda node=node: self._certificate(node), f"see {node.log}", PATIENCE)
 
     def expect_waiting(self, *nodes):
         self.wait_until_listening(*nodes)
@@ -110,7 +110,7 @@ class Cluster:
         }
         writer = Container(self.engine, files.name, [], variables, [(files, "/program", True)])
         writer.start(["python", "-c", WRITER])
-        until(lambda: "wrote" in writer.log.read_text(), f"see {writer.log}", PATIENCE)
+        wait_until(lambda: "wrote" in writer.log.read_text(), f"see {writer.log}", PATIENCE)
         for node in reversed(self.nodes):
             before_stop(node)
             assert node.stop() in (0, -signal.SIGTERM), f"see {node.log}"
@@ -127,7 +127,7 @@ class Cluster:
         uring("init", "--renew", "--no-settings", "--dir", self.folder)
         deliver()
         for node, old in zip(self.nodes, before, strict=True):
-            until(lambda n=node, old=old: self._certificate(n) not in (old, None), "renewal")
+            wait_until(lambda n=node, old=old: self._certificate(n) not in (old, None), "renewal")
         passed("the nodes use renewed certificates without a restart")
 
     def add_again(self, number, at):

@@ -10,7 +10,8 @@ from contrib.sandbox import run, works
 from tests.long.containers.checks import Cluster, passed, uring
 from tests.long.containers.engine import PATIENCE, Container
 from tests.long.containers.image import CHECKOUT
-from tests.long.etcd_clients.servers import find, until
+from tests.support.programs import find
+from tests.support.waiting import wait_until
 
 
 def services(file):
@@ -50,7 +51,7 @@ def published(service, node):
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
         try:
             connect = f"echo > /dev/tcp/{port['host_ip']}/{port['published']}"
-            until(lambda: works("bash", "-c", connect), "the published port", PATIENCE)
+            wait_until(lambda: works("bash", "-c", connect), "the published port", PATIENCE)
             yield
         finally:
             process.kill()
@@ -61,7 +62,9 @@ def development(engine):
     node = container(engine, "development", "uring", service)
     node.start()
     health = engine.image.health_check
-    until(lambda: not node.execute(*health, check=False).returncode, f"see {node.log}", PATIENCE)
+    wait_until(
+        lambda: not node.execute(*health, check=False).returncode, f"see {node.log}", PATIENCE
+    )
     with published(service, node):
         uring("put", "greeting", "hello", HOME=str(engine.folder))
     node.stop()

@@ -13,7 +13,8 @@ from tests.long.containers.checks import passed
 from tests.long.containers.engine import PATIENCE
 from tests.long.containers.image import CHECKOUT
 from tests.long.etcd_clients.control_plane import controller_manager, scheduler
-from tests.long.etcd_clients.servers import find, until
+from tests.support.programs import find
+from tests.support.waiting import wait_until
 
 PODS = "/api/v1/namespaces/uring/pods"
 CONTROLLERS = "serviceaccount,statefulset,disruption,persistentvolume-binder"
@@ -65,7 +66,7 @@ def _hold(condition, seconds):
 
 
 def _drain(server):
-    until(lambda: len(_sync(server)) == 3, "three ready pods", PATIENCE)
+    wait_until(lambda: len(_sync(server)) == 3, "three ready pods", PATIENCE)
     machine = _sync(server)["uring-1"]["spec"]["nodeName"]
     server.kubectl("cordon", machine)
     server.kubectl("taint", "node", machine, "node.kubernetes.io/unschedulable:NoSchedule")
@@ -73,7 +74,7 @@ def _drain(server):
     _hold(lambda: len(_sync(server)) == 2, 10)
     server.kubectl("taint", "node", machine, "node.kubernetes.io/unschedulable-")
     server.kubectl("uncordon", machine)
-    until(lambda: len(_sync(server)) == 3, "the drained pod", PATIENCE)
+    wait_until(lambda: len(_sync(server)) == 3, "the drained pod", PATIENCE)
     assert len({pod["spec"]["nodeName"] for pod in _sync(server).values()}) == 3
     passed("a drained pod waits for a machine of its own")
 
@@ -83,7 +84,7 @@ def _upgrade(server, folder):
     script = re.search(r"(?s)## Upgrading.*?```bash\n(.*?)```", page)[1]
     manifest = folder / "kubernetes/uring.yaml"
     manifest.write_text(manifest.read_text().replace("uring:1", "uring:2"))
-    until(lambda: len(_sync(server, ["uring-2"])) == 2, "a pod that is not ready", PATIENCE)
+    wait_until(lambda: len(_sync(server, ["uring-2"])) == 2, "a pod that is not ready", PATIENCE)
 
     def images(broken=()):
         ready = _sync(server, broken).values()
@@ -99,7 +100,7 @@ def _upgrade(server, folder):
     with subprocess.Popen(command, cwd=folder, env=environment, start_new_session=True) as upgrade:
         try:
             _hold(lambda: images(["uring-2"]) == ["1", "1"], 15)
-            until(lambda: images() == ["2"] * 3, "the upgrade", 3 * PATIENCE)
+            wait_until(lambda: images() == ["2"] * 3, "the upgrade", 3 * PATIENCE)
             assert upgrade.wait(PATIENCE) == 0
         finally:
             with suppress(ProcessLookupError):

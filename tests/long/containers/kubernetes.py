@@ -15,9 +15,9 @@ from attrs import define
 from tests.long.containers import disruptions
 from tests.long.containers.checks import Cluster, passed, uring
 from tests.long.containers.engine import PATIENCE, Container, Engine
-from tests.long.etcd_clients import servers
 from tests.long.etcd_clients.control_plane import ApiServer, api_server, controller_manager
-from tests.long.etcd_clients.servers import Certificates, until
+from tests.support.etcd import Certificates, running_etcd
+from tests.support.waiting import wait_until
 
 NAMESPACE = "/api/v1/namespaces/uring"
 STATEFUL_SET = "/apis/apps/v1/namespaces/uring/statefulsets/uring"
@@ -107,7 +107,7 @@ def _succeeds(container, probe, node):
 def _apply(server, folder):
     server.kubectl("apply", "--warnings-as-errors", "-f", folder / "kubernetes")
     pods = f"{NAMESPACE}/pods"
-    until(lambda: len(server.call("GET", pods)["items"]) == 3, "three pods", PATIENCE)
+    wait_until(lambda: len(server.call("GET", pods)["items"]) == 3, "three pods", PATIENCE)
     server.kubectl("apply", "--warnings-as-errors", "-f", folder / "restore.yaml")
     unrestricted = {
         "metadata": {"name": "a"},
@@ -165,7 +165,7 @@ def check(engine):
     uring("init", "--kubernetes", "--image=registry.example/uring:1", "--no-settings", "-d", folder)
     plane.mkdir()
     tls = Certificates.create(plane / "certificates", "kube-apiserver")
-    with servers.cluster("etcd", plane, 1, tls) as stores, api_server(plane, stores) as server:
+    with running_etcd(plane, 1, tls=tls) as stores, api_server(plane, stores) as server:
         with controller_manager(plane, server, "serviceaccount,statefulset"):
             _apply(server, folder)
         _run(engine, server, folder)

@@ -2,3 +2,8 @@
 
 They need programs that the project does not install, so they run only by ``tox -e etcd-clients``.
 """
+
+from tests.support.etcd import running_etcd
+from tests.support.nodes import running_nodes
+
+RUNNING = {"etcd": running_etcd, "uring": running_nodes}

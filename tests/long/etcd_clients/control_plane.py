@@ -17,8 +17,10 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from prometheus_client.parser import text_string_to_metric_families
 
-from tests.integration.base import free_ports
-from tests.long.etcd_clients.servers import HOST, Certificates, Server, find, until
+from contrib.cluster import free_ports
+from tests.support.etcd import HOST, Certificates, Server
+from tests.support.programs import Program, find
+from tests.support.waiting import wait_until
 
 TOKEN = "token-of-the-test"
 START_SECONDS = 180.0
@@ -80,18 +82,6 @@ class ApiServer:
         return False
 
 
-@contextmanager
-def _running(command, log: Path):
-    with (
-        log.open("ab") as output,
-        subprocess.Popen(command, stdout=output, stderr=output) as process,
-    ):
-        try:
-            yield process
-        finally:
-            process.kill()
-
-
 def _signing_key(directory: Path) -> Path:
     """Return the file of the key for service accounts, which all API servers share."""
     path = directory / "service-accounts.key"
@@ -139,19 +129,19 @@ def api_server(directory: Path, stores: list[Server], *options: str) -> Iterator
         *options,
     ]
     log = directory / f"kube-apiserver-{port}.log"
-    with _running(command, log) as process:
-        until(lambda: process.poll() is not None or server.is_ready(), f"see {log}", START_SECONDS)
-        if process.poll() is not None:
+    with Program(command, log) as program:
+        wait_until(lambda: program.has_exited or server.is_ready(), f"see {log}", START_SECONDS)
+        if program.has_exited:
             raise RuntimeError(f"kube-apiserver has ended; see {log}")
         yield server
 
 
 def scheduler(directory: Path, server: ApiServer):
     command = [find("kube-scheduler"), f"--kubeconfig={server.kubeconfig}", "--secure-port=0"]
-    return _running(command, directory / "kube-scheduler.log")
+    return Program(command, directory / "kube-scheduler.log")
 
 
 def controller_manager(directory: Path, server: ApiServer, controllers: str = CONTROLLERS):
     command = [find("kube-controller-manager"), f"--kubeconfig={server.kubeconfig}"]
     command += [f"--controllers={controllers}", "--secure-port=0", "--leader-elect=false"]
-    return _running(command, directory / "kube-controller-manager.log")
+    return Program(command, directory / "kube-controller-manager.log")

@@ -9,7 +9,8 @@ from contextlib import ExitStack
 from itertools import pairwise
 from pathlib import Path
 
-from tests.long.etcd_clients.servers import Server, cluster
+from tests.long.etcd_clients import RUNNING
+from tests.support.etcd import Server
 
 KEYS = 250
 """More than are read together."""
@@ -23,7 +24,7 @@ def check(directory: Path) -> int:
         for number, kind in enumerate(("etcd", "uring", "etcd")):
             place = directory / str(number)
             place.mkdir()
-            servers += stack.enter_context(cluster(kind, place, 1))
+            servers += stack.enter_context(RUNNING[kind](place, 1))
         for number in range(KEYS):
             key, value = (b64encode(each).decode() for each in (b"\xff%d" % number, b"\0" * number))
             servers[0].call("kv/put", key=key, value=value)

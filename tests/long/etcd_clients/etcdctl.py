@@ -9,7 +9,10 @@ from pathlib import Path
 
 from attrs import frozen
 
-from tests.long.etcd_clients.servers import Server, cluster, find, until
+from tests.long.etcd_clients import RUNNING
+from tests.support.etcd import Server
+from tests.support.programs import find
+from tests.support.waiting import wait_until
 
 
 @frozen
@@ -164,10 +167,12 @@ def check(directory: Path) -> int:
     """Print the commands whose output differs, and return their number."""
     outputs = []
     for kind in ("etcd", "uring"):
-        with cluster(kind, directory, 1) as (server,):
+        with RUNNING[kind](directory, 1) as (server,):
             if kind == "etcd":  # uring begins with one change: it stores the address of its node
                 etcdctl(server, "put A 1")
-            until(lambda: ", started" in etcdctl(server, "member list"), "the member has no name")
+            wait_until(
+                lambda: ", started" in etcdctl(server, "member list"), "the member has no name"
+            )
             outputs.append(run(server))
     different = 0
     for step, expected, found in zip(STEPS, *outputs, strict=True):

@@ -17,8 +17,10 @@ from urllib.request import Request, urlopen
 
 from attrs import define
 
+from tests.long.etcd_clients import RUNNING
 from tests.long.etcd_clients.control_plane import ApiServer, api_server, controller_manager
-from tests.long.etcd_clients.servers import Certificates, Server, cluster, until
+from tests.support.etcd import Certificates, Server
+from tests.support.waiting import wait_until
 
 CLIENT = "kube-apiserver"
 METADATA = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
@@ -140,14 +142,14 @@ class Checks:
         about = {"kind": "Pod", "namespace": "default", "name": "a"}
         self.direct.call("POST", path, {"metadata": {"name": "a"}, "involvedObject": about})
         expect(self.direct.status("GET", f"{path}/a"), 200)
-        until(lambda: self.direct.status("GET", f"{path}/a") == 404, "the event is kept", 20)
+        wait_until(lambda: self.direct.status("GET", f"{path}/a") == 404, "the event is kept", 20)
 
     def controllers(self) -> None:
         """A deployment gets its pods, and the deletion of its namespace removes everything."""
         maps = ConfigMaps.of_new_namespace(self.cached, "app", 20)
         self.cached.kubectl("-n", "app", "create", "deployment", "a", "--image=a", "--replicas=10")
         pods = "/api/v1/namespaces/app/pods"
-        until(lambda: len(names(self.cached.call("GET", pods))) == 10, "pods are missing")
+        wait_until(lambda: len(names(self.cached.call("GET", pods))) == 10, "pods are missing")
         self.cached.kubectl("delete", "namespace", "app", "--timeout=90s")
         expect((names(self.direct.call("GET", pods)), names(maps.list())), ([], []))
 
@@ -177,13 +179,15 @@ class Checks:
         leader.kill()
         try:
             body = {"metadata": {"name": "b"}}
-            until(lambda: self.cached.status("POST", maps.path, body) in (201, 409), "no writes")
+            wait_until(
+                lambda: self.cached.status("POST", maps.path, body) in (201, 409), "no writes"
+            )
             kind, item = next(self.cached.watch(maps.path, start))
             expect((kind, item["metadata"]["name"]), ("ADDED", "b"))
             time.sleep(10)  # the caches have resumed their watches now
         finally:
             leader.start()
-            until(leader.is_healthy, "the former leader does not start")
+            wait_until(leader.is_healthy, "the former leader does not start")
         expect(self.cached.metric(metric), before)
 
 
@@ -194,7 +198,7 @@ def compaction(directory: Path, stores: list[Server]) -> None:
         page = maps.list(limit=1)
         rest = {"continue": page["metadata"]["continue"]}
         maps.create("later")
-        until(lambda: server.status("GET", maps.path, **rest) == 410, "nothing is compacted")
+        wait_until(lambda: server.status("GET", maps.path, **rest) == 410, "nothing is compacted")
         kind, item = next(server.watch(maps.path, str(int(version(page)) - 1)))
         expect((kind, item["code"]), ("ERROR", 410))
         expect(len(names(maps.list())), 3)
@@ -223,7 +227,7 @@ def run(kind: str, directory: Path) -> list[bool]:
     """Return for each check whether it passes."""
     directory.mkdir()
     tls = Certificates.create(directory / "certificates", CLIENT)
-    with cluster(kind, directory, 3, tls) as stores:
+    with RUNNING[kind](directory, 3, tls=tls) as stores:
         if kind == "uring":
             _require_role(stores[0])
         with (

@@ -10,7 +10,6 @@ import json
 import os
 import shutil
 import signal
-import subprocess
 import time
 from contextlib import ExitStack, suppress
 from itertools import pairwise
@@ -23,8 +22,11 @@ from urllib.request import Request, urlopen
 import psycopg
 from attrs import define, field
 
-from tests.integration.base import free_ports
-from tests.long.etcd_clients.servers import HOST, Server, cluster, find, until
+from contrib.cluster import free_ports
+from tests.long.etcd_clients import RUNNING
+from tests.support.etcd import HOST, Server
+from tests.support.programs import Program, find
+from tests.support.waiting import wait_until
 
 PASSWORD = "secret"
 _CONFIGURATION: dict[str, Any] = {
@@ -51,7 +53,7 @@ class Member:
     """The port of PostgreSQL; that of Patroni's API is the next one."""
     directory: Path
     etcd: list[str]
-    process: subprocess.Popen[bytes] | None = field(default=None, init=False)
+    program: Program | None = field(default=None, init=False)
 
     def start(self) -> None:
         data = self.directory / "data"
@@ -84,27 +86,19 @@ class Member:
         if os.geteuid() == 0:
             shutil.chown(self.directory, "postgres")
             user = {"user": "postgres", "group": "postgres", "extra_groups": []}
-        with (self.directory / "patroni.log").open("ab") as log:
-            self.process = subprocess.Popen(
-                [find("patroni"), str(path)],
-                stdout=log,
-                stderr=log,
-                start_new_session=True,
-                cwd=self.directory,
-                **user,
-            )
+        command, log = [find("patroni"), str(path)], self.directory / "patroni.log"
+        self.program = Program(command, log, start_new_session=True, cwd=self.directory, **user)
+        self.program.start()
 
     def kill(self) -> None:
         """Kill Patroni and PostgreSQL, as if the machine had lost its power."""
-        if self.process is None:
+        if self.program is None:
             return
         with suppress(OSError):
             postmaster = int((self.directory / "data/postmaster.pid").read_text().split()[0])
             os.kill(postmaster, signal.SIGKILL)  # its children then end by themselves
-        with suppress(ProcessLookupError):
-            os.killpg(self.process.pid, signal.SIGKILL)
-        self.process.wait()
-        self.process = None
+        self.program.kill()
+        self.program = None
 
     def status(self) -> dict[str, Any]:
         """Return what Patroni says about this server; nothing if it does not answer."""
@@ -172,8 +166,6 @@ class Scenario:
     servers: list[Server]
     members: list[Member]
     figures: dict[str, float] = field(factory=dict, init=False)
-    _primaries: set[tuple[int, str]] = field(factory=set, init=False)
-    """The timelines, and the members that were the primary on each."""
 
     def primary(self) -> Member | None:
         """Return the primary.  Raises AssertionError if there are two."""
@@ -199,7 +191,7 @@ class Scenario:
         began = time.monotonic()
         for member in self.members:
             member.start()
-        until(self.is_complete, "the servers form no cluster", 120)
+        wait_until(self.is_complete, "the servers form no cluster", 120)
         self.figures["formed"] = time.monotonic() - began
         primary = self.primary()
         assert primary is not None
@@ -225,8 +217,8 @@ class Scenario:
         body = json.dumps({"leader": primary.name}).encode()
         with urlopen(Request(url, body, {"Content-Type": "application/json"}), timeout=60):
             pass
-        until(lambda: self.primary() not in (None, primary), "no switchover", 60)
-        until(self.is_complete, "the old primary does not become a replica", 120)
+        wait_until(lambda: self.primary() not in (None, primary), "no switchover", 60)
+        wait_until(self.is_complete, "the old primary does not become a replica", 120)
         time.sleep(1)
         self.figures["switchover: pause"] = writer.longest_pause(began)
 
@@ -237,18 +229,20 @@ class Scenario:
         leader = next(each for each in self.servers if each.is_leader())
         primary.kill()
         leader.kill()
-        until(lambda: self.primary() not in (None, primary), "the primary is not replaced", 120)
+        wait_until(
+            lambda: self.primary() not in (None, primary), "the primary is not replaced", 120
+        )
         time.sleep(1)
         self.figures["failover: pause"] = writer.longest_pause(began)
         leader.start()
         primary.start()
-        until(self.is_complete, "the killed primary does not come back", 120)
+        wait_until(self.is_complete, "the killed primary does not come back", 120)
         self.figures["complete again"] = time.monotonic() - began
 
 
 def run(kind: str, directory: Path) -> int:
     """Run the scenario with "etcd" or "uring", and return the number of lost rows."""
-    with cluster(kind, directory, 3) as servers, ExitStack() as stack:
+    with RUNNING[kind](directory, 3) as servers, ExitStack() as stack:
         etcd = [each.endpoint for each in servers]
         members = [
             Member(f"pg{port}", port, directory / f"pg{port}", etcd) for port in free_ports(6)[::2]

@@ -13,7 +13,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.long.etcd_clients.servers import Server, cluster, find, until
+from tests.long.etcd_clients import RUNNING
+from tests.support.etcd import Server
+from tests.support.programs import find
 
 SUITES = {"PYTHON_ETCD3": "tests", "AETCD": "tests/integration"}
 _CONFTEST = """
@@ -58,8 +60,7 @@ def check(directory: Path) -> int:
         for kind in ("etcd", "uring"):
             place = directory / f"{name}-{kind}"
             place.mkdir()
-            with cluster(kind, place, 1) as (server,):
-                until(server.is_healthy, "the node does not answer")
+            with RUNNING[kind](place, 1) as (server,):
                 failed[kind], summary = run(os.environ[name], tests, server, place)
             print(f"{name} with {kind}: {summary}", flush=True)
         only = sorted(failed["uring"] - failed["etcd"])

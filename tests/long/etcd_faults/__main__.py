@@ -8,7 +8,6 @@ import json
 import random
 import shutil
 import signal
-import subprocess
 import sys
 import time
 from collections import Counter
@@ -17,11 +16,12 @@ from itertools import count
 from pathlib import Path
 from tempfile import mkdtemp
 
-from tests.etcd_engine.secured import PASSWORD, SecuredEtcd, issue
-from tests.integration.base import free_ports
-from tests.long.etcd_clients.servers import until
+from contrib.cluster import free_ports
+from tests.etcd_engine.secured import PASSWORD, SecuredEtcd
 from tests.long.etcd_faults import checks
 from tests.long.etcd_faults.worker import KEY, PARTITIONS
+from tests.support.programs import Program, python
+from tests.support.waiting import wait_until
 from uring.client.sync import Client
 from uring.errors import UringError
 
@@ -48,7 +48,6 @@ class Run(ExitStack):
     def start(self):
         options = "--auth-token-ttl=2", "--snapshot-count=1000"
         self.etcd = self.enter_context(SecuredEtcd(self.directory, 3, *options))
-        self.errors = self.enter_context((self.directory / "errors").open("a"))
         self.log.touch()
         (port,) = free_ports(1)
         engine = f"--engine={self.etcd.address}", f"--endpoint=127.0.0.1:{port}"
@@ -60,12 +59,8 @@ class Run(ExitStack):
             self.start_worker(place)
         self.until_all_work()
 
-    def spawn(self, module, *words):
-        command = [sys.executable, "-m", module, *map(str, words)]
-        process = subprocess.Popen(command, stdout=self.errors, stderr=self.errors)
-        self.callback(process.wait)
-        self.callback(process.kill)
-        return process
+    def spawn(self, *words):
+        return self.enter_context(Program(python("-m", *words), self.directory / "errors"))
 
     def start_worker(self, place):
         name = f"worker-{next(self.numbers)}"
@@ -84,14 +79,13 @@ class Run(ExitStack):
         seen = len(self.lines())
 
         def works():
-            time.sleep(1)
             lines = self.lines()[seen:]
             held = {each[2] for each in checks.of_kind(lines, "lock", "partition")}
             has_run = any(each[2] >= wall_time for each in checks.of_kind(lines, "run"))
             current = [{it[1] for it in checks.of_kind(lines, k)} for k in ("setting", "change")]
             return len(held) == PARTITIONS + 1 and has_run and all(names <= it for it in current)
 
-        until(works, f"the workers do not work; see {self.directory}", 300)
+        wait_until(works, f"the workers do not work; see {self.directory}", 300, interval=1)
 
     def inject(self):
         etcd, choose = self.etcd, self.random
@@ -109,14 +103,14 @@ class Run(ExitStack):
         elif "killed" in kind:
             etcd.members[number].kill()
             time.sleep(choose.uniform(0, 0.3))
-            etcd.start(number)
+            etcd.members[number].start()
         else:
             etcd.replace(number)
         if choose.random() < 0.75:  # while watches move to another member
             with suppress(UringError):
                 etcd.compact()
                 self.faults["compaction"] += 1
-        self.crashes += sum(each.process.poll() is not None for each in etcd.members)
+        self.crashes += sum(each.has_exited for each in etcd.members)
         etcd.until_healthy()
 
     def end_logins(self):
@@ -124,7 +118,7 @@ class Run(ExitStack):
         with suppress(UringError):
             self.etcd.change_password("app", PASSWORD)
             self.faults["ended logins"] += 1
-        issue(self.directory, "client", self.etcd.intermediate)
+        self.etcd.intermediate.issue("client")
 
     def replace_worker(self):
         place = self.random.choice(list(self.workers))
@@ -148,7 +142,7 @@ def main():
             if is_over or run.faults.total() >= options.count:
                 break
             run.inject()
-            if ended := [name for name, it in run.workers.values() if it.poll() is not None]:
+            if ended := [name for name, it in run.workers.values() if it.has_exited]:
                 sys.exit(f"{ended} has ended by itself; see {directory}/errors")
             if not turn % KILL_WORKER_EVERY:
                 run.replace_worker()

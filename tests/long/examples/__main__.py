@@ -14,17 +14,16 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
-from bench.cluster import NODES
-from bench.uring import Uring
-from contrib.disks import Folder
 from tests.long.examples.checks import problems_of_ledger
 from tests.long.examples.programs import COMMANDS, running
+from tests.support.nodes import leader_of, running_nodes
+from tests.support.waiting import wait_until
 
 ACCOUNTS = 3
 VICTIMS = ("leader", "follower", "leader", "follower", "leader")
 
 
-def load(program, cluster, requests):
+def load(program, nodes, requests):
     """Return the confirmed deposits and the errors.
 
     The load has a part before the first kill, and one for each victim.  A part goes on with two
@@ -39,13 +38,14 @@ def load(program, cluster, requests):
     parts = 1 + len(VICTIMS)
     with ThreadPoolExecutor(program.callers) as callers:
         for part, victim in enumerate((None, *VICTIMS)):
-            node = victim and getattr(cluster, victim)()
+            leader = leader_of(nodes)
+            node = leader if victim == "leader" else nodes[nodes.index(leader) - 1]
             calls = [callers.submit(deposit, number) for number in range(part, requests, parts)]
             for count, call in enumerate(as_completed(calls)):
                 if victim and count == len(calls) // 4:
-                    cluster.kill(node)
+                    node.kill()
                 if victim and count == len(calls) * 3 // 4:
-                    cluster.launch(node)
+                    node.start()
                 if call.exception() is None:
                     confirmed.append(call.result())
                 else:
@@ -53,15 +53,15 @@ def load(program, cluster, requests):
     return confirmed, errors
 
 
-def check(name, cluster, requests, directory):
+def check(name, nodes, requests, directory):
     """Run one example, print the result, and return whether it has passed."""
     ledger, log = directory / f"{name}.db", directory / f"{name}.log"
-    endpoints = [f"127.0.0.1:{port}" for port in cluster.ports[:NODES]]
+    endpoints = [node.address for node in nodes]
     began = time.monotonic()
     try:
         with running(name, endpoints, ledger, log) as program:
-            cluster.wait_for(f"the start of {name}", program.is_ready)
-            confirmed, errors = load(program, cluster, requests)
+            wait_until(program.is_ready, f"the start of {name}", ignoring=OSError)
+            confirmed, errors = load(program, nodes, requests)
         problems = [f"{count} times: {error}" for error, count in errors.items()]
         problems += problems_of_ledger(ledger, confirmed)
     except Exception as error:
@@ -86,14 +86,12 @@ def main():
     options = parser.parse_args()
     if unknown := set(options.example) - COMMANDS.keys():
         parser.error(f"unknown: {', '.join(unknown)}. There are {', '.join(COMMANDS)}.")
-    with tempfile.TemporaryDirectory(prefix="uring-examples-") as place:
-        cluster = Uring(Path(place), Folder)
-        try:
-            cluster.start()
-            names = options.example or COMMANDS
-            passed = [check(name, cluster, options.requests, Path(place)) for name in names]
-        finally:
-            cluster.stop()
+    with (
+        tempfile.TemporaryDirectory(prefix="uring-examples-") as place,
+        running_nodes(Path(place), 3) as nodes,
+    ):
+        names = options.example or COMMANDS
+        passed = [check(name, nodes, options.requests, Path(place)) for name in names]
     return 0 if all(passed) else 1
 
 

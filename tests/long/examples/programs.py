@@ -2,20 +2,17 @@
 
 import json
 import os
-import signal
 import socket
 import sqlite3
-import subprocess
-import sys
-import time
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 
 from bench.cluster import fetch
 from contrib import ROOT, SOURCE
 from contrib.cluster import free_ports
+from tests.support.programs import Program, python
+from tests.support.waiting import wait_until
 
 REQUEST_SECONDS = 120
-STOP_SECONDS = 60
 _FLASK = "gunicorn --preload --workers 2 --bind 127.0.0.1:{port} examples.accounts.with_flask:app"
 _CELERY = "celery --app examples.accounts.with_celery worker -l info --prefetch-multiplier 16"
 _END = "SELECT 1 FROM celery_taskmeta WHERE task_id = ? AND status IN ('SUCCESS', 'FAILURE')"
@@ -67,10 +64,8 @@ class CeleryWorker:
         task = self._app.send_task("deposit", (account, amount))
         # Celery's own polling creates an engine of SQLAlchemy each time, which starves the worker.
         with closing(sqlite3.connect(self._results, timeout=REQUEST_SECONDS)) as results:
-            deadline = time.monotonic() + REQUEST_SECONDS
-            while time.monotonic() < deadline and not results.execute(_END, [task.id]).fetchall():
-                time.sleep(0.25)
-        return task.get(max(deadline - time.monotonic(), 1))
+            wait_until(lambda: results.execute(_END, [task.id]).fetchall(), interval=0.25)
+        return task.get(REQUEST_SECONDS)
 
 
 @contextmanager
@@ -84,20 +79,9 @@ def running(name, endpoints, ledger, log):
         "LEDGER": str(ledger),
         "PYTHONPATH": f"{SOURCE}{os.pathsep}{ROOT}",
     }
-    with log.open("wb") as output:
-        process = subprocess.Popen(
-            [sys.executable, "-m", *COMMANDS[name].format(port=port).split()],
-            env=environment,
-            cwd=ledger.parent,
-            stdout=output,
-            stderr=output,
-            start_new_session=True,
-        )
-    try:
+    command = python("-m", *COMMANDS[name].format(port=port).split())
+    with Program(
+        command, log, env=environment, cwd=ledger.parent, start_new_session=True
+    ) as server:
         yield program
-        process.terminate()
-        process.wait(STOP_SECONDS)
-    finally:
-        with suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGKILL)
-        process.wait()
+        server.stop()

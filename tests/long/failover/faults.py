@@ -5,7 +5,7 @@ import sys
 import time
 from functools import partial
 
-from tests.long.failover.stage import KINDS, PATIENCE, Stage, until
+from tests.long.failover.stage import KINDS, PATIENCE, Stage, recovered
 
 TTL = 2.0
 """The lease of the holders.  The default of ten seconds would survive a slow fail-over."""
@@ -56,7 +56,7 @@ def _lose(stage, report, prefix, who, fault):
     waiters = {
         kind: stage.timed(partial(it.hold, prefix + kind, 60)) for kind, it in users().items()
     }
-    until(lambda: len(list(other.client.keys(prefix))) == 3 * len(KINDS))
+    recovered(lambda: len(list(other.client.keys(prefix))) == 3 * len(KINDS))
     hangs = leader not in lost and fault is not Stage.cut_off
     worker = _start_holder(f"{prefix}witness", stage.endpoints(lost)) if hangs else None
     for user in [user for group in writers.values() for user in group.values()]:
@@ -71,7 +71,7 @@ def _lose(stage, report, prefix, who, fault):
     reads = {kind: stage.timed(partial(_read, *each)) for kind, each in watches.items()}
     new = _new_clients(stage, lost, other, worker, f"{prefix}witness") if hangs else {}
     prober = stage.user("blocking", [healthy], timeout=0.1, retry=False)
-    until(lambda: prober.client.put(f"{prefix}news", "1"))
+    recovered(lambda: prober.client.put(f"{prefix}news", "1"))
     cluster = time.monotonic() - began
     for gate in gates:
         gate.release()
@@ -141,12 +141,12 @@ def _outage(stage, report, prefix):
 
     for kind in KINDS:
         stage.timed(partial(run, stage.user(kind, stage.endpoints([0], kind))))
-    until(lambda: all(elected.values()))
+    recovered(lambda: all(elected.values()))
     stage.pause(range(stage.size))
     time.sleep(OUTAGE_TTL + 1)
     stage.heal()
     began = time.monotonic()
-    until(lambda: all(len(times) > 1 for times in elected.values()))
+    recovered(lambda: all(len(times) > 1 for times in elected.values()))
     report.row("an election", {kind: times[1] - began for kind, times in elected.items()}, 3)
     for user, election in elections:
         user.do(election.stop)

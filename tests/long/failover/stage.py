@@ -6,7 +6,6 @@ import math
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from functools import cache
 
 from twisted.internet import reactor
@@ -16,6 +15,8 @@ from twisted.internet.threads import blockingCallFromThread
 from contrib import Cluster
 from contrib.relay import Network
 from tests.long.failover.links import Link
+from tests.support.nodes import form
+from tests.support.waiting import wait_until
 from uring.client import Client, sync
 from uring.client.asyncio import Client as AsyncioClient
 from uring.errors import UringError
@@ -64,7 +65,7 @@ class User:
     def watch(self, prefix):
         watch = self.do(lambda: self.client.watch(prefix=prefix))
         self.do(watch.start)
-        until(lambda: self.do(lambda: watch.is_connected))
+        recovered(lambda: self.do(lambda: watch.is_connected))
         return watch
 
     def hold(self, name, ttl):
@@ -73,14 +74,9 @@ class User:
         return lock
 
 
-def until(condition):
-    deadline = time.monotonic() + PATIENCE
-    while time.monotonic() < deadline:
-        with suppress(UringError):
-            if found := condition():
-                return found
-        time.sleep(0.02)
-    raise TimeoutError(f"{condition} has not become true")
+def recovered(condition):
+    """Wait for a condition whose requests may fail during a failover."""
+    return wait_until(condition, seconds=PATIENCE, ignoring=UringError)
 
 
 class Report:
@@ -134,8 +130,7 @@ class Stage:
             server.peers = [each.advertise for each in self.servers if each is not server]
         self._links = [Link(server.port) for server in self.servers]
         self._proxies = [Link(server.port, has_websockets=False) for server in self.servers]
-        await self._cluster.start()
-        await self._cluster.join()
+        await form(self._cluster)
 
     def __exit__(self, *raised):
         self.threads.shutdown(wait=False)
@@ -186,7 +181,7 @@ class Stage:
             is_whole = min(voters) == self.size and not any(each["unavailable"] for each in found)
             return is_whole and len({each["leader"] for each in found}) == 1 and found[0]["leader"]
 
-        leader_id = until(leader)
+        leader_id = recovered(leader)
         ids = [server.node_id for server in self.servers]
         return ids.index(leader_id), [node for node, each in enumerate(ids) if each != leader_id]
 

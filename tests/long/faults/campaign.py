@@ -20,8 +20,9 @@ from tests.long.faults.digests import compare_digests
 from tests.long.faults.history import Call, History, now
 from tests.long.faults.injector import KINDS, PROCESSES, SURROUNDINGS, Injector, Kind
 from tests.long.faults.network import Network
-from tests.long.faults.nodes import Cluster, Slot, Stuck
+from tests.long.faults.nodes import Cluster, Slot
 from tests.long.faults.watching import Watcher, check_watches
+from tests.support.waiting import TimedOut
 from uring.client import Client
 from uring.errors import UringError
 
@@ -123,7 +124,7 @@ class Campaign:
             await self._catch_up()
             if not self.stuck:
                 await compare_digests(self.cluster)
-        except Stuck as problem:
+        except TimedOut as problem:
             self.stuck = True
             self.history.violated(str(problem))
         finally:
@@ -205,7 +206,9 @@ class Campaign:
 
     def _note_stuck(self, failure: Any) -> None:
         self.stuck = True
-        self.history.violated(failure.getErrorMessage() if failure.check(Stuck) else str(failure))
+        self.history.violated(
+            failure.getErrorMessage() if failure.check(TimedOut) else str(failure)
+        )
 
     async def _lane(self, injector: Injector, until: int) -> None:
         kinds = [kind for kind in self.plan.kinds if kind.lane == injector.lane]

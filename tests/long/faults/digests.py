@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from contextlib import closing
 
-from tests.long.faults.nodes import Cluster, Stuck
+from tests.long.faults.nodes import Cluster
+from tests.support.waiting import TimedOut
 from uring.keyspace.state_machine import StateMachine
 from uring.store.directory import open_directory
 from uring.store.failures import DirectoryError, StoreFailed
@@ -13,7 +14,7 @@ ATTEMPTS = 5
 
 
 async def compare_digests(cluster: Cluster) -> None:
-    """Stop the nodes, and compare their directories.  Raises Stuck.
+    """Stop the nodes, and compare their directories.  Raises TimedOut.
 
     If they have not stopped at the same index, they are started and stopped again.
     """
@@ -30,7 +31,7 @@ async def compare_digests(cluster: Cluster) -> None:
                     indexes.add(directory.state.applied_index)
                     digests[slot.node_id] = StateMachine().digest(directory.state).hex()
             except (DirectoryError, StoreFailed) as problem:
-                raise Stuck(f"node {slot.node_id} has no digest: {problem}") from problem
+                raise TimedOut(f"node {slot.node_id} has no digest: {problem}") from problem
         if len(indexes) == 1:
             if len(set(digests.values())) == 1:
                 cluster.history.note(f"{len(digests)} equal digests at index {indexes.pop()}")
@@ -38,4 +39,4 @@ async def compare_digests(cluster: Cluster) -> None:
                 cluster.history.violated(f"the nodes have different digests: {digests}")
             return
         cluster.history.note(f"the nodes have stopped at different indexes: {indexes}")
-    raise Stuck(f"the nodes did not stop at the same index in {ATTEMPTS} attempts")
+    raise TimedOut(f"the nodes did not stop at the same index in {ATTEMPTS} attempts")

@@ -5,64 +5,15 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterable
 from shutil import which
-from typing import Protocol
 
 from attrs import define, field
 
-from contrib.cluster import PortTaken
+from contrib.cluster import PortTaken, free_ports
 from contrib.sandbox import run, works
-from tests.integration.base import free_ports
 
 HUB = "10.77.0.254"
 """The clients' address on the bridge; the namespaces lead nowhere else."""
 PORT = 8080
-
-
-class Network(Protocol):
-    """The operations of a network that faults use."""
-
-    cuts: bool
-    """Whether packets can be dropped."""
-    delays: bool
-    """Whether packets can be delayed and reordered (tc netem)."""
-    throttles: bool
-    """Whether a link can be made slow (tc tbf)."""
-
-    def add(self, slot: int) -> tuple[str, int, list[str]]:
-        """Make a place for a node; return host, port, and the words to start a command with."""
-        ...
-
-    def drop(self, source: int, target: int) -> None:
-        """Drop every packet from one node to another."""
-        ...
-
-    def lose(self, slots: Iterable[int], share: float) -> None:
-        """Drop this share of the packets that reach these nodes from other nodes."""
-        ...
-
-    def delay(self, slots: Iterable[int], milliseconds: int, reordered: int) -> None:
-        """Delay what these nodes send, and let ``reordered`` percent overtake the rest."""
-        ...
-
-    def throttle(self, slots: Iterable[int], kilobits: int) -> None:
-        """Let these nodes send no more than so much a second; what waits too long is dropped."""
-        ...
-
-    def plug(self, slot: int, connected: bool) -> None:
-        """Connect or disconnect a node, from its clients as well."""
-        ...
-
-    def seal(self, slot: int) -> None:
-        """Cut a node off from all others, until ``unseal``; ``heal`` leaves it as it is."""
-        ...
-
-    def unseal(self, slot: int) -> None:
-        """Undo ``seal``."""
-        ...
-
-    def heal(self) -> None:
-        """Undo every drop, loss, delay and disconnection."""
-        ...
 
 
 def _bucket(kilobits: int) -> tuple[str, ...]:
@@ -70,39 +21,15 @@ def _bucket(kilobits: int) -> tuple[str, ...]:
     return "rate", f"{kilobits}kbit", "burst", "4kb", "latency", "500ms"
 
 
-@define
 class Loopback:
     """All nodes on 127.0.0.1; nothing can be done to the packets."""
 
-    cuts: bool = field(default=False, init=False)
-    delays: bool = field(default=False, init=False)
-    throttles: bool = field(default=False, init=False)
+    cuts = delays = throttles = False
 
     def add(self, slot: int) -> tuple[str, int, list[str]]:
         # In a sandbox no node can outlive the run; here the kernel must be asked for that.
         ends = ["setpriv", "--pdeathsig", "KILL"] if which("setpriv") else []
         return "127.0.0.1", free_ports(1)[0], ends
-
-    def drop(self, source: int, target: int) -> None:
-        raise NotImplementedError
-
-    def lose(self, slots: Iterable[int], share: float) -> None:
-        raise NotImplementedError
-
-    def delay(self, slots: Iterable[int], milliseconds: int, reordered: int) -> None:
-        raise NotImplementedError
-
-    def throttle(self, slots: Iterable[int], kilobits: int) -> None:
-        raise NotImplementedError
-
-    def plug(self, slot: int, connected: bool) -> None:
-        raise NotImplementedError
-
-    def seal(self, slot: int) -> None:
-        raise NotImplementedError
-
-    def unseal(self, slot: int) -> None:
-        raise NotImplementedError
 
     def heal(self) -> None:
         """Do nothing: nothing was done."""
@@ -116,8 +43,11 @@ class Namespaces:
     """
 
     cuts: bool = field(default=True, init=False)
+    """Whether packets can be dropped."""
     delays: bool = field(default=False, init=False)
+    """Whether packets can be delayed and reordered (tc netem)."""
     throttles: bool = field(default=False, init=False)
+    """Whether a link can be made slow (tc tbf)."""
     _slots: list[int] = field(factory=list, init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -139,6 +69,7 @@ class Namespaces:
         return True
 
     def add(self, slot: int) -> tuple[str, int, list[str]]:
+        """Make a place for a node; return host, port, and the words to start a command with."""
         name, host = f"n{slot}", f"10.77.0.{slot}"
         if slot in self._slots:
             raise PortTaken(f"{host} is taken")
@@ -167,12 +98,14 @@ class Namespaces:
         self._iptables(target, *words)
 
     def lose(self, slots: Iterable[int], share: float) -> None:
+        """Drop this share of the packets that reach these nodes from other nodes."""
         chance = ("--match", "statistic", "--mode", "random", "--probability", f"{share:.3f}")
         for target, source in itertools.product(list(slots), self._slots):
             if source != target:
                 self._drop("faults", source, target, *chance)
 
     def delay(self, slots: Iterable[int], milliseconds: int, reordered: int) -> None:
+        """Delay what these nodes send, and let ``reordered`` percent overtake the rest."""
         spread = f"{max(1, milliseconds // 3)}ms"
         shape = ("delay", f"{milliseconds}ms", spread, "reorder", f"{reordered}%", "50%")
         for slot in slots:
@@ -185,9 +118,11 @@ class Namespaces:
             run("tc", "-n", f"n{slot}", *words)
 
     def plug(self, slot: int, connected: bool) -> None:
+        """Connect or disconnect a node, from its clients as well."""
         run("ip", "link", "set", f"v{slot}", "up" if connected else "down")
 
     def seal(self, slot: int) -> None:
+        """Cut a node off from all others, until ``unseal``; ``heal`` leaves it as it is."""
         for other in self._slots:
             if other != slot:
                 self._drop("sealed", other, slot)
@@ -208,3 +143,6 @@ class Namespaces:
             self.plug(slot, True)
             if self.delays or self.throttles:
                 works("tc", "-n", f"n{slot}", "qdisc", "del", "dev", "eth0", "root")
+
+
+Network = Loopback | Namespaces

@@ -17,8 +17,9 @@ from twisted.internet.task import deferLater
 from contrib import SOURCE, UringServer
 from contrib.disks import Folder
 from tests.long.faults.clocks import WallClock
-from tests.long.faults.history import History, now
+from tests.long.faults.history import History
 from tests.long.faults.network import Network
+from tests.support.waiting import until
 from uring.client import Client
 from uring.errors import UringError
 
@@ -26,10 +27,6 @@ POLL = 0.1
 """Seconds between two looks at every node's /status."""
 PATIENCE = 60.0
 """Seconds within which a cluster without faults must do whatever it is asked."""
-
-
-class Stuck(Exception):
-    """Something that must happen did not happen in time; the text says what."""
 
 
 class Server(UringServer):
@@ -245,23 +242,10 @@ class Cluster:
     async def until(
         self, what: str, condition: Callable[[], Awaitable[Any]], seconds: float = PATIENCE
     ) -> Any:
-        """Await ``condition()`` until it is true; what it raises counts as not yet.
-
-        Raises Stuck, with what it was last, after ``seconds``.
-        """
-        end, last = now() + int(seconds * 1e9), None
-        while now() < end:
-            try:
-                last = await condition()
-                if last:
-                    return last
-            except UringError as problem:
-                last = problem
-            await self.sleep(0.05)
-        raise Stuck(f"{what} did not happen within {seconds:g} s; last: {last!r}")
+        return await until(condition, what, seconds)
 
     async def answer(self, what: str, request: Callable[[], Awaitable[Any]]) -> Any:
-        """Return the result of a read, which an election may delay.  Raises Stuck."""
+        """Return the result of a read, which an election may delay.  Raises TimedOut."""
 
         async def answered() -> tuple[Any]:
             return (await request(),)
@@ -320,7 +304,7 @@ class Cluster:
     async def settle(self) -> None:
         """Start and wake whoever should be there; wait until every member serves every request.
 
-        Raises Stuck if that takes longer than it may.
+        Raises TimedOut if that takes longer than it may.
         """
         self.network.heal()
         for slot in self.inhabited():

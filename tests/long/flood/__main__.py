@@ -21,11 +21,11 @@ from twisted.internet.task import deferLater, react
 from twisted.python import usage
 from twisted.python.failure import Failure
 
-from contrib import Cluster, RaftClient, UringServer
+from contrib import ROOT, Cluster, RaftClient, UringServer
 from tests.long.flood.attackers import Attack
+from tests.support.nodes import running_cluster
 from uring.errors import UringError
 
-ROOT = Path(__file__).parents[3]
 PAUSE_SECONDS = 0.05
 """Between two requests of one well-behaved client."""
 CLIENTS = 4
@@ -136,14 +136,9 @@ async def run(reactor: Any, words: list[str]) -> None:
     options = Options()
     options.parseOptions(words)
     with tempfile.TemporaryDirectory() as directory:
-        cluster = Cluster.on_free_ports(3, directory, reactor=reactor)
-        await cluster.start()
-        await cluster.join()
-        try:
+        async with running_cluster(directory, 3) as cluster:
             flood = Flood(reactor, cluster, options["minutes"])
             outcome = await measure(flood, options["target"])
-        finally:
-            await cluster.stop()
     print(f"flooded: the {options['target']}, for {flood.minutes:g} minutes")
     outcome.show()
     if not all(outcome.checks().values()):
@@ -212,4 +207,4 @@ async def measure(flood: Flood, target: str) -> Outcome:
 
 
 if __name__ == "__main__":
-    react(lambda reactor: Deferred.fromCoroutine(run(reactor, sys.argv[1:])))
+    react(run, [sys.argv[1:]])

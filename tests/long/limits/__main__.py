@@ -9,9 +9,10 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests.long.etcd_clients.servers import cluster, until
 from tests.long.limits.probe import probing
 from tests.long.limits.scenarios import KILLING, SCENARIOS, Target
+from tests.support.nodes import running_nodes
+from tests.support.waiting import wait_until
 
 DELAY_SECONDS_MAX = 0.5
 RESTART_SECONDS_MAX = 15
@@ -24,7 +25,7 @@ def restart(server):
     server.kill()
     began = time.monotonic()
     server.start()
-    until(server.is_healthy, "the killed node does not serve again", 120)
+    wait_until(server.is_healthy, "the killed node does not serve again", 120)
     return time.monotonic() - began
 
 
@@ -59,7 +60,7 @@ def main():
     if unknown := set(arguments.scenarios) - set(SCENARIOS):
         parser.error(f"there is no scenario {', '.join(sorted(unknown))}")
     passed = []
-    with tempfile.TemporaryDirectory() as path, cluster("uring", Path(path), 3) as servers:
+    with tempfile.TemporaryDirectory() as path, running_nodes(Path(path), 3) as servers:
         Target(servers[0], 0).fill("key/", arguments.keys)
         for name in arguments.scenarios or SCENARIOS:
             follower, _, leader = sorted(servers, key=lambda each: each.is_leader())

@@ -9,13 +9,17 @@ import subprocess
 import time
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
 from http.client import HTTPConnection
+from unittest import SkipTest
 from urllib.request import Request, urlopen
 
 from attrs import define
 
-from tests.long.etcd_clients.servers import Server, locate, until
+from tests.support.etcd import Server
+from tests.support.programs import find
+from tests.support.waiting import wait_until
 from uring.keyspace.limits import DELETED_KEYS_MAX, LEASE_KEYS_MAX, TXN_CHANGES_MAX
 from uring.store.cache import CACHE_BYTES
 
@@ -101,7 +105,7 @@ class Target:
             time.sleep(0.5)
             return b"kvs" not in self.etcd("kv/range", prefix(folder, limit=1))
 
-        until(is_empty, f"the keys below {folder} stay", PATIENCE_SECONDS)
+        wait_until(is_empty, f"the keys below {folder} stay", PATIENCE_SECONDS)
 
 
 def reads(node):
@@ -111,8 +115,8 @@ def reads(node):
     old = {**everything, "limit": 500, "revision": max(1, int(oldest) - 80_000)}
     yield "count all keys", lambda: node.etcd("kv/range", {**everything, "limit": 1})
     yield "read all keys", lambda: node.etcd("kv/range", everything)
-    if etcdctl := locate("etcdctl"):
-        command = [etcdctl, "--endpoints", node.server.endpoint, "--command-timeout=300s"]
+    with suppress(SkipTest):
+        command = [find("etcdctl"), "--endpoints", node.server.endpoint, "--command-timeout=300s"]
         command += ["get", "--prefix", "key/", "--write-out=protobuf"]
         run = subprocess.run
         yield "the same by gRPC", lambda: run(command, stdout=subprocess.DEVNULL, check=True)

@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Any
 
 from attrs import evolve, frozen
-from twisted.internet.defer import Deferred
 from twisted.internet.task import react
 
 from contrib import sandbox
@@ -85,7 +84,7 @@ def main(arguments: list[str]) -> None:
             raise SystemExit(1)
         shutil.rmtree(directory)
 
-    react(lambda reactor: Deferred.fromCoroutine(run(reactor)))  # ends this process
+    react(run)  # ends this process
 
 
 if __name__ == "__main__":

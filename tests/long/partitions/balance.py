@@ -4,6 +4,7 @@ from collections import Counter
 
 from tests.long.partitions.journal import now
 from tests.long.partitions.worker import Options
+from tests.support.waiting import until
 
 WORKERS, PARTITIONS, SKEW = 8, 128, 0.8
 OPTIONS = Options([], "", PARTITIONS, 10.0, balance="load", skew=SKEW)
@@ -22,7 +23,7 @@ async def measure(workers):
     """Return figures and violations."""
     await workers.begin([f"w{number}" for number in range(WORKERS)])
     began, before = now(), imbalance(workers)
-    await workers.until(lambda: imbalance(workers) <= 1.2, "balance", BALANCING_SECONDS)
+    await until(lambda: imbalance(workers) <= 1.2, "balance", BALANCING_SECONDS)
     seconds = now() - began
     await workers.sleep(BALANCING_SECONDS - seconds)
     rested, after = now(), imbalance(workers)

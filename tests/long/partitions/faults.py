@@ -19,7 +19,8 @@ from contrib.relay import Network
 from tests.long.partitions.journal import now
 from tests.long.partitions.store import Store
 from tests.long.partitions.worker import Options
-from tests.long.partitions.workers import NotSettled, Workers
+from tests.long.partitions.workers import Workers
+from tests.support.waiting import TimedOut
 from uring.client import Client
 from uring.client.partitions import steering
 from uring.client.watches.followed_keys import FollowedKeys
@@ -171,7 +172,7 @@ async def run(workers: Workers, number: int, seed: int, rate: float) -> Any:
         try:
             await steering.act(client, "jobs", "resume", {"partitions": [*range(PARTITIONS)]})
             await workers.until_served()
-        except (NotSettled, UringError) as error:
+        except (TimedOut, UringError) as error:
             wrong.append(str(error))
     wrong += [] if faults.moves["balance"] else ["no partition was moved for its load"]
     accepted, all_ = store.late_jobs(accepted=True), store.late_jobs(accepted=False)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -12,18 +12,14 @@ from typing import Any
 from attrs import define, evolve, field
 from twisted.internet.task import deferLater
 
-from tests.integration.base import free_ports
+from contrib import Cluster
 from tests.long.partitions.journal import Journals, now
 from tests.long.partitions.launcher import Launcher
 from tests.long.partitions.worker import Options
-from uring.cli.local.cluster import Cluster, Node
+from tests.support.nodes import form
+from tests.support.waiting import until
 
-POLL_SECONDS = 0.02
 PATIENCE_SECONDS = 60.0
-
-
-class NotSettled(Exception):
-    """Partitions were not served in time."""
 
 
 @define(eq=False)
@@ -44,14 +40,12 @@ class Workers:
     def __attrs_post_init__(self) -> None:
         self.directory.mkdir(parents=True)
         self.options = evolve(self.options, directory=str(self.directory))
-        nodes = [Node(port, id_, id_ == 1) for id_, port in enumerate(free_ports(3), 1)]
-        self.cluster = Cluster(nodes, self.directory, reactor=self.reactor)
+        self.cluster = Cluster.on_free_ports(3, self.directory, reactor=self.reactor)
         self.journals = Journals(self.directory)
         self.launcher = Launcher(self.reactor)
 
     async def begin(self, names: Iterable[str]) -> None:
-        await self.cluster.start()
-        await self.cluster.join()
+        await form(self.cluster)
         for name in names:
             await self.start(name)
         if self.pids:
@@ -80,22 +74,14 @@ class Workers:
         """Send SIGTERM, and wait for the end of the process."""
         self.signal(name, signal.SIGTERM)
         pid = self.pids.pop(name)
-        await self.until(lambda: not os.path.exists(f"/proc/{pid}"), f"the end of {name}")
+        await until(
+            lambda: not os.path.exists(f"/proc/{pid}"), f"the end of {name}", PATIENCE_SECONDS
+        )
 
     # -- waiting ---------------------------------------------------------------------------------
 
     async def sleep(self, seconds: float) -> None:
         await deferLater(self.reactor, seconds)
-
-    async def until(
-        self, condition: Callable[[], bool], what: str, seconds: float = PATIENCE_SECONDS
-    ) -> None:
-        """Raises NotSettled after ``seconds``."""
-        deadline = now() + seconds
-        while not condition():
-            if now() > deadline:
-                raise NotSettled(f"{what} did not happen within {seconds:g} s")
-            await self.sleep(POLL_SECONDS)
 
     def last_begin(self, partitions: Iterable[int]) -> float:
         """Return when the last one of these partitions got its present owner."""
@@ -108,7 +94,11 @@ class Workers:
 
     async def until_settled(self) -> None:
         """Wait until the running workers serve all partitions, each its share."""
-        await self.until(self.is_settled, f"an even distribution among {len(self.pids)} processes")
+        await until(
+            self.is_settled,
+            f"an even distribution among {len(self.pids)} processes",
+            PATIENCE_SECONDS,
+        )
 
     async def until_served(self) -> None:
         """Wait until jobs are done on all partitions."""
@@ -119,7 +109,7 @@ class Workers:
             ends = [each.end for each in self.journals.owners.values()]
             return len(ends) == self.options.count and min(ends) > began
 
-        await self.until(is_served, "work on all partitions", 10 * PATIENCE_SECONDS)
+        await until(is_served, "work on all partitions", 10 * PATIENCE_SECONDS)
 
     def is_settled(self) -> bool:
         self.journals.read()

@@ -13,8 +13,9 @@ from collections import Counter
 from contextlib import closing
 from itertools import cycle, pairwise
 
-from tests.long.recipes.cluster import Site, spread, wait_until
+from tests.long.recipes.cluster import Site, spread
 from tests.long.recipes.timers import timers
+from tests.support.waiting import wait_until
 
 TABLES = """
 CREATE TABLE fences (name, token); INSERT INTO fences VALUES ('tick', 0);
@@ -171,10 +172,9 @@ def many(site, given, role="many"):
     site.wait_ready(role, [site.worker(role, str(given.every)) for _ in range(10)])
 
     def are_created():
-        time.sleep(0.5)
         return sum(each["processes"] for each in site.client.all_schedules()) == 10_000
 
-    wait_until(are_created)
+    wait_until(are_created, interval=0.5)
     first = ((time.time() + 1) // given.every + 1) * given.every
     last = first + (given.times - 1) * given.every
     time.sleep(last + 5 - time.time())

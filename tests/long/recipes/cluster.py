@@ -3,23 +3,13 @@
 import os
 import subprocess
 import sys
-import time
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from contrib.blocking_cluster import BlockingCluster
-from tests.integration.base import free_ports
+from tests.support.nodes import leader_of, running_nodes
+from tests.support.waiting import wait_until
 from uring.client.sync import Client
-from uring.errors import UringError
-
-
-def wait_until(holds, seconds=90):
-    deadline = time.monotonic() + seconds
-    while not (found := holds()):
-        assert time.monotonic() < deadline, "waited too long"
-        time.sleep(0.025)
-    return found
 
 
 def spread(seconds):
@@ -35,8 +25,8 @@ class Site(ExitStack):
         self.directory = Path(self.enter_context(TemporaryDirectory(prefix="uring-recipes-")))
         self.errors = self.enter_context((self.directory / "errors").open("a"))
         try:
-            cluster = self.enter_context(BlockingCluster(self.directory, free_ports(3)))
-            self.nodes, self.addresses = cluster.nodes, cluster.endpoints
+            self.nodes = self.enter_context(running_nodes(self.directory, 3))
+            self.addresses = [node.address for node in self.nodes]
             self.client = self.enter_context(Client(*self.addresses, timeout=60))
         except BaseException:
             self.close()
@@ -73,16 +63,7 @@ class Site(ExitStack):
         wanted = {each.pid for each in workers}
         wait_until(lambda: wanted <= {each[1] for each in self.events(role, "ready")})
 
-    def leader(self):
-        def leader():
-            with suppress(UringError):
-                self.client.get("any")
-                return self.client.status()["leader"]
-            return None
-
-        return self.nodes[wait_until(leader) - 1]
-
     def kill_leader(self):
-        node = self.leader()
+        node = leader_of(self.nodes)
         node.kill()
         node.start()

@@ -13,7 +13,9 @@ from itertools import cycle, pairwise
 from threading import Event
 from typing import NamedTuple
 
-from tests.long.recipes.cluster import spread, wait_until
+from tests.long.recipes.cluster import spread
+from tests.support.nodes import leader_of
+from tests.support.waiting import wait_until
 from uring.recipes.timers import Keys
 
 KEYS = Keys("reminders")
@@ -100,7 +102,7 @@ class Program:
         now = time.time()
         wait_until(
             lambda: all(it.due.timestamp() > now for it in self.timers.list("again-")),
-            DRAIN_SECONDS,
+            seconds=DRAIN_SECONDS,
         )
         for number in range(RECURRING):
             self.withdraw(f"again-{number}", is_replaced=False)
@@ -141,13 +143,13 @@ class Faults:
         time.sleep(2)
 
     def _kill_leader(self):
-        node = self.site.leader()
+        node = leader_of(self.site.nodes)
         self.of_leader["killed"].append(time.time())
         node.kill()
         node.start()
 
     def _pause_leader(self):
-        process = self.site.leader().pid
+        process = leader_of(self.site.nodes).pid
         self.of_leader["paused"].append(time.time())
         os.kill(process, signal.SIGSTOP)
         try:
@@ -169,11 +171,13 @@ def timers(site, given):
             while time.time() < end or not setting.done():
                 faults.strike()
             setting.result()
-            wait_until(lambda: replacing.done() or program.have_run_once(), DRAIN_SECONDS)
+            wait_until(lambda: replacing.done() or program.have_run_once(), seconds=DRAIN_SECONDS)
         finally:
             program.is_over.set()
         changing.result(), replacing.result()
-    wait_until(program.have_run_once, DRAIN_SECONDS)  # there may have been a last replacement
+    wait_until(
+        program.have_run_once, seconds=DRAIN_SECONDS
+    )  # there may have been a last replacement
     recurred_until = program.end_recurring()
     yield "no worker has ended by itself", all(each.poll() is None for each in faults.workers)
     for each in faults.workers:

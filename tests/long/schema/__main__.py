@@ -8,11 +8,10 @@ import time
 from pathlib import Path
 from typing import Any
 
-from twisted.internet.defer import Deferred
 from twisted.internet.task import react
 
-from contrib import Cluster
 from tests.long.schema.runs import EACH, PATIENT, WITH_CONDITIONS, Run, with_conditions, with_tokens
+from tests.support.nodes import running_cluster
 from uring.api.rest.resource import openapi
 
 ALONE = ("postTokens",)
@@ -29,16 +28,13 @@ def parsed() -> argparse.Namespace:
     return parser.parse_args()
 
 
-async def one(reactor: Any, asked: argparse.Namespace, seed: int) -> list[str]:
+async def one(asked: argparse.Namespace, seed: int) -> list[str]:
     """Run everything with one seed, against the last node of a new cluster; return what failed."""
     directory = Path(tempfile.mkdtemp(prefix="uring-schema-"))
-    cluster = Cluster.on_free_ports(asked.nodes, directory, options=PATIENT, reactor=reactor)
     strict = directory / "tokens.json"
     strict.write_bytes(with_tokens(openapi()))
     failed = []
-    try:
-        await cluster.start()
-        await cluster.join()
+    async with running_cluster(directory, asked.nodes, *PATIENT) as cluster:
         client = cluster.clients[-1]
         port, examples = cluster.servers[-1].port, asked.examples
         runs = {
@@ -62,12 +58,6 @@ async def one(reactor: Any, asked: argparse.Namespace, seed: int) -> list[str]:
         token = (await client.rest.add_token("admin"))["token"]
         run = Run(port, seed, examples, token, only="^/(?!watch)", document=strict)
         failed += await _found(run, directory, seed, "with tokens")
-    finally:
-        for client in cluster.clients:
-            await client.close()
-        for server in cluster.servers:
-            if server.running:
-                await server.die()
     return failed
 
 
@@ -86,9 +76,9 @@ async def main(reactor: Any) -> None:
     asked = parsed()
     failed = []
     for seed in range(asked.start, asked.start + asked.seeds):
-        failed += await one(reactor, asked, seed)
+        failed += await one(asked, seed)
     if failed:
         raise SystemExit(f"found something: {'; '.join(failed)}")
 
 
-react(lambda reactor: Deferred.fromCoroutine(main(reactor)))
+react(main)

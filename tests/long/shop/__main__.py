@@ -20,14 +20,13 @@ from contextlib import ExitStack
 from http.client import HTTPException
 from pathlib import Path
 
-from bench.cluster import NODES
-from bench.uring import Uring
 from contrib.cluster import free_ports
-from contrib.disks import Folder
 from tests.long.shop import REPORT_SECONDS
 from tests.long.shop.faults import Faults
-from tests.long.shop.processes import Program, ask, environment, python, wait_for
+from tests.long.shop.processes import ask, environment, program, wait_for
+from tests.support.nodes import running_nodes
 from tests.support.postgres import running_postgres
+from tests.support.programs import python
 from uring.client.sync import Client
 
 CUSTOMERS, CALLERS, PAID = 3, 16, 10
@@ -66,10 +65,8 @@ class Shop:
     def __init__(self, stack, directory):
         self.port, redis_port = free_ports(2)
         self.postgres = stack.enter_context(running_postgres())
-        self.cluster = Uring(directory, Folder)
-        stack.callback(self.cluster.stop)
-        self.cluster.start()
-        nodes = ",".join(f"127.0.0.1:{port}" for port in self.cluster.ports[:NODES])
+        self.nodes = stack.enter_context(running_nodes(directory, 3))
+        nodes = ",".join(node.address for node in self.nodes)
         self.client = stack.enter_context(Client(nodes, timeout=60))
         self.client.put("shop/remind_after", "1")
         variables = environment(
@@ -86,8 +83,8 @@ class Shop:
         self.programs = {}
 
         def start(name, command):
-            program = Program(command, variables, directory / f"{name}.log")
-            return self.programs.setdefault(name, stack.enter_context(program))
+            started = program(command, variables, directory / f"{name}.log")
+            return self.programs.setdefault(name, stack.enter_context(started))
 
         def module(words):
             return python("-m", *words.split())
@@ -137,7 +134,7 @@ def place_orders(shop, count, seconds, failures):
 
 def check(shop, requests, due_times):
     """Print what has happened, and return the problems."""
-    faults, failures = Faults(shop.cluster, shop.client, shop.web, shop.workers), []
+    faults, failures = Faults(shop.nodes, shop.client, shop.web, shop.workers), []
     with ThreadPoolExecutor(1) as load:
         placing = load.submit(place_orders, shop, requests, due_times * REPORT_SECONDS, failures)
         faults.run(placing.done)
@@ -153,15 +150,15 @@ def check(shop, requests, due_times):
 
     problems = [
         f"{name} has ended with {code}"
-        for name, program in reversed(shop.programs.items())
-        if (code := program.stop())
+        for name, each in reversed(shop.programs.items())
+        if (code := each.stop())
     ]
     problems += [
         f"{text}: {rows}" for text, query in WRONG_ROWS.items() if (rows := shop.rows(query))
     ]
     if len(set(orders)) != requests:
         problems.append("two requests have got the same order")
-    output = "".join(program.output for program in shop.programs.values())
+    output = "".join(each.output for each in shop.programs.values())
     if "PoolTimeout" in output:
         problems.append("a pool of connections was exhausted")
     print(f"faults: {dict(faults.counts)}")

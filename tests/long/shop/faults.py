@@ -11,6 +11,8 @@ from itertools import cycle
 from pathlib import Path
 
 from tests.long.shop import REPORT_SECONDS
+from tests.support.nodes import leader_of
+from tests.support.waiting import TimedOut, wait_until
 from uring.recipes.schedules.keys import STATE
 
 PAUSE_SECONDS = 3
@@ -20,8 +22,8 @@ LONG_PAUSE_SECONDS = 11
 
 
 class Faults:
-    def __init__(self, cluster, client, web, workers):
-        self._cluster, self._client, self._web, self._workers = cluster, client, web, workers
+    def __init__(self, nodes, client, web, workers):
+        self._nodes, self._client, self._web, self._workers = nodes, client, web, workers
         self.counts = Counter()
 
     def run(self, is_over):
@@ -37,13 +39,13 @@ class Faults:
             self.counts[fault.__name__.replace("_", " ")] += 1
 
     def kill_leader(self):
-        node = self._cluster.leader()
-        self._cluster.kill(node)
+        node = leader_of(self._nodes)
+        node.kill()
         time.sleep(1)
-        self._cluster.launch(node)
+        node.start()
 
     def pause_leader(self):
-        _pause(self._cluster.processes[self._cluster.leader()].pid, PAUSE_SECONDS)
+        _pause(leader_of(self._nodes).pid, PAUSE_SECONDS)
 
     def kill_worker(self):
         worker = self._busy_worker()
@@ -63,14 +65,17 @@ class Faults:
     def _busy_worker(self):
         """Return the worker that has just begun a report, at a random point of this run."""
         by_pid = {str(worker.process.pid): worker for worker in self._workers}
-        deadline = time.monotonic() + 5
-        while time.monotonic() < deadline:
+
+        def busy():
             state = json.loads(self._client.get(STATE + "report"))
-            if worker := by_pid.get((state.get("current") or {}).get("process", " ").split(" ")[1]):
-                time.sleep(random.uniform(0, REPORT_SECONDS / 2))
-                return worker
-            time.sleep(0.02)
-        return random.choice(self._workers)
+            return by_pid.get((state.get("current") or {}).get("process", " ").split(" ")[1])
+
+        try:
+            worker = wait_until(busy, seconds=5)
+        except TimedOut:
+            return random.choice(self._workers)
+        time.sleep(random.uniform(0, REPORT_SECONDS / 2))
+        return worker
 
     def _web_worker(self):
         master = self._web.process.pid

@@ -2,15 +2,12 @@
 
 import json
 import os
-import signal
-import subprocess
-import sys
-import time
-from contextlib import suppress
 from http.client import HTTPConnection
 
 from contrib import ROOT, SOURCE
 from tests.support.patience import WAIT_SECONDS
+from tests.support.programs import Program
+from tests.support.waiting import wait_until
 
 SHOP = ROOT / "examples" / "shop"
 
@@ -28,46 +25,6 @@ def environment(directory, **variables):
     }
 
 
-def python(*arguments):
-    return [sys.executable, *map(str, arguments)]
-
-
-class Program:
-    """A process with its children; its output is appended to ``log``."""
-
-    def __init__(self, command, variables, log):
-        self._command, self._variables, self.log = command, variables, log
-        self.start()
-
-    def start(self):
-        with self.log.open("ab") as output:
-            self.process = subprocess.Popen(
-                self._command,
-                env=self._variables,
-                cwd=self.log.parent,
-                stdout=output,
-                stderr=output,
-                start_new_session=True,
-            )
-
-    def stop(self):
-        """Return the exit code after SIGTERM."""
-        self.process.terminate()
-        return self.process.wait(WAIT_SECONDS)
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *raised):
-        with suppress(ProcessLookupError):
-            os.killpg(self.process.pid, signal.SIGKILL)
-        self.process.wait()
-
-    @property
-    def output(self):
-        return self.log.read_text(errors="replace")
-
-
 def ask(port, method, path, form=""):
     """Return the status and the JSON of an answer.  Raises OSError, HTTPException."""
     connection = HTTPConnection("127.0.0.1", port, timeout=WAIT_SECONDS)
@@ -82,11 +39,9 @@ def ask(port, method, path, form=""):
 
 
 def wait_for(what, check):
-    """Return the first true result of ``check``, which may raise OSError until then."""
-    deadline = time.monotonic() + WAIT_SECONDS
-    while time.monotonic() < deadline:
-        with suppress(OSError):
-            if result := check():
-                return result
-        time.sleep(0.1)
-    raise AssertionError(f"{what} has taken too long")
+    """Wait for a condition whose requests fail while the web server is starting."""
+    return wait_until(check, what, ignoring=OSError, interval=0.1)
+
+
+def program(command, variables, log):
+    return Program(command, log, env=variables, cwd=log.parent, start_new_session=True)

@@ -7,8 +7,9 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.cluster import free_ports
-from tests.long.shop.processes import SHOP, Program, ask, environment, python, wait_for
+from tests.long.shop.processes import SHOP, ask, environment, program, wait_for
 from tests.selection import slow
+from tests.support.programs import python
 from uring.client.sync import Client
 
 
@@ -33,7 +34,8 @@ class ShopTests(SynchronousTestCase):
     def test_start(self):
         port = free_ports(4)[0]
         command = python(SHOP / "start.py", "--port", port)
-        shop = Program(command, environment(self.directory), self.directory / "log")
+        shop = program(command, environment(self.directory), self.directory / "log")
+        shop.start()
         self.addCleanup(shop.stop)
 
         def letters():

@@ -4,7 +4,6 @@ import argparse
 import csv
 import json
 import signal
-import subprocess
 import sys
 import time
 from collections import Counter
@@ -12,10 +11,10 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from contrib.blocking_cluster import BlockingCluster
-from contrib.cluster import free_ports
 from tests.long.soak.plot import plot
 from tests.long.soak.samples import Sample, curves, growth, measure
+from tests.support.nodes import running_nodes
+from tests.support.programs import Program, python
 from uring.cli.process_tree import _children
 from uring.client.sync import Client
 from uring.errors import UringError
@@ -34,30 +33,26 @@ class Soak:
     def __init__(self, stack, output):
         self.stack, self.output, self.samples, self.restarts = stack, output, [], 0
         self.directory = Path(stack.enter_context(TemporaryDirectory(prefix="uring-soak-")))
-        ports = free_ports(6)
-        etcd = [f"127.0.0.1:{port}" for port in ports[3:]]
-        cluster = BlockingCluster(self.directory, ports[:3])
-        for node, address in zip(cluster.nodes, etcd, strict=True):
-            node.server.options = *NODE_OPTIONS, f"--etcd={address}"
-            node.server.log_file = output / f"node-{node.server.node_id}.log"
-            node.server.log_file.unlink(missing_ok=True)
-        self.nodes = stack.enter_context(cluster).nodes
-        self.client = stack.enter_context(Client(*cluster.endpoints))
+        for name in ("node-1", "node-2", "node-3", "asyncio", "blocking", "etcd"):
+            (output / f"{name}.log").unlink(missing_ok=True)
+        self.nodes = stack.enter_context(
+            running_nodes(self.directory, 3, *NODE_OPTIONS, logs=output)
+        )
+        addresses = [node.address for node in self.nodes]
+        self.client = stack.enter_context(Client(*addresses))
         self.clients = {
-            "asyncio": self.start_client("asyncio", *cluster.endpoints),
-            "blocking": self.start_client("blocking", *reversed(cluster.endpoints)),
-            "etcd": self.start_client("etcd", "etcd://" + ",".join(etcd)),
+            "asyncio": self.start_client("asyncio", *addresses),
+            "blocking": self.start_client("blocking", *reversed(addresses)),
+            "etcd": self.start_client(
+                "etcd", "etcd://" + ",".join(it.endpoint for it in self.nodes)
+            ),
         }
 
     def start_client(self, kind, *endpoints):
         counts = self.directory / f"{kind}.json"
         counts.write_text("{}")
-        with (self.output / f"{kind}.log").open("w") as log:
-            command = sys.executable, "-m", "tests.long.soak.load", kind, counts, *endpoints
-            process = subprocess.Popen(command, stderr=log)
-        self.stack.callback(process.wait)
-        self.stack.callback(process.kill)
-        return process
+        command = python("-m", "tests.long.soak.load", kind, counts, *endpoints)
+        return self.stack.enter_context(Program(command, self.output / f"{kind}.log")).process
 
     def counts(self, *kinds):
         paths = (self.directory / f"{kind}.json" for kind in kinds or self.clients)

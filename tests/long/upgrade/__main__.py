@@ -9,7 +9,6 @@ import tempfile
 from itertools import product
 from pathlib import Path
 
-from twisted.internet.defer import Deferred
 from twisted.internet.task import react
 
 from tests.long.upgrade.programs import RELEASES, install_release
@@ -60,7 +59,7 @@ def main(arguments):
             raise SystemExit(1)
         shutil.rmtree(directory)
 
-    react(lambda reactor: Deferred.fromCoroutine(run(reactor)))  # ends this process
+    react(run)  # ends this process
 
 
 if __name__ == "__main__":

@@ -14,8 +14,10 @@ from tests.long.upgrade import checks, job_checks, job_worker, participant
 from tests.long.upgrade.participant import END, PARTITIONS, PREFIX, SHARED_LOCK
 from tests.long.upgrade.programs import CURRENT, TIMERS_VERSION, MixedCluster
 from tests.releases import jobs
+from tests.support.nodes import form
+from tests.support.programs import Program
+from tests.support.waiting import TimedOut, until
 from uring.client import Client
-from uring.errors import UringError
 from uring.keyspace.state_machine import StateMachine
 from uring.node.members.cluster_version import VERSION
 from uring.store.directory import open_directory
@@ -45,7 +47,7 @@ class Upgrade:
         self.nodes = {node.node_id: node for node in self.cluster.servers}
         self.endpoints = [node.address for node in self.cluster.servers]
         self.client = Client(*self.endpoints, reactor=reactor, timeout=30)
-        self.processes, self.notes = {}, []
+        self.programs, self.notes = {}, []
         self.ended_nodes = []
         self.pythons = {"old": release, "new": CURRENT}
         self.job_notes, self.left_jobs, self.job_holders = [], {}, ExitStack()
@@ -77,8 +79,7 @@ class Upgrade:
         for node in self.nodes.values():
             node.python = self.release
             node.on_exit = lambda node, code: self.ended_nodes.append(node)
-        await self.cluster.start()
-        await self.cluster.join()
+        await form(self.cluster)
         for name, python in self.pythons.items():
             self.notes.append(self.start_program(participant, name, python))
             if self.release_version >= TIMERS_VERSION:
@@ -92,14 +93,10 @@ class Upgrade:
         """Return the notes of the new process."""
         path = self.directory / f"{name}.notes"
         path.touch()
-        with (self.directory / f"{name}.log").open("wb") as log:
-            self.processes[name] = subprocess.Popen(
-                [python, "-P", Path(module.__file__), name, path, *self.endpoints],
-                env=jobs.environment_for(python),
-                stdin=subprocess.PIPE,
-                stdout=log,
-                stderr=log,
-            )
+        command = [python, "-P", Path(module.__file__), name, path, *self.endpoints]
+        options = {"env": jobs.environment_for(python), "stdin": subprocess.PIPE}
+        self.programs[name] = Program(command, self.directory / f"{name}.log", **options)
+        self.programs[name].start()
         return checks.Notes(name, path)
 
     async def run_jobs_program(self, python, action, prefix):
@@ -153,10 +150,7 @@ class Upgrade:
         node.python, node.on_exit = self.release, None
         node.start()
 
-        async def has_ended():
-            return not node.running
-
-        await self.until("the release runs with the new cluster version", has_ended)
+        await self.until("the release runs with the new cluster version", lambda: not node.running)
         if "start the newer uring" not in node.output():
             raise Stuck(f"the release does not say why it has ended:\n{node.output()}")
         node.on_exit = on_exit
@@ -166,8 +160,8 @@ class Upgrade:
         """End the participants and the nodes, and return what is wrong."""
         end = await self.client.store(END, "")
 
-        async def have_ended():
-            return all(process.poll() is not None for process in self.processes.values())
+        def have_ended():
+            return all(each.has_exited for each in self.programs.values())
 
         await self.until("the participants do not end", have_ended)
         stored = {item.key: (item.value, item.revision) async for item in self.client.keys(PREFIX)}
@@ -210,9 +204,8 @@ class Upgrade:
 
     async def stop(self):
         self.job_holders.close()
-        for process in self.processes.values():
-            process.kill()
-            process.communicate()
+        for program in self.programs.values():
+            program.kill()
         await self.client.close()
         await self.cluster.stop()
 
@@ -257,24 +250,23 @@ class Upgrade:
 
     async def until(self, otherwise, condition):
         """Wait until ``condition`` is true.  Raises Stuck with the text ``otherwise``."""
-        end, error = self.reactor.seconds() + PATIENCE_SECONDS, ""
-        while self.reactor.seconds() < end:
+
+        def checked():
             self.check_processes()
-            try:
-                if await condition():
-                    return self.check_processes()
-            except UringError as problem:
-                error = f" ({problem})"
-            await deferLater(self.reactor, 0.25)
-        raise Stuck(otherwise + error)
+            return condition()
+
+        try:
+            await until(checked, otherwise, PATIENCE_SECONDS, interval=0.25)
+        except TimedOut as error:
+            raise Stuck(error) from None
+        self.check_processes()
 
     def check_processes(self):
         for node in self.ended_nodes:
             raise Stuck(f"node {node.node_id} has ended:\n{node.output()}")
-        for name, process in self.processes.items():
-            if process.poll():
-                log = (self.directory / f"{name}.log").read_text()
-                raise Stuck(f"the participant {name} has ended:\n{log[-3000:]}")
+        for name, program in self.programs.items():
+            if program.process.poll():
+                raise Stuck(f"the participant {name} has ended:\n{program.output[-3000:]}")
 
     def figures(self):
         found = []

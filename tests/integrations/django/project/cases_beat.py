@@ -10,7 +10,8 @@ from django_celery_beat.models import IntervalSchedule, PeriodicTask
 
 from tests.integrations.celery.support import World
 from tests.integrations.django.project.models import effects
-from tests.integrations.django.project.support import ThreadsTestCase, until
+from tests.integrations.django.project.support import ThreadsTestCase
+from tests.support.waiting import wait_until
 from uring.integrations.celery import Scheduler, django_project
 
 
@@ -34,7 +35,7 @@ class BeatTests(ThreadsTestCase):
 
         world = World()
         beat = self.beat(world, a=Querying())
-        until(lambda: (beat.tick(), world.advance(60)) and len(world.sent) >= 3)
+        wait_until(lambda: (beat.tick(), world.advance(60)) and len(world.sent) >= 3)
 
     def test_warning_names_ignored_entries_also_if_added_later(self):
         add_row("from the admin")
@@ -44,9 +45,9 @@ class BeatTests(ThreadsTestCase):
             self.assertLogs("celery.beat", logging.WARNING) as logs,
         ):
             self.beat(World(), disabled=60).tick()
-            until(lambda: logs.output)
+            wait_until(lambda: logs.output)
             add_row("later")
-            until(lambda: logs.output[1:])
+            wait_until(lambda: logs.output[1:])
         self.assertRegex(logs.output[0], r"Not sent.*: from the admin\. Disabled.*: disabled\.")
         self.assertIn("from the admin, later.", logs.output[1])
 

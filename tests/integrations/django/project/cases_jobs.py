@@ -12,8 +12,9 @@ from django.db import DatabaseError, IntegrityError, connection, connections, tr
 
 from tests.integrations.django.project.jobs import nightly, remind, reminders
 from tests.integrations.django.project.models import Effect, effects
-from tests.integrations.django.project.support import ThreadsTestCase, age_rows, until
+from tests.integrations.django.project.support import ThreadsTestCase, age_rows
 from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import wait_until
 from uring.client.sync import Run
 from uring.integrations.django import client, schedule
 from uring.integrations.django.atomic_jobs import UnfinishedHooks
@@ -64,7 +65,7 @@ class RunTests(JobTestCase):
 
         with self.assertLogs("uring.client"):
             started = self.trigger(job, retries=1, using="other")
-            until(lambda: len(started.history()) == 2)
+            wait_until(lambda: len(started.history()) == 2)
         self.assertEqual(effects("other"), ["attempt 2"])
 
     def test_lost_after_commit(self):
@@ -74,7 +75,7 @@ class RunTests(JobTestCase):
 
         with self.assertLogs("uring") as logs:
             started = self.trigger(job)
-            until(lambda: len(started.history()) == 2)
+            wait_until(lambda: len(started.history()) == 2)
         self.assertEqual(effects(), ["attempt 1"])
         self.assertIn("committed already", logs.output[-1])
 
@@ -88,7 +89,7 @@ class RunTests(JobTestCase):
 
         with mock.patch.object(Run, "is_held", True), self.assertLogs("uring"):
             started = self.trigger(job)
-            until(lambda: len(started.history()) == 2)
+            wait_until(lambda: len(started.history()) == 2)
         self.assertEqual(effects(), ["attempt 2"])
 
     def test_waits_for_open_attempt(self):
@@ -100,7 +101,7 @@ class RunTests(JobTestCase):
         with self.assertLogs("uring.django") as logs:
             with self.meanwhile(first_attempt):
                 second = self.in_thread(lambda: run_job(nightly, due=DUE))
-                until(lambda: logs.output)
+                wait_until(lambda: logs.output)
             self.assertIsNone(second.result())
         self.assertEqual(len(effects()), 1)
 
@@ -111,7 +112,7 @@ class RunTests(JobTestCase):
 
         with self.assertLogs("uring"):
             started = self.trigger(job, time_limit=0.5)
-            self.assertIn("TimeoutError", until(started.history)[0].error)
+            self.assertIn("TimeoutError", wait_until(started.history)[0].error)
         self.assertEqual(effects(), [])
 
     def test_outage_before_commit(self):
@@ -127,7 +128,7 @@ class RunTests(JobTestCase):
         is_running.wait(WAIT_SECONDS)
         with self.uring_node.unreachable():
             is_down.set()
-        self.assertEqual([run.error for run in until(started.history)], [None])
+        self.assertEqual([run.error for run in wait_until(started.history)], [None])
         self.assertEqual(effects(), ["done"])
 
     def test_timer_that_is_set_again(self):
@@ -135,7 +136,7 @@ class RunTests(JobTestCase):
         past = datetime.now(UTC) - timedelta(hours=1)
         for _ in range(2):
             reminders.set("a", at=past, data=1)
-            until(lambda: reminders.get("a") is None)
+            wait_until(lambda: reminders.get("a") is None)
         self.assertEqual(effects(), ["a 1", "a 1"])
 
     def test_new_cluster(self):
@@ -143,7 +144,7 @@ class RunTests(JobTestCase):
             with fresh_node():
                 start(remind)
                 reminders.set("a", after=0, data=text)
-                until(lambda: reminders.get("a") is None)
+                wait_until(lambda: reminders.get("a") is None)
         self.assertEqual(effects(), ["a old"] * 3 + ["a new"])
 
     def test_clean_up(self):
@@ -168,7 +169,7 @@ class UnfinishedWorkTests(JobTestCase):
 
         with self.assertLogs("uring.client", "ERROR"):
             started = self.trigger(job, retries=1)
-            until(lambda: len(started.history()) == 2)
+            wait_until(lambda: len(started.history()) == 2)
         errors = [each.error.partition(":")[0] for each in started.history()]
         self.assertEqual(errors, ["UnfinishedHooks", "ConnectionRefusedError"])
         self.assertEqual(effects(), ["once"])
@@ -272,7 +273,7 @@ class ConnectionTests(ThreadsTestCase):
 
         with self.assertLogs("uring.client"):
             client.schedule("often", every=0.02).start(job)
-            until(lambda: len(used) >= 10)
+            wait_until(lambda: len(used) >= 10)
             client.close()
         self.assertEqual({each.connection for each in used}, {None})
 
@@ -287,7 +288,9 @@ class ConnectionTests(ThreadsTestCase):
         partitions = client.partitions("work", count=16)
         running = self.in_thread(partitions.run, work)
         try:
-            until(lambda: len(used) == 16 and not any(each.connection for each in used.values()))
+            wait_until(
+                lambda: len(used) == 16 and not any(each.connection for each in used.values())
+            )
         finally:
             partitions.stop()
         running.result()
@@ -299,7 +302,7 @@ class ConnectionTests(ThreadsTestCase):
                 run.wait_lost(0.01)
 
         client.schedule("often", every=0.05).start(job)
-        until(effects)
+        wait_until(effects)
 
 
 class CommitTests(ThreadsTestCase):

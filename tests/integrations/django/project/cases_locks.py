@@ -8,7 +8,8 @@ from django.db import connection, connections, transaction
 from django.test import Client
 
 from tests.integrations.django.project.models import Effect, effects
-from tests.integrations.django.project.support import ThreadsTestCase, age_rows, until
+from tests.integrations.django.project.support import ThreadsTestCase, age_rows
+from tests.support.waiting import wait_until
 from uring.client.sync import Lock, LockLost, LockTimeout
 from uring.integrations.django import atomic_lock, client, fences
 from uring.integrations.django.models import Fence
@@ -135,7 +136,7 @@ class WaitTests(ThreadsTestCase):
         with transaction.atomic():
             write("1")
             other = self.in_thread(write, "3")
-            until(client.all_locks)
+            wait_until(client.all_locks)
             write("2", wait=60)
         other.result()
         self.assertEqual(effects(), ["1", "2", "3"])

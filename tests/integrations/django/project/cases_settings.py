@@ -8,7 +8,8 @@ from django.test import override_settings
 from tests.integrations.django.project.cases_jobs import DUE, start
 from tests.integrations.django.project.jobs import flags, nightly, remind, reminders
 from tests.integrations.django.project.models import Effect, effects
-from tests.integrations.django.project.support import ThreadsTestCase, age_rows, until
+from tests.integrations.django.project.support import ThreadsTestCase, age_rows
+from tests.support.waiting import wait_until
 from uring.integrations.celery import Scheduler
 from uring.integrations.django import atomic_lock, client, schedule, timers
 from uring.integrations.django.models import Fence
@@ -27,13 +28,13 @@ class PrefixTests(ThreadsTestCase):
             self.assertEqual((reminders.get("a"), reminders.cancel("a")), (None, False))
             start(remind)
             reminders.set("a", after=0, data="staging")
-            until(lambda: not reminders.list())
+            wait_until(lambda: not reminders.list())
         self.assertEqual((effects(), reminders.get("a").data), (["a staging"], "production"))
 
     def test_schedule_has_the_prefix(self):
         with staging():
             start(nightly)
-            names = [each["name"] for each in until(client.all_schedules)]
+            names = [each["name"] for each in wait_until(client.all_schedules)]
         self.assertEqual(names, ["staging.tests.integrations.django.project.jobs.nightly"])
 
     def test_lock_of_another_environment_is_no_obstacle(self):

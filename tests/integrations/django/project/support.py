@@ -1,5 +1,4 @@
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from datetime import date
@@ -8,6 +7,7 @@ from django.db import connections
 from django.test import TransactionTestCase
 
 from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import wait_until
 from uring.integrations.django import client
 from uring.integrations.django.models import Fence
 from uring.integrations.django.testing import UringMixin
@@ -43,20 +43,11 @@ class ThreadsTestCase(UringMixin, TransactionTestCase):
 
         staying = self.in_thread(stay)
         try:
-            until(lambda: entered.is_set() or staying.done())
+            wait_until(lambda: entered.is_set() or staying.done())
             yield
         finally:
             leave.set()
             staying.result()
-
-
-def until(condition):
-    deadline = time.monotonic() + WAIT_SECONDS
-    while not (result := condition()):
-        if time.monotonic() > deadline:
-            raise AssertionError("the condition was not met in time")
-        time.sleep(0.01)
-    return result
 
 
 def age_rows():

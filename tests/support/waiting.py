@@ -1,0 +1,57 @@
+"""Waiting in real time for a condition: ``wait_until`` blocks, and ``until`` is awaited."""
+
+import inspect
+import time
+
+from twisted.internet.task import deferLater
+
+from tests.support.patience import WAIT_SECONDS
+from uring.errors import UringError
+
+POLL_SECONDS = 0.025
+
+
+class TimedOut(AssertionError):
+    """Something did not happen in time."""
+
+
+def wait_until(condition, what="", seconds=WAIT_SECONDS, *, ignoring=(), interval=POLL_SECONDS):
+    """Return the first true result of ``condition()``.  Raises TimedOut after ``seconds``.
+
+    ``what`` is added to the message.  The exceptions in ``ignoring`` count as a false result.
+    """
+    began = time.monotonic()
+    while True:
+        try:
+            if last := condition():
+                return last
+        except ignoring as error:
+            last = error
+        time.sleep(_pause(began, seconds, interval, what, last))
+
+
+async def until(
+    condition, what="", seconds=WAIT_SECONDS, *, ignoring=UringError, interval=POLL_SECONDS
+):
+    """Like :func:`wait_until`, in the reactor.  ``condition`` may be asynchronous."""
+    from twisted.internet import reactor
+
+    began = time.monotonic()
+    while True:
+        try:
+            last = condition()
+            if inspect.isawaitable(last):
+                last = await last
+            if last:
+                return last
+        except ignoring as error:
+            last = error
+        await deferLater(reactor, _pause(began, seconds, interval, what, last))
+
+
+def _pause(began, seconds, interval, what, last):
+    """Return the time until the next attempt.  It is short at first, as most waits are."""
+    waited = time.monotonic() - began
+    if waited > seconds:
+        raise TimedOut(f"timeout after {seconds:g} s: {what or 'a condition'}; last: {last!r}")
+    return min(interval, 0.001 + waited / 4)
