@@ -4,7 +4,7 @@ import sys
 
 from twisted.scripts import trial
 
-from tests.selection import all_tests, is_slow, listed_names
+from tests.selection import all_tests, is_slow
 
 PARTS = {"quick": {False}, "slow": {True}, "all": {False, True}}
 """The results of ``is_slow`` that each part accepts."""
@@ -13,8 +13,8 @@ PARTS = {"quick": {False}, "slow": {True}, "all": {False, True}}
 def main() -> None:
     if len(sys.argv) < 2 or sys.argv[1] not in PARTS:
         sys.exit(f"Usage: python -m tests {'|'.join(PARTS)} [TRIAL'S OPTIONS]")
-    wanted, listed = PARTS[sys.argv.pop(1)], listed_names()
-    sys.argv += [test.id() for test in all_tests() if is_slow(test, listed) in wanted]
+    wanted = PARTS[sys.argv.pop(1)]
+    sys.argv += [test.id() for test in all_tests() if is_slow(test) in wanted]
     trial.run()
 
 

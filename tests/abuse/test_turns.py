@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
+from tests.selection import slow
 from tests.support.http import SiteTestCase, complete, masked
 from uring.net.fair_share import SLICE_SECONDS
 
@@ -98,6 +99,7 @@ class TurnTests(SiteTestCase):
         self.assertEqual(pongs, [b"p%d" % n for n in range(300) for _ in range(n % 3)])
         self.assertGreater(self.hasty.calls, 10)
 
+    @slow
     async def test_client_that_goes(self) -> None:
         """One that hangs up while it waits for its turn leaves nothing behind."""
         for _ in range(20):

@@ -11,6 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.fake_engine import FakeEngine
 from tests.support.http import SiteTestCase
 from uring.api.client_limits import Limits
@@ -229,6 +230,7 @@ class ArrayTests(SynchronousTestCase):
         talk.engine.release()
         self.assertEqual(talk.engine.applied, 2)
 
+    @slow
     @given(
         st.lists(
             st.builds(put, st.integers(-3, 3), st.text(max_size=3), st.text(max_size=3))

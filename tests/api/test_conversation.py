@@ -18,6 +18,7 @@ from hypothesis.stateful import (
 )
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.commands import put
 from tests.support.fake_engine import FakeEngine
 from tests.support.watching import Recorder
@@ -248,6 +249,7 @@ class Conversation(RuleBasedStateMachine):
         assert not self.open
 
 
+@slow
 class ConversationTests(SynchronousTestCase):
     def test_conversation(self) -> None:
         """See :class:`Conversation`."""

@@ -10,6 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.api.test_session import SessionTestCase
+from tests.selection import slow
 from uring.api.websocket import fast_commands
 from uring.api.websocket.session import READS_MAX
 from uring.keyspace.commands import Put
@@ -50,6 +51,7 @@ class FastCommandsTests(SessionTestCase):
             expected = self.replies(runs)
         self.assertEqual(self.replies(runs), expected)
 
+    @slow
     @settings(deadline=None, max_examples=50)
     @given(st.lists(RUNS, max_size=4))
     def test_plain(self, runs: list[list[Any]]) -> None:

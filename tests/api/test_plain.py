@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.http import SiteTestCase, complete, parse
 from tests.support.memory_state import MemoryState
 from tests.support.waiting import until
@@ -268,6 +269,7 @@ class ConversationTests(SiteTestCase):
             self.assertEqual(parse(await client.until(complete)).code, 201, place)
         self.assertEqual(self.engine.applied, len(POST) - 1)
 
+    @slow
     async def test_what_waits_is_bounded(self) -> None:
         """While a request has no answer, its connection's next ones are not read without end."""
         self.engine.holding = True

@@ -6,6 +6,7 @@ from typing import Any
 
 from attrs import evolve
 
+from tests.selection import slow
 from tests.support.http import SiteTestCase, WebSocketClient, masked
 from uring.api.client_limits import Limits
 from uring.api.websocket.protocol import PONG_SECONDS
@@ -283,6 +284,7 @@ class BoundTests(SiteTestCase):
             self.clock.advance(PONG_SECONDS)
         self.assertEqual(socket.frames, [(0x8A, b"")] * 2)
 
+    @slow
     async def test_slow_subscriber(self) -> None:
         """One that stops reading holds up nobody and is sent nothing; then it misses nothing."""
         listener, other = await self.websocket(None), await self.websocket()

@@ -10,6 +10,7 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from tests.auth.permissions import ADMIN, COMMANDS, CONVERSATION, NOBODY, READ, ROUTES, WRITE
+from tests.selection import slow
 from tests.support.commands import put
 from tests.support.http import Response, SiteTestCase, WebSocketClient, complete, has_head, parse
 from uring.api.authentication import Authenticator
@@ -232,6 +233,7 @@ class CommandTests(AccessTestCase):
 
     timeout = 120
 
+    @slow
     async def test_every_cell(self) -> None:
         """Each command, selected, by As and in a list, by header and by message."""
         self.do(Grant(60_000))

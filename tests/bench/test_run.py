@@ -31,6 +31,7 @@ class RunTests(TestCase):
         self.assertEqual(list(directory.iterdir()), [])
         return output.decode(), errors.decode(), code
 
+    @slow
     async def test_run(self) -> None:
         """Puts, reads, a restart and the loss of the leader are measured, and no data is left."""
         workloads = ("put-1024", "put-4k", "get-64", "http-put-64", "restart", "failover")

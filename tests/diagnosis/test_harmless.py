@@ -21,6 +21,7 @@ from tests.diagnosis.results import (
     silent,
     without_leader,
 )
+from tests.selection import slow
 from uring.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.diagnosis.findings import Finding
 from uring.diagnosis.procfs import Process
@@ -92,6 +93,7 @@ class HarmlessTests(SynchronousTestCase):
                 self.assertNotRegex(advice, rf"members remove {node_id}\b")
                 self.assertNotRegex(advice, rf"^stop node {node_id}\b")
 
+    @slow
     @settings(max_examples=300)
     @given(st.lists(st.sampled_from(STATES), min_size=1, max_size=3), st.data())
     def test_any_cluster(self, states: list[str], data: st.DataObject) -> None:

@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from uring.api.etcd.methods import METHODS
 from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.encoding import (
@@ -88,6 +89,7 @@ class EncodingTests(SynchronousTestCase):
             self.assertEqual(decode(type(message), bytes.fromhex(data)), message)
             self.assertEqual(encode(message).hex(), data)
 
+    @slow
     @given(st.sampled_from(sorted({method.request for method in METHODS}, key=str)), st.data())
     def test_round_trips(self, shape: type[Message], data: st.DataObject) -> None:
         """Every message survives both encodings."""

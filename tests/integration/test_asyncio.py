@@ -10,6 +10,7 @@ from pathlib import Path
 from twisted.internet.utils import getProcessOutputAndValue
 
 from tests.integration.base import ProcessTestCase
+from tests.selection import slow
 from uring.client import Client
 
 ROOT = Path(__file__).parents[2]
@@ -169,6 +170,7 @@ class AsyncioTests(ProcessTestCase):
         script.write_text(SCRIPT)
         self.assertIn("all done", await self.run_script(str(script), f"localhost:{port}"))
 
+    @slow
     async def test_example(self) -> None:
         """The example does each job once."""
         cluster = await self.formed(1)

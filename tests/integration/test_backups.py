@@ -10,10 +10,12 @@ from twisted.internet.utils import getProcessOutputAndValue
 from contrib import RaftClient
 from contrib.cluster import free_ports
 from tests.integration.base import CommandTestCase, ProcessTestCase
+from tests.selection import slow
 from uring.cli import exit_codes
 from uring.server.restore import check
 
 
+@slow
 class CommandTests(CommandTestCase):
     """``uring backup``, as a regular job uses it: always with the same file."""
 

@@ -12,6 +12,7 @@ from contrib import RaftClient, UringServer
 from contrib.certificates import Authority
 from contrib.cluster import free_ports
 from tests.integration.base import ProcessTestCase
+from tests.selection import slow
 
 
 class BootstrapTests(ProcessTestCase):
@@ -21,6 +22,7 @@ class BootstrapTests(ProcessTestCase):
         response = await treq.get(f"http://{server.address}{path}", timeout=5, persistent=False)
         return response.code, await response.text()
 
+    @slow
     async def test_founder_that_lost_its_disk(self) -> None:
         """It founds no second cluster: it ends with one line, which says what to do."""
         cluster = await self.formed(2)
@@ -57,6 +59,7 @@ class BootstrapTests(ProcessTestCase):
         self.assertEqual(await self.leader(client), 1)
         self.assertEqual((await client.status())["faults"], [])
 
+    @slow
     async def test_two_founders(self) -> None:
         """Of two nodes with --bootstrap one founds a cluster, and the other ends.
 

@@ -13,6 +13,7 @@ from twisted.web.server import Site
 from contrib import RaftClient
 from contrib.cluster import free_ports
 from tests.integration.base import ProcessTestCase
+from tests.selection import slow
 from tests.support.browser import Browser, find_browser
 from tests.support.patience import WAIT_SECONDS
 
@@ -158,6 +159,7 @@ class BrowserTests(ProcessTestCase):
             for way in ("read", "post text", "post json", "delete", "socket", "image", "script"):
                 self.assertEqual(found[way], "blocked", way)
 
+    @slow
     async def test_page_that_is_allowed(self) -> None:
         """The same page of an origin that the node allows reads and writes: the page works."""
         pages = Pages("")  # known only once the port is
@@ -170,6 +172,7 @@ class BrowserTests(ProcessTestCase):
         self.assertLessEqual({"text", "json", "socket"}, set(await self.written(client)))
         self.assertIsNone(await client.get("secret"))
 
+    @slow
     async def test_name_that_was_rebound(self) -> None:
         """A name of the attacker that leads to the node is refused, reads included."""
         await self.node()

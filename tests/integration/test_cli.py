@@ -11,6 +11,7 @@ from twisted.internet.defer import Deferred
 from contrib import SOURCE
 from contrib.cluster import free_ports
 from tests.integration.base import CommandTestCase, Running
+from tests.selection import slow
 from uring.client import Client
 from uring.client.values import to_json
 from uring.errors import Unauthorized
@@ -125,6 +126,7 @@ class CommandTests(CommandTestCase):
         await self.uring("import", str(file), code=2)
         self.assertEqual(await client.get("new"), "1")
 
+    @slow
     async def test_ring_plans(self) -> None:
         """A change of the ring is looked at, then done exactly so, or refused."""
         cluster = await self.formed(1)
@@ -153,6 +155,7 @@ class CommandTests(CommandTestCase):
         await self.uring("members", "promote", "7", code=1)
         await self.uring("members", "promote", "1")
 
+    @slow
     async def test_bench(self) -> None:
         """A load is bounded, measured, and leaves nothing; a dead endpoint is passed over."""
         cluster = await self.shared(1)
@@ -267,6 +270,7 @@ class CommandTests(CommandTestCase):
             await client.status()  # the command line does not wait for a node that starts
         self.assertEqual(await self.uring("get", "beep"), "boop\n")
 
+    @slow
     async def test_members(self) -> None:
         """Members that do not answer are marked, whichever node is asked, also without a quorum."""
         cluster = await self.formed(3)

@@ -21,6 +21,7 @@ from twisted.web.client import Agent, HTTPConnectionPool
 from contrib.cluster import free_ports
 from examples.counters.service import vnode_of
 from tests.integration.base import ProcessTestCase
+from tests.selection import slow
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 SIZE = 24
@@ -103,6 +104,7 @@ class Writer:
             self.counted[counter] = self.counted.get(counter, 0) + 1
 
 
+@slow
 class CountersTests(ProcessTestCase):
     def setUp(self) -> None:
         super().setUp()

@@ -8,6 +8,7 @@ import treq
 
 from contrib.cluster import free_ports
 from tests.integration.browsing import DESKTOP, EVIL, PHONE, BrowserTestCase
+from tests.selection import slow
 
 CONTRAST_MIN = 4.5
 """The contrast that WCAG 2 requires for texts at level AA."""
@@ -64,6 +65,7 @@ class PageTests(BrowserTestCase):
         self.assertEqual(await page.evaluate("document.images.length"), 0)
         self.assertEqual(await page.evaluate("document.querySelectorAll('#ring path').length"), 2)
 
+    @slow
     async def test_nothing_from_elsewhere(self) -> None:
         """All that the page loads and asks comes from the node that it was loaded from."""
         cluster = await self.formed(1)
@@ -76,6 +78,7 @@ class PageTests(BrowserTestCase):
         icon = await page.evaluate("document.querySelector('link[rel=icon]').href")
         self.assertTrue(icon.startswith("data:image/svg+xml,"))
 
+    @slow
     async def test_phone_and_contrast(self) -> None:
         """Nothing sticks out, and texts have contrast, also while all panels are out of date."""
         cluster = await self.formed(2)
@@ -110,6 +113,7 @@ class PageTests(BrowserTestCase):
         self.assertLess(max(await page.evaluate(back)), 64)
 
 
+@slow
 class KeyTests(BrowserTestCase):
     """Folders and the editor."""
 
@@ -230,6 +234,7 @@ class KeyTests(BrowserTestCase):
         await page.until("document.getElementById('value').value === 'here'")
 
 
+@slow
 class TokenTests(BrowserTestCase):
     """Where tokens are needed."""
 

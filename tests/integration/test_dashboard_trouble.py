@@ -7,8 +7,10 @@ from typing import Any
 
 from contrib.cluster import free_ports
 from tests.integration.browsing import DESKTOP, BrowserTestCase
+from tests.selection import slow
 
 
+@slow
 class TroubleTests(BrowserTestCase):
     """Past events and present problems."""
 

@@ -10,6 +10,7 @@ from twisted.trial.unittest import SkipTest
 from contrib import RaftClient, UringServer
 from contrib.cluster import free_ports
 from tests.integration.base import START_SECONDS, ProcessTestCase
+from tests.selection import slow
 from uring.client import Client
 from uring.errors import DiskFull, UringError
 
@@ -87,6 +88,7 @@ class SmallDiskTests(SmallDiskTestCase):
         filler.unlink()
         await self.until(taken)
 
+    @slow
     async def test_full(self) -> None:
         """A node that finds no space ends and says so; with room again it has what it took."""
         server, client = await self.node(1)
@@ -124,6 +126,7 @@ class SmallDiskTests(SmallDiskTestCase):
         await self.up(again)
         self.assertEqual(await again.get("k"), "v")
 
+    @slow
     async def test_read_only(self) -> None:
         """A file system that has become read-only is refused with this reason."""
         server, client = await self.node(1)

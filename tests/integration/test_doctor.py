@@ -11,6 +11,7 @@ from contrib import Cluster, UringServer
 from contrib.certificates import Authority
 from contrib.cluster import free_ports
 from tests.integration.base import START_SECONDS, CommandTestCase
+from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
 from uring.cli import exit_codes
 from uring.cli.doctor.command import examine
@@ -86,6 +87,7 @@ class DoctorTests(CommandTestCase):
         server.environment = {"PYTHONPATH": str(shim), **environment}
         server.start()
 
+    @slow
     async def test_members_that_are_gone(self) -> None:
         """All is well; then a member is down, then most: no quorum, seen from any endpoint."""
         cluster = await self.three()
@@ -106,6 +108,7 @@ class DoctorTests(CommandTestCase):
         self.endpoints = cluster.servers[1].address
         self.assertEqual(list(await self.found()), ["unreachable"])
 
+    @slow
     async def test_start_command(self) -> None:
         """A member is started again by the command that is shown, and never without its data."""
         cluster = await self.three()
@@ -131,6 +134,7 @@ class DoctorTests(CommandTestCase):
         self.addCleanup(again.stdin.close)
         await self.well()
 
+    @slow
     async def test_member_that_stands_still(self) -> None:
         """A member that is stopped while others write lags; two of three make no quorum."""
         cluster = await self.three()
@@ -148,6 +152,7 @@ class DoctorTests(CommandTestCase):
             server.signal("CONT")
         await self.well()
 
+    @slow
     async def test_member_that_lost_its_disk(self) -> None:
         """A wiped member is named, whoever is asked; what is to be typed then heals it."""
         cluster = await self.three()
@@ -165,6 +170,7 @@ class DoctorTests(CommandTestCase):
             await self.uring(*command.split()[1:])
         await self.well()
 
+    @slow
     async def test_founder_that_lost_its_disk(self) -> None:
         """The founder, started again without peers to ask, has founded another cluster."""
         cluster = await self.three()
@@ -179,6 +185,7 @@ class DoctorTests(CommandTestCase):
         self.assertIn("--bootstrap", finding["evidence"][0])
         self.assertIn("without --bootstrap", " ".join(finding["next"]))
 
+    @slow
     async def test_two_clusters(self) -> None:
         """Endpoints of two clusters, and a --peer that leads from one to the other."""
         one = self.cluster(1)
@@ -215,6 +222,7 @@ class DoctorTests(CommandTestCase):
 
         await self.until(led_astray)
 
+    @slow
     async def test_slow_disk_and_wrong_clock(self) -> None:
         """A disk whose syncs take long, and a wall clock an hour ahead."""
         cluster = await self.three()
@@ -230,11 +238,13 @@ class DoctorTests(CommandTestCase):
         self.endpoints = cluster.servers[0].address
         self.assertEqual(set(await self.found()), {"slow-disk", "clock-far-off"})
 
+    @slow
     async def test_disk_nearly_full(self) -> None:
         """A disk with less than the reserve; without a token that is all that can be told."""
         await self.three("--disk-reserve-mb=1000000000")
         self.assertIn("df -h", (await self.until_found("disk-nearly-full"))["next"][0])
 
+    @slow
     async def test_tokens(self) -> None:
         """Without a token that a token is missing, and whether there is a leader."""
         cluster = await self.three()
@@ -249,6 +259,7 @@ class DoctorTests(CommandTestCase):
         found = await self.found("--token-file", str(token))
         self.assertIn("2 of 3 voters", found["no-quorum"]["text"])
 
+    @slow
     async def test_port_taken(self) -> None:
         """Before the start of a node: who has its port; and once nobody has, that it may start."""
         with socket.socket() as taken:
@@ -284,6 +295,7 @@ class DoctorTests(CommandTestCase):
         told = await self.json("doctor", "--", *other, code=exit_codes.FINDINGS)
         self.assertIn("port-taken", [each["name"] for each in told["findings"]])
 
+    @slow
     async def test_tls(self) -> None:
         """Nodes that speak TLS are looked at by it; without, what to write is said."""
         (port,) = free_ports(1)

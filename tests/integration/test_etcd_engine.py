@@ -7,6 +7,7 @@ from typing import Any
 
 from contrib.cluster import free_ports
 from tests.integration.test_partitions import WorkerTestCase
+from tests.selection import slow
 from tests.support.etcd import shared_etcd
 from uring.client import Client, LockTimeout
 from uring.testing import start_node
@@ -31,10 +32,12 @@ class EtcdEngineTests(WorkerTestCase):
         options = f"--engine={self.etcd}", f"--endpoint={self.addresses[place]}"
         return self.start("-m", "twisted", "uring", *options)
 
+    @slow
     async def test_example(self) -> None:
         """The workers of the example need no node, and no job is lost or done twice."""
         await self.check_example(self.etcd)
 
+    @slow
     async def test_restarts(self) -> None:
         """The same holds when the processes between workers and etcd are killed in turn."""
         daemons = await self.start_daemons()
@@ -64,6 +67,7 @@ class EtcdEngineTests(WorkerTestCase):
             )
             await socket.close()
 
+    @slow
     async def test_locks(self) -> None:
         """A client that uses etcd directly and one that uses a process share their locks."""
         await self.start_daemons(1)

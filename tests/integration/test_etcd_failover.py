@@ -11,11 +11,13 @@ from twisted.web.client import ResponseFailed
 
 from contrib.cluster import free_ports
 from tests.integration.base import START_SECONDS, ProcessTestCase
+from tests.selection import slow
 
 KEY = b64encode(b"a").decode()
 COUNT = 20
 
 
+@slow
 class FailoverTests(ProcessTestCase):
     async def test_watch(self) -> None:
         """A watch goes on after most nodes have failed for a time, and gets each change once."""

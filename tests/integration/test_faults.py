@@ -17,6 +17,7 @@ from twisted.internet.utils import getProcessOutputAndValue
 from contrib import SOURCE, RaftClient
 from contrib.cluster import free_ports
 from tests.integration.base import ProcessTestCase
+from tests.selection import slow
 from tests.support.http import RawClient
 from uring.errors import DiskFull
 
@@ -81,6 +82,7 @@ class UnhandledTests(FaultTestCase):
         self.assertIn("unhandled error", line)
         self.assertIn("planted", line)
 
+    @slow
     async def test_no_memory_for_a_thread(self) -> None:
         """A node that must end does so, even if it is for want of memory and threads."""
         (port,) = free_ports(1)
@@ -93,6 +95,7 @@ class UnhandledTests(FaultTestCase):
         self.assertEqual(code, 1)
 
 
+@slow
 class HangTests(FaultTestCase):
     """A disk that stops for good within a sync that the reactor waits for."""
 
@@ -111,6 +114,7 @@ class HangTests(FaultTestCase):
         self.assertIn("stand_still", line)
 
 
+@slow
 class SpaceTests(FaultTestCase):
     """A disk that fills up, and has room again."""
 
@@ -155,6 +159,7 @@ class SpaceTests(FaultTestCase):
         self.assertEqual((await client.status())["faults"], [])
 
 
+@slow
 class DescriptorTests(FaultTestCase):
     """R23: file descriptors that run out."""
 

@@ -15,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from contrib.cluster import free_ports
 from contrib.relay import dialler
 from tests.integration.base import ProcessTestCase
+from tests.selection import slow
 from uring.peers.hello import HELLO_BYTES_MAX, MAGIC, OLDEST, Hello, encode_hello
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -100,6 +101,7 @@ class ConsoleTests(ProcessTestCase):
 
         await self.until(printed)
 
+    @slow
     async def test_script(self) -> None:
         """Commands from a pipe are run one after the other; everything ends with the last."""
         console = self.start()
@@ -123,6 +125,7 @@ class ConsoleTests(ProcessTestCase):
         self.assertEqual(processes(str(self.data)), [])
         self.assertTrue((self.data / "node-1.log").exists())
 
+    @slow
     async def test_mistakes(self) -> None:
         """An invalid line is reported, the rest is run, and the exit code shows the error."""
         console = self.start()
@@ -140,6 +143,7 @@ class ConsoleTests(ProcessTestCase):
             self.assertIn(part, console.output)
         self.assertEqual(processes(str(self.data)), [])
 
+    @slow
     async def test_terminal(self) -> None:
         """On a terminal there is a prompt; Ctrl-C ends it and all nodes, a paused one as well."""
         console = self.start(usePTY=True)

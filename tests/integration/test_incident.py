@@ -6,10 +6,12 @@ import json
 from collections import defaultdict
 
 from tests.integration.base import CommandTestCase
+from tests.selection import slow
 from uring.cli import exit_codes
 
 
 class IncidentTests(CommandTestCase):
+    @slow
     async def test_killed_leader(self) -> None:
         """The report shows the failure as the survivors saw it, and names who did not answer."""
         cluster = await self.formed(3, "--cluster-name", "Orders")

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from tests.integration.base import ProcessTestCase
+from tests.selection import slow
 from uring.client import Client
 
 TTL = 3.0
 
 
+@slow
 class LeaseTests(ProcessTestCase):
     async def test_leader_is_killed(self) -> None:
         """A lease that is renewed outlives its leader; one that is not ends, never too early."""

@@ -5,12 +5,14 @@ from __future__ import annotations
 import sys
 
 from tests.integration.base import CommandTestCase
+from tests.selection import slow
 from uring.client import Client
 
 LOOP = "echo started; while :; do sleep 0.1; done"
 
 
 class LockCommandTests(CommandTestCase):
+    @slow
     async def test_lock(self) -> None:
         """A command runs under a lock, knows its token, and its exit code is the client's."""
         cluster = await self.shared(1)
@@ -66,6 +68,7 @@ class LockCommandTests(CommandTestCase):
         observer.signal("INT")
         self.assertEqual(await observer.ended, 0)
 
+    @slow
     async def test_descriptors(self) -> None:
         """A command gets the descriptors that a shell has opened for it."""
         cluster = await self.shared(1)
@@ -95,6 +98,7 @@ class LockCommandTests(CommandTestCase):
         running.transport.write(b"\x03")
         self.assertEqual(await running.ended, 5)
 
+    @slow
     async def test_ctrl_c_had_no_effect(self) -> None:
         """Ctrl-C ends a command that does not get it, because it has its own process group."""
         cluster = await self.shared(1)

@@ -7,6 +7,7 @@ from typing import Any
 from twisted.internet.defer import Deferred, gatherResults
 
 from tests.integration.base import ProcessTestCase
+from tests.selection import slow
 from uring.client import Client, LockLost, put_op
 from uring.errors import OutcomeUnknown
 
@@ -65,6 +66,7 @@ class LockTests(ProcessTestCase):
         """Return the keys of those who have or want the lock."""
         return [item.key async for item in client.keys("jobs/")]
 
+    @slow
     async def test_holder_is_gone(self) -> None:
         """A holder that hears of nobody is told; its writes are refused, and the next one goes on.
 

@@ -8,9 +8,11 @@ from twisted.internet.defer import Deferred, DeferredList
 
 from contrib import RaftClient
 from tests.integration.base import START_SECONDS, ProcessTestCase
+from tests.selection import slow
 from uring.errors import Conflict, NotFound
 
 
+@slow
 class MemberTests(ProcessTestCase):
     """POST, DELETE and GET of /node/{id}."""
 
@@ -124,6 +126,7 @@ class MemberTests(ProcessTestCase):
 class SnapshotTests(ProcessTestCase):
     """Followers that need what the log no longer has."""
 
+    @slow
     async def test_follower_that_was_down_for_long(self) -> None:
         """A follower whose entries were compacted gets the state, then the log, and serves."""
         cluster = await self.formed(3, "--snapshot-entries=40", "--trailing-entries=10")

@@ -10,6 +10,7 @@ from contextlib import closing
 from pathlib import Path
 
 from tests.integration.base import CommandTestCase, Running
+from tests.selection import slow
 from uring.client import Client
 
 ROOT = Path(__file__).parents[2]
@@ -147,9 +148,11 @@ class WorkerTests(WorkerTestCase):
         await self.worker(script, address, "one")
         self.assertEqual(await self.until_owners(one=4, two=4), before)
 
+    @slow
     async def test_example(self) -> None:
         await self.check_example((await self.formed(1)).clients[0].rest.address)
 
+    @slow
     async def test_stuck(self) -> None:
         """A process whose work does not stop in time is killed, and another gets its partitions."""
         self.client = (await self.formed(1)).clients[0].rest
@@ -175,6 +178,7 @@ class WorkerTests(WorkerTestCase):
         self.assertEqual(await self.uring("partitions", "resize", "jobs", "16"), "16\n")
         await self.until_owners(one=8, two=8)
 
+    @slow
     async def test_ring(self) -> None:
         """The vnodes of a ring's worker that has ended are reported, and can be given up."""
         self.client = (await self.formed(1)).clients[0].rest
@@ -197,5 +201,6 @@ class WorkerTests(WorkerTestCase):
         self.assertEqual(await self.uring("ring", "abandon", "one"), "8 vnodes have a new owner\n")
         self.assertNotIn("abandon", await self.uring("ring"))
 
+    @slow
     async def test_twisted(self) -> None:
         await self.check_restart(TWISTED)

@@ -7,11 +7,13 @@ from contextlib import ExitStack
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.manual.pages import guide
+from tests.selection import slow
 from tests.support.postgres import running_postgres
 
 CREATE, RAISE, STILL_MINE = (each.text for each in guide("fencing.md") if each.language == "sql")
 
 
+@slow
 class FenceTests(SynchronousTestCase):
     def setUp(self) -> None:
         stack = ExitStack()

@@ -12,6 +12,7 @@ from twisted.internet.utils import getProcessOutputAndValue
 from contrib import SOURCE, RaftClient
 from contrib.cluster import free_ports
 from tests.integration.base import ProcessTestCase
+from tests.selection import slow
 from tests.support.disk import JOURNAL_BYTES
 from uring.errors import OutcomeUnknown, Unavailable
 from uring.store.directory import open_directory
@@ -48,6 +49,7 @@ class RefusalTests(ProcessTestCase):
         open_directory(path, node_id, journal_bytes=JOURNAL_BYTES).close()
         return str(path)
 
+    @slow
     async def test_directory_of_another_node(self) -> None:
         """The directory of node 1 is not used by node 2."""
         (port,) = free_ports(1)
@@ -65,6 +67,7 @@ class RefusalTests(ProcessTestCase):
         finally:
             directory.close()
 
+    @slow
     async def test_damaged_directory(self) -> None:
         """A directory with a damaged file is left as it is."""
         (port,) = free_ports(1)
@@ -76,12 +79,14 @@ class RefusalTests(ProcessTestCase):
                 table.write_bytes(content)
         await self.refused("is damaged", "-e", f"127.0.0.1:{port}", "-d", str(path))
 
+    @slow
     async def test_directory_that_is_none(self) -> None:
         """A file is no data directory."""
         (port,) = free_ports(1)
         (self.directory / "data").write_text("hello")
         await self.refused("is not a directory", "-e", f"127.0.0.1:{port}", "-d", "data")
 
+    @slow
     async def test_port_in_use(self) -> None:
         """A node that cannot listen does not live on."""
         (port,) = free_ports(1)
@@ -92,12 +97,14 @@ class RefusalTests(ProcessTestCase):
         await client.wait_until_up()
         await self.refused("cannot listen", "-e", f"127.0.0.1:{port}", "-d", "other")
 
+    @slow
     async def test_address_that_cannot_be_dialled(self) -> None:
         """A node that listens everywhere must say how it is reached."""
         (port,) = free_ports(1)
         await self.refused("--advertise", "-e", f"0.0.0.0:{port}", "-d", "data", "--insecure")
 
 
+@slow
 class StopTests(ProcessTestCase):
     """SIGTERM."""
 
@@ -155,6 +162,7 @@ class DoorTests(ProcessTestCase):
         self.assertEqual(event, expected)
         await socket.close()
 
+    @slow
     async def test_ring_through_any_node(self) -> None:
         """The ring is the same on every node."""
         cluster = await self.formed(3)

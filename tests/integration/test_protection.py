@@ -16,6 +16,7 @@ from contrib import RaftClient, UringServer
 from contrib.certificates import Authority
 from contrib.cluster import free_ports
 from tests.integration.base import ProcessTestCase
+from tests.selection import slow
 
 
 class ProtectionTestCase(ProcessTestCase):
@@ -58,6 +59,7 @@ class ProtectionTestCase(ProcessTestCase):
         self.assertLessEqual(len(said), 3, said)
 
 
+@slow
 class SecretTests(ProtectionTestCase):
     """A shared secret."""
 
@@ -93,6 +95,7 @@ class CertificateTests(ProtectionTestCase):
         words = ("--peer-ca", self.authority.path, "--peer-cert", path)
         return tuple(map(str, (*words, "--peer-key", path.with_suffix(".key"))))
 
+    @slow
     async def test_members_and_a_stranger(self) -> None:
         """Certified nodes form a cluster; a certificate of another authority does not get in."""
         ports = free_ports(3)
@@ -155,6 +158,7 @@ class CertificateTests(ProtectionTestCase):
     async def _differs(self, serial: Any, before: str) -> bool:
         return bool(await deferToThread(serial) != before)
 
+    @slow
     async def test_signal_without_certificates(self) -> None:
         """Without anything to read again SIGHUP ends a node, as a closed terminal should."""
         ports = free_ports(1)

@@ -8,9 +8,11 @@ from twisted.internet.task import deferLater
 from contrib import RaftClient
 from contrib.cluster import free_ports
 from tests.integration.base import ProcessTestCase
+from tests.selection import slow
 from uring.errors import UringError
 
 
+@slow
 class ReplacementTests(ProcessTestCase):
     """Five members leave, five new ones come."""
 

@@ -7,11 +7,13 @@ import sys
 from twisted.internet.utils import getProcessOutputAndValue
 
 from tests.integration.base import ProcessTestCase
+from tests.selection import slow
 from uring.client import Client
 from uring.errors import Forbidden, Unauthorized
 from uring.server.admin_token import FILE
 
 
+@slow
 class RescueTests(ProcessTestCase):
     """Three members, of which one is restarted."""
 

@@ -15,6 +15,7 @@ from twisted.internet.endpoints import TCP4ClientEndpoint
 from twisted.internet.protocol import Factory
 
 from tests.integration.base import START_SECONDS, ProcessTestCase
+from tests.selection import slow
 from tests.support.http import RawClient, complete, masked
 from uring.client import Change, Client
 
@@ -94,6 +95,7 @@ class Intruder:
                 client.transport.abortConnection()  # type: ignore[union-attr]
 
 
+@slow
 class ServingTests(ProcessTestCase):
     """REST, WebSocket, watches and backups."""
 

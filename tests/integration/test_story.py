@@ -5,11 +5,13 @@ from __future__ import annotations
 from contrib import RaftClient
 from contrib.cluster import free_ports
 from tests.integration.base import START_SECONDS, ProcessTestCase
+from tests.selection import slow
 
 
 class StoryTests(ProcessTestCase):
     """From bootstrap to the third kill of a leader."""
 
+    @slow
     async def test_three_leaders_killed(self) -> None:
         """Leaders are killed and restarted with one peer and no -b; no value is ever lost."""
         cluster = self.cluster(3)
@@ -61,6 +63,7 @@ class StoryTests(ProcessTestCase):
 
         await self.until(changed)
 
+    @slow
     async def test_bootstrap_again_is_harmless(self) -> None:
         """A founder that is restarted with -b keeps its cluster, its members and its data."""
         cluster = await self.formed(2)
@@ -88,6 +91,7 @@ class StoryTests(ProcessTestCase):
         self.assertEqual(await client.get("beep"), "boop")
 
 
+@slow
 class KillTests(ProcessTestCase):
     """kill -9 at any moment."""
 

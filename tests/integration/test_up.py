@@ -15,6 +15,7 @@ from twisted.trial.unittest import TestCase
 
 from contrib import SOURCE
 from contrib.cluster import free_ports
+from tests.selection import slow
 from tests.support.patience import TEST_SECONDS, WAIT_SECONDS
 
 
@@ -131,6 +132,7 @@ class UpTests(TestCase):
         program = "from uring.client.sync import Client; print(Client().get('greeting'))"
         self.assertIn("hello", self.shell(f'{sys.executable} -c "{program}"'))
 
+    @slow
     def test_killed(self) -> None:
         """When the process is killed, its nodes end as well."""
         port = free_ports(3)[0]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from contrib import RaftClient, UringServer
 from contrib.cluster import free_ports
 from tests.integration.base import ProcessTestCase
+from tests.selection import slow
 from uring.node.members.cluster_version import VERSION
 
 NEWER = VERSION + 1
@@ -26,6 +27,7 @@ class Program(UringServer):
         return [*words[:place], "-c", program, *words[place + 2 :]]
 
 
+@slow
 class UpgradeTests(ProcessTestCase):
     """Three members that are stopped and started with a newer program, one after the other."""
 

@@ -6,8 +6,10 @@ import random
 
 from tests.integration.base import ProcessTestCase
 from tests.long.watching import Trial
+from tests.selection import slow
 
 
+@slow
 class WatchingTests(ProcessTestCase):
     async def test_lost_connections_and_killed_nodes(self) -> None:
         """A subscriber that is thrown out again and again sees each change exactly once."""

@@ -9,6 +9,7 @@ import sys
 from twisted.internet.task import deferLater
 
 from tests.integration.base import ProcessTestCase, Running
+from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
 from uring.client import Client, LockTimeout
 
@@ -118,6 +119,7 @@ class WitnessTests(ProcessTestCase):
         await self.until_free("jobs")
         self.assertEqual(await worker.ended, 128 + signal.SIGTERM)
 
+    @slow
     async def test_blocked(self) -> None:
         """The lock is kept while the event loop is blocked, but not while the process is paused."""
         self.client = (await self.formed(1)).clients[0].rest
@@ -130,6 +132,7 @@ class WitnessTests(ProcessTestCase):
         os.kill(worker.pid, signal.SIGCONT)
         self.assertEqual(await worker.line(), "lost")
 
+    @slow
     async def test_killed_witness(self) -> None:
         """A witness that was killed is replaced; one whose process ends too late kills it."""
         self.client = (await self.formed(1)).clients[0].rest

@@ -5,8 +5,10 @@ from __future__ import annotations
 import shutil
 
 from tests.integration.base import CommandTestCase
+from tests.selection import slow
 
 
+@slow
 class WrongDiskTests(CommandTestCase):
     async def test_older_copy(self):
         """It says one line, stays for the doctor, and serves again with its own directory."""

@@ -5,8 +5,10 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.keyspace.etcd import compare
+from tests.selection import slow
 
 
+@slow
 class EtcdTests(SynchronousTestCase):
     def test_random_transactions(self) -> None:
         """The seed is fixed, so that a failure repeats.  tests.keyspace.etcd tries other ones."""

@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.keyspace.base import KeyspaceTestCase
 from tests.keyspace.test_txn import COMMANDS
+from tests.selection import slow
 from tests.support.memory_state import MemoryState
 from uring.keyspace.changes import Change, decode
 from uring.keyspace.changes import encode as encode_changes
@@ -120,6 +121,7 @@ class ReplicaTests(SynchronousTestCase):
         """Batches of any content do not raise an exception."""
         self.replicate([encode(proposal) for proposal in proposals])
 
+    @slow
     @settings(deadline=None, max_examples=150)
     @given(st.lists(COMMANDS, min_size=1, max_size=4), st.data())
     def test_damaged_batches(self, commands: list[Command], data: st.DataObject) -> None:

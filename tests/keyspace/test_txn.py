@@ -8,6 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.keyspace.base import KeyspaceTestCase
+from tests.selection import slow
 from tests.support.memory_state import MemoryState
 from uring.keyspace import idempotency
 from uring.keyspace.changes import Change, FailedTxn
@@ -126,6 +127,7 @@ class TxnTests(KeyspaceTestCase):
             self.assertEqual(self.one(Txn((), (put, Put(B, b"", lease)))).code, "conflict")
         self.assertIsNone(self.value(A))
 
+    @slow
     @settings(deadline=None, max_examples=200)
     @given(st.lists(st.lists(COMMANDS, max_size=3), max_size=4))
     def test_never_raises(self, batches: list[list[Command]]) -> None:

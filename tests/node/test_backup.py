@@ -11,6 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.commands import get, put, value, values
 from tests.support.disk import JOURNAL_BYTES
 from tests.support.node import Bench, make_bench
@@ -166,6 +167,7 @@ class RestoringTests(BackupTestCase):
         self.assertEqual(volume.stat().st_ino, before.st_ino)
         self.assertEqual((volume / "journal").stat().st_uid, before.st_uid)
 
+    @slow
     def test_damaged(self) -> None:
         """A backup that is cut off or altered anywhere is refused, and nothing is left behind."""
         self.put(20)

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.placement.sequences import History, Step, clashes, problem
+from tests.selection import slow
 from uring.placement.clashes import chromatic, windows_spoiled
 from uring.placement.minimal_moves import rearrange
 from uring.placement.shares import (
@@ -134,6 +135,7 @@ class GrowthTests(SynchronousTestCase):
                 if count >= 2 * replicas:
                     self.assertEqual(ring.spoiled, 0, (size, replicas, count))
 
+    @slow
     def test_million(self) -> None:
         """A thousand nodes share a million vnodes; one more gets 999, and takes one from each."""
         for replicas in (1, 3):
@@ -204,6 +206,7 @@ class SpacingTests(SynchronousTestCase):
 
 
 class HistoryTests(SynchronousTestCase):
+    @slow
     @settings(deadline=None, max_examples=20)
     @given(st.integers(0, 1 << 32), st.booleans())
     def test_any_history(self, seed: int, weighted: bool) -> None:

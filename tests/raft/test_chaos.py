@@ -6,6 +6,7 @@ import os
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.bench import Bench
 from tests.support.chaos import Chaos, Watch
 from tests.support.cluster import Cluster
@@ -16,6 +17,7 @@ STEPS = 1_200
 
 
 class Schedules(SynchronousTestCase):
+    @slow
     def test_safety_and_recovery(self) -> None:
         """No schedule elects two leaders, loses what is committed or keeps a majority stuck.
 

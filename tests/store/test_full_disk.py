@@ -11,6 +11,7 @@ from mmap import PAGESIZE
 
 from twisted.trial.unittest import SkipTest
 
+from tests.selection import slow
 from tests.store.base import DirectoryTestCase, commit, run, sync, write
 from uring.store.directory import DataDirectory
 from uring.store.failures import StoreFailed
@@ -90,6 +91,7 @@ class FullDiskTests(DirectoryTestCase):
         for name in (r"\.log", r"\.ldb", r"MANIFEST-\d+"):
             self.assertRegex("\n".join(messages), f"{name}: No space left on device")
 
+    @slow
     def test_every_file(self) -> None:
         """After space was freed, the log is complete, and the state is as it was at some index."""
         found = set()

@@ -9,6 +9,7 @@ import hypothesis.strategies as st
 from hypothesis import given, settings
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.leveldb_logs import PAGE, append_record, lose_pages, read_records
 from uring.store.binding import plyvel
 from uring.store.failures import StoreDamaged
@@ -43,6 +44,7 @@ class TornTests(SynchronousTestCase):
             ends.append(len(data))
         return bytes(data), ends
 
+    @slow
     @settings(deadline=None, max_examples=60)
     @given(SIZES, st.integers(0, 1 << 32))
     def test_last_record(self, sizes: list[int], seed: int) -> None:
@@ -63,6 +65,7 @@ class TornTests(SynchronousTestCase):
             self.assertLess(found - synced, HEADER.size)
             self.assertEqual(len(list(read_records(torn[:found]))), len(sizes) - 1)
 
+    @slow
     @settings(deadline=None, max_examples=60)
     @given(SIZES, st.integers(0, 1 << 32))
     def test_record_before_others(self, sizes: list[int], seed: int) -> None:
@@ -77,6 +80,7 @@ class TornTests(SynchronousTestCase):
                 self.assertIsNone(self.find(torn))
                 list(read_records(torn))
 
+    @slow
     @settings(deadline=None, max_examples=60)
     @given(SIZES, st.integers(0, 1 << 32))
     def test_flipped_bit(self, sizes: list[int], seed: int) -> None:

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from random import Random
 
+from tests.selection import slow
 from tests.store.base import DirectoryTestCase, commit, gather, run, sync, write
 from tests.support.leveldb_logs import lose_pages
 from uring.store import leveldb
@@ -54,6 +55,7 @@ class StateTests(DirectoryTestCase):
             self.assertEqual(dict(again.state.iterate(b"")), {b"old": b"1"})
             again.close()
 
+    @slow
     def test_prefix(self) -> None:
         """Whenever LevelDB flushes by itself, a killed process leaves a state that once was."""
         environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}

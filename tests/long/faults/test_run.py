@@ -11,11 +11,13 @@ from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import TestCase
 
 from contrib import SOURCE
+from tests.selection import slow
 from tests.support.patience import TEST_SECONDS
 
 ROOT = Path(__file__).parents[3]
 
 
+@slow
 class RunTests(TestCase):
     """Each is a run of some seconds; what is asserted does not depend on their number."""
 

@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.long.fuzz.__main__ import mutated
 from tests.long.fuzz.targets import TARGETS
+from tests.selection import slow
 
 names = st.sampled_from(sorted(TARGETS))
 
@@ -27,6 +28,7 @@ class DecoderTests(SynchronousTestCase):
         """Bytes that mean nothing."""
         TARGETS[name].run(data)
 
+    @slow
     @settings(max_examples=1000)
     @given(names, st.data())
     def test_damaged_bytes(self, name: str, data: st.DataObject) -> None:

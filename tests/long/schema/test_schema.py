@@ -5,6 +5,7 @@ from __future__ import annotations
 from contrib import RaftClient
 from tests.integration.base import ProcessTestCase
 from tests.long.schema.runs import EACH, PATIENT, WITH_CONDITIONS, Run, with_conditions, with_tokens
+from tests.selection import slow
 from tests.support.patience import TEST_SECONDS
 from uring.api.rest.resource import openapi
 
@@ -13,6 +14,7 @@ STREAMS = "^/watch$"
 OTHERS = "^/(?!watch)"
 
 
+@slow
 class SchemaTests(ProcessTestCase):
     """Requests that are generated from the OpenAPI document alone."""
 

@@ -9,8 +9,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.long.sim.cli import command
 from tests.long.sim.scripts import SCRIPTS
 from tests.long.sim.world import Options, Outcome, World, simulate
+from tests.selection import slow
 
 
+@slow
 class SeedTests(SynchronousTestCase):
     """Nothing that must hold is broken by any of these seeds, and every one settles."""
 

@@ -14,6 +14,7 @@ import uring
 from tests.long.sim.bugs import BUGS, find, planted
 from tests.long.sim.cli import command, main, shrink
 from tests.long.sim.world import Options, simulate
+from tests.selection import slow
 from uring.node.engine import NodeEngine
 
 QUICK_BUGS = {
@@ -37,6 +38,7 @@ class RunTests(SynchronousTestCase):
         self.patch(NodeEngine, "query", fail)
         self.assertIn("KeyError: 'lost'", simulate(1).problem)
 
+    @slow
     def test_same_in_another_process(self) -> None:
         """A seed does the same, step by step, whatever hashes strings have in a process."""
         program = (
@@ -80,6 +82,7 @@ class BugTests(SynchronousTestCase):
                 pass
         self.assertEqual(simulate(1).problem, "")
 
+    @slow
     def test_quick_bugs(self) -> None:
         """Some planted bugs are found within a few seeds, which pass without the bug."""
         for name, first in QUICK_BUGS.items():
@@ -101,6 +104,7 @@ class CommandTests(SynchronousTestCase):
             "python -m tests.long.sim --seed 7 --trace --nodes 3 --without 'kill' --amount 0.5",
         )
 
+    @slow
     def test_shrink(self) -> None:
         """A shrunk seed still fails, with fewer kinds of faults."""
         name = "acknowledged before the sync"

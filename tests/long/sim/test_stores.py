@@ -21,6 +21,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.long.sim.bugs import planted
 from tests.long.sim.stores import Crashed, Files, open_files, simulated_files
+from tests.selection import slow
 from tests.store.base import entry, merge, sync, write
 from uring.raft.types import Entry, HardState
 from uring.store import value_log, writer
@@ -292,6 +293,7 @@ class StoreTests(SynchronousTestCase):
             PowerMachine, settings=settings(max_examples=80, stateful_step_count=30, deadline=None)
         )
 
+    @slow
     def test_planted_bugs(self) -> None:
         """Without any one of the protections from power cuts, a directory is lost or refused."""
         for bug in BUGS:
