@@ -5,7 +5,8 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import delete, get, put, values
-from tests.support.node import TICK, StallableDisk, make_bench
+from tests.support.disk import ManualDisk
+from tests.support.node import TICK, make_bench
 from uring.api.guard import Guard
 from uring.auth import tokens
 from uring.auth.tokens import Token
@@ -120,7 +121,7 @@ class LargeResultTests(LeaderTestCase):
         self.patch(omitted_values, "ONCE_RESULT_BYTES_MAX", 1000)
         self.patch(idempotency, "ONCE_RESULT_BYTES_MAX", 1000)
         self.do(*(put(key, key * 600) for key in "abcde"))
-        self.scanner = self.bench.node.context.scanner = StallableDisk()
+        self.scanner = self.bench.node.context.scanner = ManualDisk()
         self.txn = Txn((), (put("e", "E" * 600), ALL, put("c", "later")))
 
     def values(self, answers):
@@ -233,7 +234,7 @@ class ReadTests(LeaderTestCase):
         """It does not keep the thread that shorter ones need."""
         self.patch(queries, "SMALL_BUDGET", Budget(1, 10_000))
         self.patch(queries, "READER_BUDGET", Budget(3, 10_000))
-        scanner = self.bench.node.context.scanner = StallableDisk()
+        scanner = self.bench.node.context.scanner = ManualDisk()
         long, short = self.bench.query(ALL), self.bench.query(Range(b"ka", b"kc"))
         self.bench.settle()
         self.assertEqual((long, short[0].count), ([], 2))

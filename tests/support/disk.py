@@ -44,6 +44,8 @@ class ManualDisk:
     _jobs: deque[tuple[Callable[[], Any], Callable[[Any], None]]] = field(factory=deque)
     _error: BaseException | None = None
     _stopped: bool = False
+    since: float | None = None
+    """When the current job began, if the disk is to appear stalled."""
 
     def submit(self, fn: Callable[[], Any], done: Callable[[Any], None]) -> None:
         """Queue a job.  Raises RuntimeError after stop."""
@@ -60,8 +62,7 @@ class ManualDisk:
         """Do nothing: no job ends by itself."""
 
     def busy_since(self) -> float | None:
-        """Never busy: jobs take no time."""
-        return None
+        return self.since
 
     def fail_next(self, error: BaseException) -> None:
         """Let the next job fail with ``error`` instead of running."""

@@ -119,16 +119,13 @@ class FakeEngine:
 
     @property
     def is_member(self) -> bool:
-        """See Engine."""
         return bool(self.known)
 
     def position(self) -> Position:
-        """See Engine."""
         history = self.hub.history
         return Position(b"c" * 16, 1, 1, history.last, history.floor or 1)
 
     def is_current(self, elections: int = 1) -> bool:
-        """See Engine."""
         return self.access.is_current or self.silent_elections < elections
 
     def catch_up(self) -> Deferred[None]:
@@ -140,7 +137,7 @@ class FakeEngine:
         return caught_up
 
     def require(self, permission: Permission) -> None:
-        """See Engine."""
+        """Allow everything."""
 
     def submit(
         self,
@@ -221,11 +218,9 @@ class FakeEngine:
             act()
 
     def compute(self, work: Callable[[], Any]) -> Deferred[Any]:
-        """See Engine."""
         return maybeDeferred(work)
 
     def status(self) -> dict[str, Any]:
-        """See Engine."""
         members = [
             {"id": node_id, "address": address, "voter": True}
             for node_id, address in sorted(self.known.items())
@@ -274,21 +269,17 @@ class FakeEngine:
         return None if self.leader else "no leader at the moment; try again"
 
     def gauges(self) -> dict[str, float]:
-        """See Engine."""
         return {"disk_free_bytes": self.disk_free, "waiting_commands": len(self.held)}
 
     def cluster(self) -> list[dict[str, Any]]:
-        """See Engine."""
         about = {"member": True, "voter": True, "connected": True, "instance": "", "age": 0.0}
         return [{"id": 1, "address": "127.0.0.1:8081", "role": "Leader", **about}]
 
     def warnings(self, last: float) -> dict[str, Any]:
-        """See Engine."""
         about = {"level": "warn", "system": "uring.node", "text": "the disk is slow", "count": 2}
         return {"since": 9.0, "warnings": [{"ago": 5.0, **about}] if last >= 5 else []}
 
     def history(self, last: float) -> dict[str, Any]:
-        """See Engine."""
         event = {"ago": 5.0, "kind": "leader", "text": "t", "leader": 1, "was": None, "term": 1}
         events = [event] if last >= 5 else []
         about = {"leader": 1, "members": [{"id": 1, "silent": False, "faults": []}]}
@@ -301,41 +292,32 @@ class FakeEngine:
         }
 
     def held_since(self, lease: int, lock: bytes | None) -> tuple[float, bool]:
-        """See Engine."""
         return 5.0, lock is not None
 
     def lease_seconds_left(self, lease: int) -> Deferred[float | None]:
-        """See Engine."""
         return succeed(15.5)
 
     def stamp(self) -> int | None:
-        """See Engine."""
         return idempotency.stamp(self.state)
 
     def is_finished(self, call: Any) -> bool:
-        """See Engine."""
         return idempotency.is_finished(self.state, call)
 
     def peek(self, query: Any) -> Any:
-        """See Engine."""
         return self.state_machine.query(self.state, query).items
 
     def joins(self) -> dict[int, int]:
-        """See Engine."""
         return self.joined
 
     def members(self) -> dict[int, str]:
-        """See Engine."""
         return self.known
 
     def probe_disk(self) -> Deferred[dict[str, Any]]:
-        """See Engine."""
         if self.error is not None:
             return fail(self.error)
         return succeed({"writes_ms": [0.5]})
 
     def begin_backup(self, stale: bool = False) -> FakeBackup:
-        """See Engine."""
         if self.error is not None:
             raise self.error
         return self.backup
@@ -343,7 +325,6 @@ class FakeEngine:
     def add_member(
         self, node_id: int, address: str | None, as_learner: bool = False, call: Any = None
     ) -> Deferred[None]:
-        """See Engine."""
         if self.error is not None:
             return fail(self.error)
         if node_id not in self.known:
@@ -353,7 +334,6 @@ class FakeEngine:
         return succeed(None)
 
     def remove_member(self, node_id: int, force: bool = False, call: Any = None) -> Deferred[None]:
-        """See Engine."""
         if self.error is not None:
             return fail(self.error)
         if node_id not in self.known:
@@ -364,7 +344,6 @@ class FakeEngine:
         return succeed(None)
 
     def transfer_leadership(self, node_id: int, call: Any = None) -> Deferred[None]:
-        """See Engine."""
         if self.error is not None:
             return fail(self.error)
         if node_id not in self.known:
@@ -373,7 +352,6 @@ class FakeEngine:
         return succeed(None)
 
     def watch(self, watch: Watch, sink: Sink) -> Subscription:
-        """See Engine."""
         if self.stopping or not self.access.is_current:
             raise Unavailable("the node is stopping")
         return self.hub.subscribe(watch, sink)

@@ -23,19 +23,15 @@ class MemoryStorage:
         self._before_term = 0
 
     def initial_state(self) -> tuple[HardState, ConfState]:
-        """See :class:`Storage`."""
         return self._hard_state, self._snapshot.meta.conf_state
 
     def first_index(self) -> int:
-        """See :class:`Storage`."""
         return self._before + 1
 
     def last_index(self) -> int:
-        """See :class:`Storage`."""
         return self._before + len(self._entries)
 
     def term(self, index: int) -> int:
-        """See :class:`Storage`."""
         position = index - self._before - 1
         if position < 0:
             if position == -1:
@@ -46,7 +42,6 @@ class MemoryStorage:
         return self._entries[position].term
 
     def entries(self, low: int, high: int, max_bytes: int) -> list[Entry]:
-        """See :class:`Storage`."""
         if low <= self._before:
             raise Compacted
         if high > self.last_index() + 1:
@@ -55,7 +50,6 @@ class MemoryStorage:
         return limit_size(self._entries[low - start : high - start], max_bytes)
 
     def snapshot(self) -> Snapshot:
-        """See :class:`Storage`."""
         return self._snapshot
 
     def set_hard_state(self, hard_state: HardState) -> None:

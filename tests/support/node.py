@@ -54,24 +54,14 @@ class RecordingMesh:
 
 
 @define
-class StallableDisk(ManualDisk):
-    """A disk whose job under way can be said to have begun at some time."""
-
-    since: float | None = None
-
-    def busy_since(self) -> float | None:
-        return self.since
-
-
-@define
 class Bench:
     """A node on the bench, and everything it was handed."""
 
     node: Node
     clock: Clock
-    disk: StallableDisk
-    background: StallableDisk
-    reader: StallableDisk
+    disk: ManualDisk
+    background: ManualDisk
+    reader: ManualDisk
     mesh: RecordingMesh
     directory: DataDirectory
     stopped: list[str]
@@ -137,7 +127,7 @@ def make_bench(
         found_cluster(directory, f"127.0.0.1:808{node_id}", b"c" * 16)
     clock, mesh = Clock(), RecordingMesh()
     stopped: list[str] = []
-    disk, background, reader = StallableDisk(), StallableDisk(), StallableDisk()
+    disk, background, reader = ManualDisk(), ManualDisk(), ManualDisk()
     context = Context(
         settings=NodeSettings(
             node_id=node_id,

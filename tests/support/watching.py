@@ -10,7 +10,7 @@ from attrs import define, field
 from twisted.internet.task import Clock
 
 from tests.support.disk import ManualDisk
-from tests.support.fake_engine import View, copy_of
+from tests.support.fake_engine import copy_of
 from tests.support.memory_state import MemoryState
 from uring.errors import UringError
 from uring.keyspace.changes import Change
@@ -149,6 +149,3 @@ class Replica:
                 return
             self.disk.run_all()
         raise AssertionError("the hub does not come to rest")
-
-
-__all__ = ["Recorder", "Replica", "View"]

@@ -8,11 +8,10 @@ from random import Random
 from typing import Any, TypeAlias
 
 from attrs import define, frozen
-from twisted.internet.defer import Deferred, FirstError, gatherResults
+from twisted.internet.defer import FirstError, ensureDeferred, gatherResults
 
 from tests.long.faults.history import Fault, History, now
 from tests.long.faults.nodes import Cluster, Slot
-from uring.errors import UringError
 
 
 @define(eq=False)
@@ -78,7 +77,7 @@ class Injector:
 
     async def each(self, slots: Iterable[Slot], do: Callable[[Slot], Awaitable[Any]]) -> None:
         """Do something to several at the same time."""
-        work = [Deferred.fromCoroutine(_awaited(do(slot))) for slot in slots]
+        work = [ensureDeferred(do(slot)) for slot in slots]
         try:
             await gatherResults(work, consumeErrors=True)
         except FirstError as first:
@@ -90,16 +89,9 @@ class Injector:
         async def answers() -> bool:
             if slot.server is not None and not slot.server.running and slot.excused:
                 return True
-            try:
-                return bool(await slot.admin.status())
-            except UringError:
-                return False
+            return bool(await slot.admin.status())
 
         await self.cluster.until(f"the start of node {slot.node_id}", answers)
-
-
-async def _awaited(work: Awaitable[Any]) -> Any:
-    return await work
 
 
 Inject: TypeAlias = Callable[[Injector], Awaitable[None]]

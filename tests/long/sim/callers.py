@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 from attrs import define, field
-from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
+from tests.long.sim.actors import Actor
 from tests.long.sim.locks import NAME as LOCK
 from tests.long.sim.locks import write_and_unlock
 from tests.long.sim.process import address
@@ -53,7 +53,7 @@ def effects_of(changes: Sequence[Change]) -> Iterator[str]:
 
 
 @define(eq=False)
-class Caller:
+class Caller(Actor):
     """Makes one call after the other, by the real client."""
 
     world: World
@@ -62,8 +62,6 @@ class Caller:
     random: Any = field(init=False)
     program: Program = field(init=False)
     _numbers: Iterator[int] = field(factory=count, init=False)
-    _working: Deferred[None] | None = field(default=None, init=False)
-    _over: bool = field(default=False, init=False)
 
     def __attrs_post_init__(self) -> None:
         world = self.world
@@ -71,20 +69,6 @@ class Caller:
         allowed = (ADMIN, PREFIXED) if self.id == "locks" else (ADMIN,)
         token = text_of(self.random.choice(allowed)) if world.has_tokens else None
         self.program = Program(world, self.random, token, list(range(1, world.size + 1)))
-
-    def begin(self) -> None:
-        self._working = Deferred.fromCoroutine(self._work())
-        self._working.addErrback(
-            lambda failure: self.world.schedule(0.0, "", failure.raiseException)
-        )
-
-    def finish(self) -> None:
-        """Begin no more calls."""
-        self._over = True
-
-    @property
-    def finished(self) -> bool:
-        return self._working is not None and bool(self._working.called)
 
     def lost(self, life: Life) -> None:
         self.program.lost(life)

@@ -14,7 +14,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
-from tests.long.sim.locks import NAME, check_only_holder, new_process, violated
+from tests.long.sim.actors import Actor, violated
+from tests.long.sim.locks import NAME, check_only_holder, new_process
 from tests.long.sim.process import CrashingEngine
 from tests.long.sim.remote import DELAY
 from uring.api.etcd import locks
@@ -36,7 +37,7 @@ PAUSED_SHARE = 0.3
 
 
 @define(eq=False)
-class EtcdContender:
+class EtcdContender(Actor):
     """Takes the lock again and again, often under a lease that etcd would call negative."""
 
     world: World
@@ -45,26 +46,10 @@ class EtcdContender:
     process: Any = field(init=False)
     _key: str = field(default="", init=False)
     _held_until: float = field(default=0.0, init=False)
-    _working: Deferred[None] | None = field(default=None, init=False)
-    _over: bool = field(default=False, init=False)
 
     def __attrs_post_init__(self) -> None:
         self.random = self.world.random(f"contender {self.id}")
         self.process = new_process(self.world, self.random)
-
-    def begin(self) -> None:
-        self._working = Deferred.fromCoroutine(self._work())
-        self._working.addErrback(
-            lambda failure: self.world.schedule(0.0, "", failure.raiseException)
-        )
-
-    def finish(self) -> None:
-        """Take the lock no more."""
-        self._over = True
-
-    @property
-    def finished(self) -> bool:
-        return self._working is not None and bool(self._working.called)
 
     @property
     def held_key(self) -> str:

@@ -9,14 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from attrs import define, field
-from twisted.internet.defer import CancelledError, Deferred, DeferredList
+from twisted.internet.defer import CancelledError, DeferredList
 from twisted.internet.task import deferLater
-from twisted.python.failure import Failure
 
+from tests.long.sim.actors import Actor, spawn, violated
 from tests.long.sim.remote import Remote
 from tests.long.sim.sockets import Program
 from tests.long.sim.tokens import ADMIN, PREFIXED, text_of
@@ -30,11 +29,6 @@ if TYPE_CHECKING:
     from tests.long.sim.world import World
 
 NAME, FENCED, UNFENCED = "lock", "fenced", "fenced by Unlock"
-
-
-def violated(world: World, what: str) -> None:
-    """End the run.  An exception would only end the coroutine that calls this."""
-    world.schedule(0.0, "", partial(world.properties.violated, what))
 
 
 def new_process(world: World, random: Any) -> Remote | Program:
@@ -120,7 +114,7 @@ class LockHistory:
 
 
 @define(eq=False)
-class Contender:
+class Contender(Actor):
     """Takes the lock again and again, writes under it, and lets it go, or is gone."""
 
     world: World
@@ -129,8 +123,6 @@ class Contender:
     remote: Remote | Program = field(init=False)
     clock: Any = field(init=False)
     lock: Lock | None = field(default=None, init=False)
-    _working: Deferred[None] | None = field(default=None, init=False)
-    _over: bool = field(default=False, init=False)
 
     def __attrs_post_init__(self) -> None:
         self.random = self.world.random(f"contender {self.id}")
@@ -140,8 +132,7 @@ class Contender:
     # -- the work --------------------------------------------------------------------------------
 
     def begin(self) -> None:
-        self._working = Deferred.fromCoroutine(self._work())
-        self._working.addErrback(self._broken)
+        self._working = spawn(self.world, self._work(), CancelledError)
 
     def finish(self) -> None:
         """Take the lock no more."""
@@ -150,19 +141,9 @@ class Contender:
             self._working.cancel()
 
     @property
-    def finished(self) -> bool:
-        """Whether nothing is under way any more."""
-        return self._over and self._working is not None and bool(self._working.called)
-
-    @property
     def held_key(self) -> str:
         """Its key while it believes that it holds the lock; otherwise empty."""
         return self.lock.key if self.lock is not None and self.lock.is_held else ""
-
-    def _broken(self, failure: Failure) -> None:
-        """Nobody but the world can say what went wrong in a Deferred."""
-        if not failure.check(CancelledError):
-            self.world.schedule(0.0, "", failure.raiseException)
 
     async def _work(self) -> None:
         while not self._over:

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any
 from attrs import define, field
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import deferLater
-from twisted.python.failure import Failure
 
+from tests.long.sim.actors import Actor, violated
 from tests.long.sim.remote import Remote
 from uring.client import LockLost, Partition, Partitions
 from uring.errors import UringError
@@ -51,57 +51,37 @@ class PartitionWork:
                 continue
             # When its lease has ended, work that takes long to stop can only be fenced.
             if other._is_valid():
-                self._violated(f"{part.key} and {other.key} are owned at once")
-
-    def _violated(self, what: str) -> None:
-        """End the run.  An exception would only end the coroutine that calls this."""
-        self.world.schedule(0.0, "", partial(self.world.properties.violated, what))
+                violated(self.world, f"{part.key} and {other.key} are owned at once")
 
     def wrote(self, revision: int, part: Partition) -> None:
         for other, by in self.writes:
             is_late = (other < revision) != (by.token < part.token) and by.token != part.token
             if is_late and overlap(part, by):
-                self._violated(
+                violated(
+                    self.world,
                     f"{part.key} wrote with token {part.token} at {revision}, and {by.key} with"
-                    f" {by.token} at {other}"
+                    f" {by.token} at {other}",
                 )
         self.writes.append((revision, part))
         self.world.faults.counts["partitions: writes"] += 1
 
 
 @define(eq=False)
-class PartitionWorker:
+class PartitionWorker(Actor):
     """A machine that runs one worker after the other."""
 
     world: World
     id: int
     random: Any = field(init=False)
     remote: Remote = field(init=False)
-    _working: Deferred[None] | None = field(default=None, init=False)
     _killed: list[Deferred[Any]] = field(factory=list, init=False)
-    _over: bool = field(default=False, init=False)
 
     def __attrs_post_init__(self) -> None:
         self.random = self.world.random(f"partition worker {self.id}")
         self.remote = Remote(self.world, self.random)
 
-    def begin(self) -> None:
-        self._working = Deferred.fromCoroutine(self._work())
-        self._working.addErrback(self._broken)
-
-    def finish(self) -> None:
-        """Let the last worker get everything."""
-        self._over = True
-
-    @property
-    def finished(self) -> bool:
-        return self._over and self._working is not None and bool(self._working.called)
-
     def lost(self, life: Life) -> None:
         self.remote.lost(life)
-
-    def _broken(self, failure: Failure) -> None:
-        self.world.schedule(0.0, "", failure.raiseException)
 
     async def _work(self) -> None:
         while not self._over:

@@ -8,9 +8,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from attrs import define, field
-from twisted.internet.defer import Deferred
-from twisted.python.failure import Failure
 
+from tests.long.sim.actors import spawn
 from uring.errors import UringError
 from uring.keyspace.changes import Change
 from uring.keyspace.records import KeyValue
@@ -141,12 +140,7 @@ class Balancer:
             self._finish: 8,
         }
         (action,) = self.random.choices(list(actions), list(actions.values()))
-        running = Deferred.fromCoroutine(action(Rings(life.node.engine)))
-        running.addErrback(self._failed)
-
-    def _failed(self, failure: Failure) -> None:
-        if not failure.check(UringError):
-            self.world.schedule(0.0, "", failure.raiseException)
+        spawn(self.world, action(Rings(life.node.engine)), UringError)
 
     def _name(self) -> str:
         name: str = self.random.choice(NAMES)

@@ -8,9 +8,8 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from attrs import define, field
 from msgspec.structs import replace
-from twisted.internet.defer import Deferred
-from twisted.python.failure import Failure
 
+from tests.long.sim.actors import spawn
 from tests.support.callbacks import single
 from tests.support.commands import get, put
 from uring.api.guard import Guard
@@ -106,12 +105,7 @@ class Registrar:
 
     def _run(self, request: Coroutine[Any, Any, None]) -> None:
         """Run a request, which may fail."""
-
-        def failed(failure: Failure) -> None:
-            if not failure.check(UringError):
-                self.world.schedule(0.0, "", failure.raiseException)
-
-        Deferred.fromCoroutine(request).addErrback(failed)
+        spawn(self.world, request, UringError)
 
     async def _learn(self, engine: Engine) -> None:
         """Find the first token: the answer to the request that has added it may be lost."""
