@@ -38,7 +38,7 @@ class ScheduleTests(JobsTestCase):
     async def findings(self):
         return {(it.subject, it.kind) for it in check_schedules(await self.read("/schedules"))}
 
-    async def test_problems(self):
+    async def test_unhealthy_schedules_are_reported(self):
         def running(name, since):
             current = Attempt(at(-90), 1, "host 1", at(since))
             return schedule_keys(name, -60, current=current) | {RUN + name: ""}
@@ -95,7 +95,7 @@ class ScheduleTests(JobsTestCase):
         old = dict(list(found.items())[: list(found).index("last") + 1])
         self.assertEqual([it.kind for it in check_schedules([old])], ["overdue run", "failed run"])
 
-    async def test_steer(self):
+    async def test_actions_pause_resume_and_trigger_a_schedule(self):
         async def steer(action):
             response = await self.request("POST", f"/schedules/a%2F%2541/{action}")
             self.assertEqual((response.code, response.json()), (200, {"name": "a/%41"}))
@@ -116,7 +116,7 @@ class ScheduleTests(JobsTestCase):
         self.assertEqual((await self.request("POST", "/schedules/a/pause", **call)).code, 200)
         self.assertFalse((await self.read("/schedules"))[0]["paused"])
 
-    async def test_history(self):
+    async def test_history_lists_the_newest_attempt_first(self):
         attempts = {19: ended("OSError"), 20: ended(), 21: Attempt(0, 2, "b", 0, None, INTERRUPTED)}
         await self.store(
             schedule_keys("a", 5, count=21)
@@ -125,7 +125,7 @@ class ScheduleTests(JobsTestCase):
         found = [(it["duration"], it["error"]) for it in await self.read("/schedules/a/history")]
         self.assertEqual(found, [(None, INTERRUPTED), (1.5, None), (1.5, "OSError")])
 
-    async def test_refused(self):
+    async def test_unknown_and_unreadable_schedules_are_refused(self):
         await self.store({"schedules/live/state/other": "text"})
         await self.store(schedule_keys("a", 5) | {history_key("a", 0): "text"})
         for name, code in (("unknown", 404), ("other", 400)):
@@ -140,7 +140,7 @@ class TimerTests(JobsTestCase):
         await self.store({Keys("mail").worker_key(lease.id): ""}, lease.id)
         return lease.id
 
-    async def test_problems(self):
+    async def test_unhealthy_timers_are_reported(self):
         claim = ClaimInfo("id", await self.worker(), "host 1", at(-100))
         timers = {
             "waits": (60, {}),

@@ -44,7 +44,7 @@ class TimerTests:
         self.assertEqual(len({each[0] for each in runs}), 1)
         self.flushLoggedErrors(OSError, GiveUp)
 
-    def test_large_data(self):
+    def test_timers_of_the_largest_size_are_claimed_together(self):
         """Many timers of the greatest size are claimed together."""
         timers, data, names = self.client.timers("large"), "ü" * (32 * 1024 - 1), set()
         for number in range(45):
@@ -57,7 +57,7 @@ class TimerTests:
         self.wait_until(lambda: not self.keys("timers/large/timer/"))
         self.assertEqual(names, {str(number) for number in range(45)})
 
-    def test_time_limit(self):
+    def test_job_beyond_its_time_limit_cannot_write(self):
         """A job that ignores the limit is left behind, cannot write, and the worker goes on."""
         runs, may_end, timers = Queue(), threading.Event(), self.client.timers("slow")
         self.stack.callback(may_end.set)
@@ -80,7 +80,7 @@ class TimerTests:
 
 @for_all_classes()
 class SteeringTests:
-    def test_by_name(self):
+    def test_schedule_can_be_steered_by_its_name_alone(self):
         runs = Queue()
         schedule = self.client.schedule("report", "@yearly")
         schedule.start(self.flavour.work(runs.put))

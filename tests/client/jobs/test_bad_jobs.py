@@ -128,7 +128,7 @@ class CrashTests(FleetTestCase):
 
         return start
 
-    def test_pauses(self):
+    def test_crashing_job_backs_off_until_it_succeeds(self):
         """The pauses grow, other schedules lose no time, and a success ends the pauses."""
         start = self.schedules(bad={"every": 1}, good={"every": 1, "missed": "all"})
         self.assertEqual(self.supervise(start, 3, 60.5), 6)
@@ -139,7 +139,7 @@ class CrashTests(FleetTestCase):
         self.clock.run_for(40)
         self.assertEqual((self.dues("bad")[-2:], self.keys(CRASHES)), ([99, 100], []))
 
-    def test_max_attempts(self):
+    def test_backoff_continues_after_the_last_attempt(self):
         """The pauses continue with the next runs."""
         self.supervise(self.schedules(bad={"every": 1, "max_attempts": 1}), 2, 15)
         self.assertEqual(self.attempts("bad"), [(1, 1), (1, 2), (1, 5), (1, 11)])
@@ -193,7 +193,7 @@ class HangingTests(FleetTestCase):
     def start(self, process, **options):
         process.client.schedule("job", every=1, time_limit=2, **options).start(self.job(process))
 
-    def test_cancelled(self):
+    def test_job_is_cancelled_and_retried_at_its_time_limit(self):
         self.behaviour["job"] = SLEEP
         self.start(self.process(), retries=1)
         self.clock.run_for(3.5)
@@ -226,14 +226,14 @@ class HangingTests(FleetTestCase):
         self.clock.run_for(2.5)
         self.failureResultOf(waiting, CancelledError)
 
-    def test_kill(self):
+    def test_stuck_job_kills_its_process_if_asked(self):
         self.behaviour["job"] = HANG
         self.assertEqual(self.supervise(lambda it: self.start(it, on_stuck="kill"), 3, 15), 3)
         self.assertEqual({each.error for each in self.history("job")}, {f"{TIMED_OUT} of 2 s"})
 
 
 class EndingTests(FleetTestCase):
-    def test_any_exception(self):
+    def test_schedule_continues_after_any_exception(self):
         """In the background, the schedule also goes on after SystemExit."""
         errors = {"a": Unusual(), "b": SystemExit(0), "c": CancelledError(), "d": SystemExit(3)}
         self.behaviour, process = errors, self.process()
@@ -244,7 +244,7 @@ class EndingTests(FleetTestCase):
         expected = ["Unusual", None, "CancelledError", "SystemExit: 3"]
         self.assertEqual(found, [[each] * 2 for each in expected])
 
-    def test_exit(self):
+    def test_exit_lets_the_other_jobs_finish(self):
         """run_schedules() lets the other jobs end, also those that were started after it."""
         self.behaviour["exits"], process = SystemExit(3), self.process()
         process.client.schedule("exits", every=2).start(self.job(process))
@@ -317,7 +317,7 @@ class EarlyClaimTests(FleetTestCase):
         self.assertEqual(self.keys(RUN), [RUN + "a", RUN + "b"])
         return process
 
-    def test_few_schedules(self):
+    def test_few_schedules_are_not_claimed_early(self):
         self.start("a")
         self.clock.run_for(9.9)
         self.assertEqual(self.keys(RUN), [])
@@ -329,7 +329,7 @@ class EarlyClaimTests(FleetTestCase):
         self.clock.run_for(0.6)
         self.assertEqual(self.attempts("a"), [(1, 10)])
 
-    def test_stopped(self):
+    def test_stop_after_an_early_claim_is_no_crash(self):
         """No crash is left behind, also if the next process comes after the due time."""
         for each in self.claimed().schedules:
             each.stop()
@@ -340,13 +340,13 @@ class EarlyClaimTests(FleetTestCase):
         self.clock.run_for(1)
         self.assertEqual(self.attempts("a"), [(1, 12)])
 
-    def test_killed(self):
+    def test_kill_after_an_early_claim_is_no_crash(self):
         self.claimed().kill()
         self.start()
         self.clock.run_for(4)
         self.assertEqual((self.attempts("a"), self.keys(CRASHES)), ([(1, 10)], []))
 
-    def test_paused(self):
+    def test_pause_cancels_an_early_claim(self):
         self.claimed()
         self.done(self.admin.client.schedule("a").pause())
         self.clock.run_for(5.5)

@@ -30,7 +30,7 @@ def run_all(state, now, missed="all", offered_since=0):
 
 
 class TimetableTests(SynchronousTestCase):
-    def test_clock_changes(self):
+    def test_daily_job_runs_once_when_the_clocks_change(self):
         """A daily job in the changed hour runs once on both days, whenever its processes look."""
         for zone, cron, due in (
             ("Europe/Berlin", "30 2 * * *", "2027-03-28T03:00:00+02:00"),
@@ -61,7 +61,7 @@ class TimetableTests(SynchronousTestCase):
             timetable = make_timetable(cron, None, "Australia/Lord_Howe", 0)
             self.assertEqual(timetable.after(ms(after)), ms(due))
 
-    def test_repeated_hour(self):
+    def test_hourly_job_runs_in_both_repeated_hours(self):
         """An hourly job runs in both hours, whose times differ."""
         timetable = make_timetable("30 * * * *", None, "Europe/Berlin", 0)
         first = timetable.after(ms("2026-10-25T02:00+02:00"))
@@ -69,7 +69,7 @@ class TimetableTests(SynchronousTestCase):
         self.assertEqual(second - first, 3_600_000)
         self.assertLess(timetable.as_datetime(first), timetable.as_datetime(second))
 
-    def test_seconds(self):
+    def test_sixth_field_gives_seconds(self):
         timetable = make_timetable("*/20 * * * * *", None, "UTC", 0)
         self.assertEqual([timetable.after(it) for it in (60_000, 100_000)], [80_000, 120_000])
 
@@ -89,7 +89,7 @@ class TimetableTests(SynchronousTestCase):
         for text, line in zip(expected, logs.output, strict=True):
             self.assertIn(text, line)
 
-    def test_refused(self):
+    def test_invalid_timetables_are_refused_with_a_reason(self):
         for cron, seconds, zone, reason in (
             ("61 * * * *", None, "UTC", "bad minute"),
             ("* * *", None, "UTC", "number of fields"),
@@ -103,7 +103,7 @@ class TimetableTests(SynchronousTestCase):
 
 
 class StateTests(SynchronousTestCase):
-    def test_missed(self):
+    def test_missed_selects_the_overdue_runs(self):
         state = State(every(1), 1000)
         self.assertEqual(run_all(state, 3500)[0], [1000, 2000, 3000])
         self.assertEqual(run_all(state, 10**12 + 500, "last")[0], [10**12])
@@ -120,7 +120,7 @@ class StateTests(SynchronousTestCase):
         _, state = run_all(State(every(2), 2000), 4000)
         self.assertEqual(state.with_timetable(every(1), 2500).next, 5000)
 
-    def test_retries(self):
+    def test_retries_back_off_and_keep_their_due_time(self):
         state, now, attempts = State(every(60), 60_000), 60_000, []
         while (now := state.pending) < 120_000:
             state = state.begin(now, "me", "last", 0)

@@ -44,7 +44,7 @@ class SchedulesTestCase(NearbyTestCase):
 
 
 class ScheduleTests(SchedulesTestCase):
-    def test_due_together(self):
+    def test_simultaneous_runs_are_spread_and_batched(self):
         """200 runs spread over the processes, start on time, and share their transactions."""
         names = [f"job-{number}" for number in range(200)]
         for process in "ab":
@@ -66,7 +66,7 @@ class ScheduleTests(SchedulesTestCase):
         found = {name: [each[1] for each in self.runs if each[0] == name] for name in expected}
         self.assertEqual(found, expected)
 
-    def test_cluster_away(self):
+    def test_runs_missed_in_an_outage_run_once_in_order(self):
         """The times that were missed run in order, once each."""
         for process in "ab":
             self.process(process, seconds=0.1, every=2, missed="all")
@@ -77,7 +77,7 @@ class ScheduleTests(SchedulesTestCase):
         self.pass_time(4)
         self.assertEqual([each[1:3] for each in self.runs], [(due, 1) for due in range(2, 16, 2)])
 
-    def test_rolling_deployment(self):
+    def test_newest_expression_wins_in_a_rolling_deployment(self):
         """The new expression applies from its appearance, also if an old process restarts."""
         old = [self.process(name, every=2) for name in "ab"]
         self.pass_time(4)
@@ -91,7 +91,7 @@ class ScheduleTests(SchedulesTestCase):
         self.assertEqual(self.dues(), [2, 4, 6, 9, 12, 14, 16])
         self.assertEqual({each[3] for each in self.runs[2:5]}, {"new"})
 
-    def test_stand_in(self):
+    def test_idle_process_delays_a_run_by_a_second(self):
         """A process that is first in the order, but does nothing, delays a run by a second."""
         names = [f"job-{number}" for number in range(10)]
         offer = Offer(digest(repr(make_timetable(None, 5, "UTC", 0))), 0)
@@ -116,7 +116,7 @@ class WriterTests(SchedulesTestCase):
         self.pass_time(1)
         return started
 
-    def test_failed_comparison(self):
+    def test_failed_comparison_spares_the_other_writes(self):
         """It does not keep the other writes of the transaction from succeeding."""
         self.put("b", "old")
         a, b, c, c_again = (each.result() for each in self.write_all("a", "b", "c", "c"))
@@ -124,7 +124,7 @@ class WriterTests(SchedulesTestCase):
         self.assertEqual((a.revision, c_again.revision), (c.revision, 0))
         self.assertEqual(self.keys(), ["a", "b", "c"])
 
-    def test_refusal(self):
+    def test_refused_write_spares_the_other_writes(self):
         _, refused, _ = self.write_all("a", "b" * 5000, "c")
         self.assertIsInstance(refused.error, BadRequest)
         self.assertEqual(self.keys(), ["a", "c"])
@@ -142,7 +142,7 @@ class EarlierReleaseTests(SchedulesTestCase):
         '"count":1}'
     )
 
-    def test_state(self):
+    def test_stored_state_is_read_and_continued(self):
         again = json.loads(encode(State.decode(self.STORED)))
         self.assertEqual(
             again,
@@ -154,7 +154,7 @@ class EarlierReleaseTests(SchedulesTestCase):
         self.pass_time(5)
         self.assertEqual([each[1:3] for each in self.runs], [(1, 2), (2, 1)])
 
-    def test_order(self):
+    def test_processes_are_ranked_as_in_the_release(self):
         timetable = make_timetable("0 3 * * *", None, "Europe/Berlin", 0)
         self.assertEqual(digest(repr(timetable)), "2ef66103")
         turns, offers = Ranking(), {name: ["2ef66103", 5] for name in "xyz"}

@@ -56,7 +56,7 @@ class SettingTests(TimersTestCase):
         self.assertEqual(found[1].due, datetime(1970, 1, 5, 8, tzinfo=UTC))
         self.assertEqual(self.done(self.timers.list(limit=1)), [once])
 
-    def test_refused(self):
+    def test_invalid_argument_keeps_the_existing_timer(self):
         """A wrong argument leaves the former timer alone."""
         former = self.set("a", after=5)
         for text, name, arguments in [
@@ -82,7 +82,7 @@ class SettingTests(TimersTestCase):
         self.assertEqual(self.done(self.timers.list()), [former])
         self.assertRaises(ValueError, self.admin.client.timers, "a/b")
 
-    def test_local_run(self):
+    def test_local_run_needs_no_cluster(self):
         self.cluster.leave()
         first, second = (self.timers.local_run("a", {"n": 1}) for _ in range(2))
         self.assertEqual((first.timer, first.data, first.is_held), ("a", {"n": 1}, True))
@@ -125,7 +125,7 @@ class RunningTests(TimersTestCase):
         self.clock.run_for(5)
         self.assertEqual((len(self.starts), self.stored()), (1, []))
 
-    def test_missed_times(self):
+    def test_missed_selects_the_overdue_runs(self):
         self.set("all", every=2, missed="all")
         self.set("last", every=2)
         self.clock.run_for(7)
@@ -134,7 +134,7 @@ class RunningTests(TimersTestCase):
         self.assertEqual((self.dues("all"), self.dues("last")), ([2, 4, 6, 8], [6, 8]))
         self.assertEqual(len({each.run.id for each in self.starts}), 6)
 
-    def test_retries(self):
+    def test_last_failure_keeps_a_single_timer_and_continues_a_recurring_one(self):
         """A timer for one time stays with its error, and a recurring one goes on."""
         self.behaviour = {"once": OSError("no"), "again": OSError("no")}
         self.worker(retries=2)
@@ -151,7 +151,7 @@ class RunningTests(TimersTestCase):
         self.clock.run_for(1)
         self.assertEqual((self.attempts("once")[-1][0], self.stored()), (1, []))
 
-    def test_killed_worker(self):
+    def test_running_timers_of_a_killed_worker_restart_immediately(self):
         """Only its running timers start again, and they do so at once."""
         self.set_many(map(str, range(12)), 1)
         first = self.worker(2, concurrency=3)
@@ -161,7 +161,7 @@ class RunningTests(TimersTestCase):
         self.clock.run_for(0.5)
         self.assertEqual(Counter(each.run.attempt for each in self.starts), {1: 12, 2: 3})
 
-    def test_busy_worker(self):
+    def test_others_take_the_share_of_a_busy_worker(self):
         """Others take the timers of its share."""
         self.worker(100, concurrency=1), self.worker()
         self.set_many(map(str, range(30)), 1)
@@ -169,7 +169,7 @@ class RunningTests(TimersTestCase):
         self.assertEqual(len(self.starts), 30)
 
     @slow
-    def test_many(self):
+    def test_workers_share_timers_and_claim_them_in_batches(self):
         """Workers share the timers, claim them in batches, and are silent while nothing is due."""
         names = [f"now/{number}" for number in range(2 * PAGE + 100)]
         workers = [self.worker(concurrency=20) for _ in range(3)]

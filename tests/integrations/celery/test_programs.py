@@ -65,20 +65,20 @@ class ProgramTests(BeatTestCase):
             self.assertNotIn("Traceback", output)
         self.until(lambda: not self.client.all_leases())
 
-    def test_beats(self):
+    def test_two_beats_share_the_entries(self):
         self.check("beat -S uring", count=2)
         self.assertIn("celery/shop/sales", self.listed())
 
-    def test_embedded_process(self):
+    def test_beat_runs_within_a_worker(self):
         self.check("worker -c1 -B --scheduler uring")
 
-    def test_variables(self):
+    def test_endpoints_come_from_the_environment(self):
         (self.directory / "shop.py").write_text(re.sub(r".*uring_endpoints.*", "", PROGRAM))
         self.check(
             "beat -S uring.integrations.celery:Scheduler", URING_ENDPOINTS=self.node.endpoint
         )
 
-    def test_django(self):
+    def test_endpoints_come_from_django_settings(self):
         settings = {
             "URING": {"ENDPOINTS": [self.node.endpoint]},
             "CELERY_BEAT_SCHEDULER": "uring",
@@ -89,7 +89,7 @@ class ProgramTests(BeatTestCase):
         (self.directory / "shop.py").write_text(DJANGO_PROGRAM)
         self.check("beat", DJANGO_SETTINGS_MODULE="settings")
 
-    def test_embedded_thread(self):
+    def test_beat_in_a_thread_sends_and_revokes_its_lease(self):
         app = self.world.app({"a": {"schedule": 10}})
         thread = EmbeddedService(app, thread=True, scheduler_cls="uring")
         thread.start()

@@ -21,7 +21,7 @@ def refuse():
 
 
 class SendingTests(BeatTestCase):
-    def test_three_beats(self):
+    def test_three_beats_send_each_task_once(self):
         """Each task is sent once, with an ID of its own, whichever beat comes first."""
         beats = [self.beat({"a": 20, "b": crontab()}) for _ in range(3)]
         for turn in range(6):
@@ -29,7 +29,7 @@ class SendingTests(BeatTestCase):
         self.assertEqual(self.world.tasks(), [("a", 20), ("b", 30), ("a", 40), ("a", 60)])
         self.assertEqual(len({each.id for each in self.world.sent}), 4)
 
-    def test_race(self):
+    def test_simultaneous_ticks_send_each_task_once(self):
         beats = [self.beat({"a": 20}) for _ in range(3)]
         for _ in range(5):
             self.world.advance(20)
@@ -41,7 +41,7 @@ class SendingTests(BeatTestCase):
             self.settle(*beats)
         self.assertEqual(self.world.tasks(), [("a", 20 * n) for n in range(1, 6)])
 
-    def test_banner(self):
+    def test_scheduler_that_never_ticks_does_not_connect(self):
         """A scheduler that never ticks does not connect."""
         for lazy in (True, False):
             beat = Scheduler(self.world.app({"a": {"schedule": 1}}), lazy=lazy)
@@ -49,7 +49,7 @@ class SendingTests(BeatTestCase):
             beat.close()
         self.assertEqual(list(self.client.keys()), [])
 
-    def test_restart(self):
+    def test_times_missed_without_a_beat_are_merged(self):
         """Times at which no beat ran are merged, and the interval counts from that sending."""
         self.beat({"a": 20}).close()
         self.assertEqual(self.client.all_leases(), [])
@@ -57,7 +57,7 @@ class SendingTests(BeatTestCase):
         self.run_for(30, self.beat({"a": 20}))
         self.assertEqual(self.world.tasks(), [("a", 70), ("a", 90)])
 
-    def test_periodic_task(self):
+    def test_tasks_from_add_periodic_task_are_sent(self):
         app = self.world.app({})
         long = "line\n" * 1000
         app.add_periodic_task(10, app.signature("a", (long, 1)))
@@ -98,7 +98,7 @@ class FailureTests(BeatTestCase):
         self.addCleanup(resume)
         return resume
 
-    def test_failed_sending(self):
+    def test_failed_send_is_retried_with_the_same_id(self):
         """It is repeated with the same ID, and stands for the times that were missed meanwhile."""
         beat = self.beat({"a": 20})
         beat.app.after_sending = refuse
@@ -120,7 +120,7 @@ class FailureTests(BeatTestCase):
         self.assertEqual(self.world.tasks(), [("a", 60), ("a", 61)])
         self.assertIsNone(self.listed()[NAME]["last"]["error"])
 
-    def test_lost_lease(self):
+    def test_another_beat_resends_after_a_lost_lease(self):
         """Another beat repeats the sending at once.  The late record of the first has no effect."""
         first, second = self.beat({"a": 60}), self.beat({"a": 60})
         resume = self.hanging(first)
@@ -177,7 +177,7 @@ class FailureTests(BeatTestCase):
 
 
 class DeploymentTests(BeatTestCase):
-    def test_changed_schedule(self):
+    def test_newest_schedule_applies(self):
         """The newest schedule applies, from the last sending on, and the old one after it."""
         old = self.beat({"a": 20})
         self.run_for(20, old)
@@ -188,7 +188,7 @@ class DeploymentTests(BeatTestCase):
         self.run_for(20, old)
         self.assertEqual(self.world.tasks(), [("a", 20), ("a", 70), ("a", 90)])
 
-    def test_different_entries(self):
+    def test_entry_is_sent_while_any_beat_has_it(self):
         """An entry is sent while any beat has it, and is then removed."""
         old, new = self.beat({"old": 20, "a": 30}), self.beat({"new": 10, "a": 30})
         self.run_for(30, old, new)
@@ -218,7 +218,7 @@ class DeploymentTests(BeatTestCase):
 
 
 class OperatorTests(BeatTestCase):
-    def test_list(self):
+    def test_entries_are_listed_as_schedules(self):
         schedule = {"a": 2.5, "b": crontab(0, 3, "mon-fri"), "c": Broken()}
         for _ in range(2):
             self.beat(schedule, timezone="Asia/Tokyo")
@@ -234,7 +234,7 @@ class OperatorTests(BeatTestCase):
         three = START.replace(hour=18, second=0).timestamp()
         self.assertEqual(self.listed()["celery/shop/b"]["next"], three)
 
-    def test_pause(self):
+    def test_times_during_a_pause_are_skipped(self):
         """The times during a pause are skipped."""
         beat = self.beat({"a": crontab()})
         self.client.schedule(NAME).pause()
@@ -243,7 +243,7 @@ class OperatorTests(BeatTestCase):
         self.run_for(60, beat)
         self.assertEqual(self.world.tasks(), [("a", 150)])
 
-    def test_trigger(self):
+    def test_trigger_sends_an_additional_task(self):
         """It sends an additional task, also during a pause, and does not move the interval."""
         beat, schedule = self.beat({"a": 30}), self.client.schedule(NAME)
         schedule.trigger()
@@ -254,7 +254,7 @@ class OperatorTests(BeatTestCase):
         self.assertEqual(self.world.tasks(), [("a", 10), ("a", 30), ("a", 40)])
         self.assertEqual(len({each.id for each in self.world.sent}), 3)
 
-    def test_remove(self):
+    def test_removed_entry_is_stored_again_by_its_beat(self):
         """A beat that has the entry stores it again, and knows the last sending of another one."""
         first, second = self.beat({"a": 30}), self.beat({"a": 30})
         self.run_for(40, first, second)

@@ -94,18 +94,18 @@ class TimesTests(BeatTestCase):
         return times
 
     @slow
-    def test_utc(self):
+    def test_times_match_celery_in_utc(self):
         self.compare("2030-03-30")
 
     @slow
-    def test_local_zone(self):
+    def test_times_match_celery_in_the_local_zone(self):
         self.compare("2030-03-30", enable_utc=False)
 
-    def test_spring(self):
+    def test_times_match_celery_when_dst_begins(self):
         self.compare("2030-03-30", timezone="Europe/Berlin")
 
     @slow
-    def test_autumn(self):
+    def test_times_match_celery_when_dst_ends(self):
         self.compare("2030-10-26", timezone="Europe/Berlin")
 
     @slow

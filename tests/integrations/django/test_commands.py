@@ -55,7 +55,7 @@ class CheckTests(ProjectTestCase):
     def test_needs_no_cluster(self):
         self.assertIn("no issues", self.manage("check"))
 
-    def test_settings(self):
+    def test_check_names_each_invalid_setting(self):
         for setting, named in [
             ("127.0.0.1:1", "must be a dict"),
             ({"ENDPOINT": []}, "unknown key 'ENDPOINT'"),
@@ -73,7 +73,7 @@ class CheckTests(ProjectTestCase):
             self.assertIn(named, output)
             self.assertEqual((output.count("uring.E"), "Traceback" in output), (1, False), output)
 
-    def test_jobs(self):
+    def test_check_names_each_invalid_job(self):
         self.settings["DATABASE_ROUTERS"] = [f"{PROJECT}.jobs.Router"]
         output = self.manage("check", jobs=WRONG_JOBS, code=1)
         for named in (
@@ -134,15 +134,15 @@ class WorkerTests(ProjectTestCase):
         self.manage("migrate")
         self.assertRegex(self.manage("uring_worker", code=1), "CommandError: .*timers/reminders")
 
-    def test_without_jobs(self):
+    def test_worker_without_jobs_mentions_jobs_py(self):
         self.settings["INSTALLED_APPS"] = ["uring.integrations.django"]
         self.settings["ROOT_URLCONF"] = None
         self.assertIn("jobs.py", self.manage("uring_worker", code=1))
 
-    def test_without_table(self):
+    def test_worker_without_its_table_asks_for_migrate(self):
         self.assertIn("manage.py migrate", self.manage("uring_worker", code=1))
 
-    def test_without_cluster(self):
+    def test_worker_waits_for_the_cluster(self):
         self.settings["URING"]["TIMEOUT"] = 0.5
         self.manage("migrate")
         worker = self.start("uring_worker")

@@ -17,10 +17,10 @@ class ProjectTests(ProjectTestCase):
         for cases in ("locks", "jobs", "settings"):
             self.manage("test", f"{PROJECT}.cases_{cases}")
 
-    def test_sqlite(self):
+    def test_cases_pass_on_sqlite(self):
         self.run_cases()
 
-    def test_postgres(self):
+    def test_cases_pass_on_postgresql(self):
         self.environment["POSTGRES_PORT"] = str(self.enterContext(running_postgres()).port)
         self.run_cases()
 

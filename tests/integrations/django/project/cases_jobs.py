@@ -105,7 +105,7 @@ class RunTests(JobTestCase):
             self.assertIsNone(second.result())
         self.assertEqual(len(effects()), 1)
 
-    def test_time_limit(self):
+    def test_job_beyond_its_time_limit_is_rolled_back(self):
         def job(run):
             Effect.objects.create(text="too late")
             run.wait_lost()
@@ -139,7 +139,7 @@ class RunTests(JobTestCase):
             wait_until(lambda: reminders.get("a") is None)
         self.assertEqual(effects(), ["a 1", "a 1"])
 
-    def test_new_cluster(self):
+    def test_runs_of_a_new_cluster_are_committed(self):
         for text in ("old", "old", "old", "new"):
             with fresh_node():
                 start(remind)
@@ -263,7 +263,7 @@ class UnfinishedWorkTests(JobTestCase):
 class ConnectionTests(ThreadsTestCase):
     """On PostgreSQL, the pool has four connections."""
 
-    def test_runs(self):
+    def test_failed_runs_close_their_connections(self):
         used = []
 
         def job(run):
@@ -277,7 +277,7 @@ class ConnectionTests(ThreadsTestCase):
             client.close()
         self.assertEqual({each.connection for each in used}, {None})
 
-    def test_idle_partitions(self):
+    def test_idle_partitions_hold_no_connection(self):
         used = {}
 
         def work(part):
@@ -309,12 +309,12 @@ class CommitTests(ThreadsTestCase):
     def names(self):
         return [timer.name for timer in reminders.list()]
 
-    def test_without_transaction(self):
+    def test_timers_change_immediately_without_a_transaction(self):
         timer = reminders.set("a", cron="0 8 * * *")
         self.assertEqual((timer.zone, timer.due.hour), ("Europe/Berlin", 8))
         self.assertEqual([reminders.cancel("a"), reminders.cancel("a")], [True, False])
 
-    def test_order(self):
+    def test_changes_are_applied_in_order_at_the_commit(self):
         data = ["at the call"]
         with transaction.atomic():
             reminders.set("a", after=60)
@@ -335,7 +335,7 @@ class CommitTests(ThreadsTestCase):
         run_job(remind, "a", data=Decimal("0.10"))
         self.assertEqual(effects(), ["a 0.10"])
 
-    def test_rollback(self):
+    def test_rollback_discards_the_changes_of_timers(self):
         reminders.set("kept", after=60)
         with transaction.atomic():
             with transaction.atomic():
@@ -345,7 +345,7 @@ class CommitTests(ThreadsTestCase):
             reminders.set("new", after=60)
         self.assertEqual(self.names(), ["kept", "new"])
 
-    def test_all_databases(self):
+    def test_changes_wait_for_all_databases(self):
         for failing in ("default", "other", None):
             with transaction.atomic():
                 with transaction.atomic("other"):

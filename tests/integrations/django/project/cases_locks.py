@@ -54,12 +54,12 @@ class BlockTests(ThreadsTestCase):
             write("other name", "b")
         self.assertEqual(effects(), ["other name"])
 
-    def test_other_database(self):
+    def test_using_selects_the_database(self):
         write("there", using="other")
         self.assertEqual((effects(), effects("other")), ([], ["there"]))
         self.assertEqual([Fence.objects.using(each).count() for each in connections], [0, 1])
 
-    def test_unknown_database(self):
+    def test_unknown_database_is_refused(self):
         with self.assertRaisesRegex(ImproperlyConfigured, "DATABASES"):
             write("none", using="typo")
 
@@ -83,7 +83,7 @@ class BlockTests(ThreadsTestCase):
             transaction.on_commit(lambda: self.uring_node.take_away("a"))
         self.assertEqual(effects(), ["kept"])
 
-    def test_atomic_requests(self):
+    def test_atomic_requests_lose_no_update(self):
         options = {"transaction_mode": "IMMEDIATE"} if IS_SQLITE else {}
         self.enterContext(mock.patch.dict(connection.settings_dict["OPTIONS"], options))
         self.enterContext(mock.patch.dict(connection.settings_dict, ATOMIC_REQUESTS=True))
@@ -100,16 +100,16 @@ class WaitTests(ThreadsTestCase):
                     write("late", wait=wait)
             self.assertEqual(client.all_locks(), [])
 
-    def test_new_row(self):
+    def test_wait_for_a_new_row_times_out(self):
         self.assert_times_out()
         self.assertEqual(effects(), ["first"])
 
-    def test_existing_row(self):
+    def test_wait_for_an_existing_row_times_out(self):
         write("before")
         self.assert_times_out()
 
     @skipUnless(IS_SQLITE, "an option of SQLite")
-    def test_immediate_transactions(self):
+    def test_wait_times_out_with_immediate_transactions(self):
         self.addCleanup(connection.close)
         with mock.patch.dict(connection.settings_dict["OPTIONS"], transaction_mode="IMMEDIATE"):
             connection.close()
@@ -172,7 +172,7 @@ class TokenTests(ThreadsTestCase):
             fences.check_token(stale, "default")
         self.assertEqual(list(Fence.objects.values()), before)
 
-    def test_stale_holder(self):
+    def test_stale_holder_is_refused(self):
         self.assert_stale_holder_is_refused(lambda: None)
 
     def test_stale_holder_after_clean_up(self):
@@ -183,7 +183,7 @@ class TokenTests(ThreadsTestCase):
 
         self.assert_stale_holder_is_refused(clean_up)
 
-    def test_new_cluster(self):
+    def test_lower_token_of_a_new_cluster_is_accepted(self):
         old = max(write("old") for _ in range(5))
         with fresh_node():
             new = write("new")

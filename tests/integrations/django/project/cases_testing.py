@@ -71,18 +71,18 @@ class WithoutNodeTests(TestCase):
             self.assertRaisesRegex(ImproperlyConfigured, "UringMixin", call)
         client.close()
 
-    def test_jobs(self):
+    def test_run_job_needs_no_node(self):
         self.assertEqual([run_job(nightly), run_job(nightly)], effects())
         run_job(remind, "a", data=1)
         self.assertEqual(effects()[2:], ["a 1"])
         self.assertRaisesRegex(ValueError, "handler", run_job, remind)
 
-    def test_override(self):
+    def test_client_follows_override_settings(self):
         with fresh_node() as node, mock.patch.dict(os.environ, URING_TESTING=""):
             with override_settings(URING={"ENDPOINTS": node.endpoint, "TIMEOUT": 33}):
                 client.put("a", "1")
                 self.assertEqual((client.address, client.timeout), (node.endpoint, 33))
             self.assertRaises(ImproperlyConfigured, client.get, "a")
 
-    def test_pickle(self):
+    def test_client_is_pickled_by_reference(self):
         self.assertIs(pickle.loads(pickle.dumps(client)), client)
