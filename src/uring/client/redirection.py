@@ -54,6 +54,11 @@ def redirected_to(endpoint: str) -> Iterator[None]:
             _switch(own.replaced, _present_endpoint() != endpoint)
 
 
+def is_active() -> bool:
+    """Return whether a test in this process has a node."""
+    return bool(_active)
+
+
 def _variables() -> dict[str, str | None]:
     return {name: os.environ.get(name) for name in (_ENDPOINTS, TESTING_VARIABLE)}
 

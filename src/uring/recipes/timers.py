@@ -209,6 +209,7 @@ class Keys:
         self.timer, self.due = f"{self.prefix}timer/", f"{self.prefix}due/"
         self.run, self.failed = f"{self.prefix}run/", f"{self.prefix}failed/"
         self.worker = f"{self.prefix}worker/"
+        self.outbox = f"{self.prefix}outbox/"
 
     def worker_key(self, lease: int) -> str:
         return lock_key(self.worker.removesuffix("/"), lease)

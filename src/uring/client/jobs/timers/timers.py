@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
@@ -76,22 +76,16 @@ class Timers(Service):
         All arguments are checked before anything is sent.  The timers are then stored in batches,
         so some may be set after UringError; it is safe to call this again.
         """
-        if not isinstance(timers, Mapping):
-            raise InvalidType("set_many needs a dictionary, such as {'order/17': {'after': 60}}")
-        now, changes = self._runtime.wall_time(), []
-        for name, arguments in list(timers.items()):
-            try:
-                changes.append(_prepare(now, name, {"replace": replace, **arguments}))
-            except (ValueError, TypeError) as error:
-                kind = InvalidType if isinstance(error, TypeError) else InvalidValue
-                raise kind(f"the timer {name!r:.100}: {error}") from None
+        changes = []
+        for change in prepare_changes(self._runtime.wall_time(), timers, replace):
+            changes.append(change)
             if len(changes) % CHECKS_PER_TURN == 0:
                 await self._runtime.sleep(0)  # leases must be renewed meanwhile
         await change_timers(self._context.calls, self._keys, changes)
 
     def check(self, name: str, **arguments: Any) -> None:
         """Raise what :meth:`set` would raise for invalid arguments, without a request."""
-        _prepare(self._runtime.wall_time(), name, arguments)
+        prepare_change(self._runtime.wall_time(), name, arguments)
 
     async def cancel(self, name: str) -> bool:
         """Delete the timer ``name``, and return whether there was one.  A running job continues."""
@@ -226,7 +220,7 @@ class Timers(Service):
             self._worker.wake()
 
 
-def _prepare(now: float, name: str, arguments: Mapping[str, Any]) -> TimerChange:
+def prepare_change(now: float, name: str, arguments: Mapping[str, Any]) -> TimerChange:
     """Return the change that ``set`` makes with these arguments."""
     defaults = Timers.set.__kwdefaults__ or {}
     if unknown := arguments.keys() - defaults.keys():
@@ -234,6 +228,20 @@ def _prepare(now: float, name: str, arguments: Mapping[str, Any]) -> TimerChange
     given = {**defaults, **arguments}
     replace = check_flag("replace", given.pop("replace"))
     return TimerChange(_check_name(name), make_record(now, **given), replace)
+
+
+def prepare_changes(
+    now: float, timers: Mapping[str, Mapping[str, Any]], replace: bool
+) -> Iterator[TimerChange]:
+    """Yield the changes that ``set_many`` makes."""
+    if not isinstance(timers, Mapping):
+        raise InvalidType("set_many needs a dictionary, such as {'order/17': {'after': 60}}")
+    for name, arguments in list(timers.items()):
+        try:
+            yield prepare_change(now, name, {"replace": replace, **arguments})
+        except (ValueError, TypeError) as error:
+            kind = InvalidType if isinstance(error, TypeError) else InvalidValue
+            raise kind(f"the timer {name!r:.100}: {error}") from None
 
 
 def _check_name(name: str) -> str:
