@@ -7,6 +7,8 @@ import socket
 import subprocess
 from typing import Any
 
+from twisted.internet.threads import deferToThread
+
 from contrib import Cluster, UringServer
 from contrib.certificates import Authority
 from contrib.cluster import free_ports
@@ -53,7 +55,7 @@ class DoctorTests(CommandTestCase):
     async def examined(self, ca: str | None = None) -> list[Finding]:
         """Return what the doctor finds, without a process: the tests poll this."""
         endpoints = self.endpoints.split(",")
-        _, findings = await examine(self.reactor, Settings(tuple(endpoints), ca=ca), endpoints)
+        _, findings = await deferToThread(examine, Settings(tuple(endpoints), ca=ca), endpoints)
         return findings
 
     async def well(self, ca: str | None = None) -> None:

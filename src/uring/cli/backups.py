@@ -17,8 +17,8 @@ from uring.cli.output import fields, local_time, show, show_text
 from uring.cli.parameters import UserPath
 from uring.cli.progress import progress_bar, warn
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_twisted_client
-from uring.client import Client
+from uring.cli.with_client import with_client
+from uring.client.sync import Client
 from uring.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.errors import Conflict, NotSupported, Unauthorized, Unavailable, UringError
 from uring.inputs.addresses import without_scheme
@@ -52,8 +52,8 @@ def _file_errors(path: Path) -> Iterator[None]:
 @click.command()
 @click.argument("file", type=UserPath(dir_okay=False, path_type=Path))
 @click.option("--force", is_flag=True, help="Replace FILE regardless of its content.")
-@with_twisted_client
-async def backup(client: Client, settings: Settings, file: Path, force: bool) -> None:
+@with_client
+def backup(client: Client, settings: Settings, file: Path, force: bool) -> None:
     """Write the whole state of the cluster to FILE, while the cluster keeps running.
 
     The members are asked one after the other, the most up-to-date first, until one gives a whole
@@ -63,13 +63,13 @@ async def backup(client: Client, settings: Settings, file: Path, force: bool) ->
     with _file_errors(file):
         target = file.resolve()
         before = None if force else _existing(target)
-        members, refusals = by_progress(await probe_all(settings, settings.nodes, brief=True))
+        members, refusals = by_progress(probe_all(settings, settings.nodes, brief=True))
         for endpoint in members:
             draft = Draft.beside(target)
             try:
-                async with settings.twisted_client(endpoint, retry=False) as node:
-                    with progress_bar("receiving", None, "bytes") as advance:
-                        await node.backup(draft.file, size_counter(target.parent, advance))
+                node = settings.blocking_client(endpoint, retry=False)
+                with node, progress_bar("receiving", None, "bytes") as advance:
+                    node.backup(draft.file, size_counter(target.parent, advance))
                 manifest = draft.verified()
                 _check(manifest, before)
                 draft.keep_as(target)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import os
-import signal
 from collections.abc import Iterator, Sequence
 from itertools import cycle
 from random import random, randrange
@@ -22,7 +21,7 @@ from uring.cli.output import show_json, show_table
 from uring.cli.parameters import Duration, Size
 from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_blocking_client
+from uring.cli.with_client import with_client
 from uring.client.sync import Client
 from uring.client.transport.requests import authorization
 from uring.errors import UringError
@@ -64,7 +63,7 @@ SECONDS = 10.0
     help="Keys begin with this and a name that nobody has used.",
 )  # fmt: skip
 @click.option("--clean", is_flag=True, help="Only remove the keys that a killed run has left.")
-@with_blocking_client
+@with_client
 def bench(
     client: Client,
     settings: Settings,
@@ -103,8 +102,6 @@ def bench(
     nodes = settings.nodes
     starts = [number % len(nodes) for number in range(clients)]
     everybody = [_client(load.runtime, settings, nodes[at:] + nodes[:at]) for at in starts]
-    if signal.getsignal(signal.SIGHUP) == signal.SIG_DFL:  # otherwise, nohup has started us
-        signal.signal(signal.SIGHUP, signal.default_int_handler)
     try:
         with progress_bar("measuring", PROGRESS_STEPS) as load.advance:
             threaded.run(load.run(everybody))

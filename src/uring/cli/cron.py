@@ -2,30 +2,23 @@
 
 from __future__ import annotations
 
+import logging
 import signal
-import sys
+from queue import SimpleQueue
 from typing import Any, get_args
 
 import click
-from twisted.internet.defer import CancelledError
-from twisted.logger import (
-    FilteringLogObserver,
-    LogLevel,
-    LogLevelFilterPredicate,
-    formatEvent,
-    globalLogBeginner,
-)
 
-from uring.cli.command_under_lock import run_command
-from uring.cli.executable import reaping_orphans, require_executable
+from uring.cli.child_process import reaping_orphans, require_executable, run_command
 from uring.cli.exit_codes import BY_SIGNAL
 from uring.cli.lock_and_elect import NAME, TTL
 from uring.cli.parameters import Duration
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_twisted_client
-from uring.client import Client, Run
+from uring.cli.with_client import on_signals, with_client
+from uring.client.sync import Client, Run
 from uring.inputs.units import parse_duration
 from uring.recipes.schedules.state import Missed
+from uring.runtime import threaded
 
 _STOPPED = {BY_SIGNAL + each for each in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)}
 """Exit codes of a command that has got the signal which also ends this process."""
@@ -65,8 +58,8 @@ class CommandFailed(Exception):
 )
 @TTL
 @reaping_orphans
-@with_twisted_client
-async def cron(
+@with_client
+def cron(
     client: Client,
     settings: Settings,
     name: str,
@@ -91,29 +84,31 @@ async def cron(
         options["cron"] = expression
     schedule = client.schedule(name, **options)
     require_executable(command[0])
-    _print_warnings()
+    handler = logging.StreamHandler()
+    handler.setFormatter(_OneLine())
+    logging.getLogger("uring.client").addHandler(handler)
+    signals: list[int] = []
 
-    async def job(run: Run) -> None:
+    def stop(number: int) -> None:
+        signals.append(number)
+        threaded.process_loop().call_from_thread(schedule._core.stop)
+
+    def job(run: Run) -> None:
         variables = {"URING_DUE": run.due.isoformat(), "URING_ATTEMPT": str(run.attempt)}
         variables["URING_RUN_ID"] = run.id
-        code = await run_command(run, options["ttl"], command, variables)
-        if code in _STOPPED and schedule.is_stopping:
-            raise CancelledError  # another process repeats the run
+        code = run_command(run, options["ttl"], command, variables, SimpleQueue())
+        if code in _STOPPED and signals:
+            raise threaded.ThreadedRuntime.Cancelled  # another process retries the run
         if code:
             raise CommandFailed(f"{command[0]} has ended with exit code {code}")
 
-    running = client._context.runtime.start(schedule.run(job))
-    try:
-        await running.finish()
-    except CancelledError:  # the reactor is stopping, and has stopped the schedule
-        running.result()
+    on_signals(stop)
+    schedule.run(job)
 
 
-def _print_warnings() -> None:
-    def show(event: dict[str, Any]) -> None:
-        failure = event.get("log_failure")
-        reason = "" if failure is None else f": {failure.getErrorMessage()}"
-        print(f"uring cron: {formatEvent(event)}{reason}", file=sys.stderr, flush=True)
+class _OneLine(logging.Formatter):
+    """Shows the message of an exception instead of its traceback."""
 
-    observer = FilteringLogObserver(show, [LogLevelFilterPredicate(LogLevel.warn)])  # type: ignore[arg-type,list-item]
-    globalLogBeginner.beginLoggingTo([observer], redirectStandardIO=False)
+    def format(self, record: logging.LogRecord) -> str:
+        reason = f": {record.exc_info[1]}" if record.exc_info and record.exc_info[1] else ""
+        return f"uring cron: {record.getMessage()}{reason}"

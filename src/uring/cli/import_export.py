@@ -20,7 +20,7 @@ from uring.cli.parameters import KEY_PREFIX, UserFile, name_of
 from uring.cli.progress import progress_bar, warn
 from uring.cli.records import Record, read_records
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_blocking_client
+from uring.cli.with_client import with_client
 from uring.client.base import BaseClient
 from uring.client.sync import Client
 from uring.client.values import key_bytes
@@ -90,7 +90,7 @@ def _complete(work: Coroutine[Any, Any, None]) -> None:
 @click.command("export")
 @click.argument("prefix", default="", type=KEY_PREFIX)
 @_include_running
-@with_blocking_client
+@with_client
 def export(client: Client, settings: Settings, prefix: str, include_running: bool) -> None:
     """Print all keys that begin with PREFIX, or all keys, for "uring import".
 
@@ -122,7 +122,7 @@ async def _print(records: AsyncIterator[Record]) -> None:
 @click.command("import")
 @click.argument("file", type=UserFile("rb"), default="-")
 @_include_running
-@with_blocking_client
+@with_client
 def import_(client: Client, settings: Settings, file: IO[bytes], include_running: bool) -> None:
     """Store the keys in FILE, or from the standard input, as "uring export" prints them.
 

@@ -13,7 +13,7 @@ from uring.cli.json_input import read_document
 from uring.cli.output import show, show_json, show_table, show_text
 from uring.cli.parameters import KEY_PREFIX, Duration, UserFile, literal_prefix, name_of
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_blocking_client
+from uring.cli.with_client import with_client
 from uring.client.arguments import TTL_SECONDS_MAX, TTL_SECONDS_MIN
 from uring.client.base import BaseClient
 from uring.client.results import Item
@@ -61,7 +61,7 @@ _at_revision = click.option(
 @click.argument("key")
 @click.option("--stale", is_flag=True, help="Answer faster, with a value that may be outdated.")
 @_at_revision
-@with_blocking_client
+@with_client
 def get(client: Client, settings: Settings, key: str, stale: bool, revision: int) -> None:
     """Print the value of KEY.  As JSON, this includes its revisions and its lease."""
     item = client.look(key, stale=stale, revision=revision)
@@ -83,7 +83,7 @@ def get(client: Client, settings: Settings, key: str, stale: bool, revision: int
 )
 @click.option("--if-absent", is_flag=True, help="Only if the key does not exist.")
 @_if_revision
-@with_blocking_client
+@with_client
 def put(
     client: Client,
     settings: Settings,
@@ -118,7 +118,7 @@ def put(
 @click.argument("key")
 @click.option("--prefix", is_flag=True, help="Delete all keys that begin with KEY.")
 @_if_revision
-@with_blocking_client
+@with_client
 def delete(
     client: Client, settings: Settings, key: str, prefix: bool, if_revision: int | None
 ) -> None:
@@ -159,7 +159,7 @@ async def remove_all(client: BaseClient, prefix: str) -> int:
 @click.argument("key")
 @click.argument("value")
 @click.option("--check", help="The expected value.  Without it, the key must not exist.")
-@with_blocking_client
+@with_client
 def cas(client: Client, settings: Settings, key: str, value: str, check: str | None) -> None:
     """Store VALUE under KEY if KEY has the expected value (compare and swap)."""
     f"{check}{value}".encode()  # raises UnicodeEncodeError: the request is JSON
@@ -174,7 +174,7 @@ def cas(client: Client, settings: Settings, key: str, value: str, check: str | N
 @click.argument("prefix", default="", type=KEY_PREFIX)
 @click.option("--keys", is_flag=True, help="Print only the keys, one on each line.")
 @_at_revision
-@with_blocking_client
+@with_client
 def list_(client: Client, settings: Settings, prefix: str, keys: bool, revision: int) -> None:
     """List the keys that begin with PREFIX, or all keys, in order."""
     rows = []
@@ -207,7 +207,7 @@ def _parts(body: Any, name: str) -> list[Any]:
 
 @click.command()
 @click.argument("transaction", type=UserFile("rb"), default="-")
-@with_blocking_client
+@with_client
 def txn(client: Client, settings: Settings, transaction: IO[bytes]) -> None:
     """Run the TRANSACTION in a file, or from the standard input, and print the result as JSON.
 

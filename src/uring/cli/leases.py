@@ -9,7 +9,7 @@ import click
 from uring.cli.output import show, show_json, show_table
 from uring.cli.parameters import Duration
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_blocking_client
+from uring.cli.with_client import with_client
 from uring.client.sync import Client
 from uring.keyspace.limits import LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN
 
@@ -22,7 +22,7 @@ def lease() -> None:
 
 
 @lease.command("list")
-@with_blocking_client
+@with_client
 def list_(client: Client, settings: Settings) -> None:
     """List all leases, with their length in seconds, their purpose, and their first key."""
     found = client.all_leases()
@@ -47,7 +47,7 @@ def list_(client: Client, settings: Settings) -> None:
 @click.argument(
     "ttl", type=Duration(LEASE_TTL_MS_MIN / 1000, LEASE_TTL_MS_MAX / 1000), metavar="DURATION"
 )
-@with_blocking_client
+@with_client
 def grant(client: Client, settings: Settings, ttl: float) -> None:
     """Create a lease that lasts DURATION, such as 30 (seconds) or 5m, and print its ID."""
     made = client.grant(ttl)
@@ -56,7 +56,7 @@ def grant(client: Client, settings: Settings, ttl: float) -> None:
 
 @lease.command("keep-alive")
 @_lease_id
-@with_blocking_client
+@with_client
 def keep_alive(client: Client, settings: Settings, lease_id: int) -> None:
     """Renew the lease ID once, and print how many seconds it lasts from now on."""
     ttl = client.keep_alive(lease_id)
@@ -65,7 +65,7 @@ def keep_alive(client: Client, settings: Settings, lease_id: int) -> None:
 
 @lease.command("show")
 @_lease_id
-@with_blocking_client
+@with_client
 def show_keys(client: Client, settings: Settings, lease_id: int) -> None:
     """Print the keys of the lease ID."""
     keys = client.lease_keys(lease_id)
@@ -74,7 +74,7 @@ def show_keys(client: Client, settings: Settings, lease_id: int) -> None:
 
 @lease.command()
 @_lease_id
-@with_blocking_client
+@with_client
 def revoke(client: Client, settings: Settings, lease_id: int) -> None:
     """End the lease ID now, and delete its keys."""
     client.revoke(lease_id)

@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
+import logging
 from contextlib import suppress
+from queue import SimpleQueue
 
 import click
-from twisted.internet.defer import CancelledError
 
 from uring.cli import exit_codes
-from uring.cli.command_under_lock import GRACE_SECONDS, hold
-from uring.cli.executable import reaping_orphans
+from uring.cli.child_process import GRACE_SECONDS, reaping_orphans, require_executable, run_command
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show
 from uring.cli.parameters import Duration, Parsed
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_twisted_client
-from uring.client import Client, Leader
+from uring.cli.with_client import on_signals, with_client
+from uring.client import Leader, LockLost
 from uring.client.locks.queue import check_name
+from uring.client.sync import Client, Lock
 from uring.keyspace.limits import LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN
 
 TTL = click.option(
@@ -57,8 +58,8 @@ URING_LOCK_KEY.  Without COMMAND, both are printed, and the lock is held until C
 )
 @click.option("--shared", is_flag=True, help="Hold the lock as one of any number of readers.")
 @reaping_orphans
-@with_twisted_client
-async def lock(
+@with_client
+def lock(
     client: Client,
     settings: Settings,
     name: str,
@@ -68,7 +69,30 @@ async def lock(
     limit: int | None,
     shared: bool,
 ) -> None:
-    await hold(client.lock(name, ttl, wait=wait, limit=limit, shared=shared), command, settings)
+    hold(client.lock(name, ttl, wait=wait, limit=limit, shared=shared), command, settings)
+
+
+def hold(lock: Lock, command: tuple[str, ...], settings: Settings) -> None:
+    """Acquire the lock, run the command, and release the lock; exit with the command's code."""
+    if command:
+        require_executable(command[0])
+    logging.getLogger("uring.client").setLevel(logging.ERROR)  # a loss is reported below
+    code = exit_codes.OK
+    try:
+        with lock:
+            if command:
+                signals: SimpleQueue[int] = SimpleQueue()
+                on_signals(signals.put)  # the lock is kept until the command has exited
+                code = run_command(lock, lock.ttl, command, {}, signals)
+            else:
+                with suppress(KeyboardInterrupt):  # Ctrl-C is the normal end
+                    show(
+                        settings, {"key": lock.key, "token": lock.token}, f"{lock.key} {lock.token}"
+                    )
+                    lock.wait_lost()
+    except LockLost as error:
+        raise Stop(exit_codes.LOST, str(error)) from None
+    raise Stop(code)
 
 
 @click.command()
@@ -79,8 +103,8 @@ async def lock(
 @TTL
 @_WAIT
 @reaping_orphans
-@with_twisted_client
-async def elect(
+@with_client
+def elect(
     client: Client,
     settings: Settings,
     name: str,
@@ -95,19 +119,19 @@ async def elect(
     For example: uring elect main "$(hostname)" -- ./main.sh
 
     VALUE tells others who the leader is.  COMMAND runs as it does under "uring lock".  Without
-    VALUE, print the present leader.
+    VALUE, print the current leader.
     """
     election = client.election(name, ttl)
     if value is not None and not listen:
-        await hold(election.campaign(value, wait), command, settings)
+        hold(election.campaign(value, wait), command, settings)
     elif value is not None:
         raise click.UsageError("--listen only prints the leader: leave VALUE out")
     elif listen:
-        with suppress(CancelledError):  # Ctrl-C is the normal end
-            async for leader in election.observe():
+        with suppress(KeyboardInterrupt):  # Ctrl-C is the normal end
+            for leader in election.observe():
                 _show(leader, settings)
     else:
-        leader = await election.leader()
+        leader = election.leader()
         if leader is None:
             raise Stop(exit_codes.NOT_FOUND, f"the election {name!r} has no leader")
         _show(leader, settings)

@@ -13,7 +13,7 @@ from uring.cli.leases import age, key_text
 from uring.cli.output import one_line, show_json, show_table
 from uring.cli.parameters import KEY_PREFIX
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_blocking_client
+from uring.cli.with_client import with_client
 from uring.client.sync import Client
 from uring.client.values import key_bytes, key_from_json
 from uring.recipes.locks import is_lock_key
@@ -31,7 +31,7 @@ def locks(context: click.Context) -> None:
 
 @locks.command("list")
 @click.argument("prefix", default="", type=KEY_PREFIX)
-@with_blocking_client
+@with_client
 def list_(client: Client, settings: Settings, prefix: str) -> None:
     """List the holders and waiters of all locks whose names begin with PREFIX."""
     found = client.all_locks(prefix)
@@ -44,7 +44,7 @@ def list_(client: Client, settings: Settings, prefix: str) -> None:
 
 @locks.command("show")
 @click.argument("name")
-@with_blocking_client
+@with_client
 def show_(client: Client, settings: Settings, name: str) -> None:
     """Show the holders and waiters of the lock NAME.  The exit code is 1 if it is free."""
     found = client.lock_queue(name)
@@ -59,7 +59,7 @@ def show_(client: Client, settings: Settings, name: str) -> None:
 @locks.command("break")
 @click.argument("name")
 @click.argument("token", type=click.IntRange(1, 2**63 - 1), required=False)
-@with_blocking_client
+@with_client
 def break_(client: Client, settings: Settings, name: str, token: int | None) -> None:
     """Take the lock NAME from all its holders, so that the next in the queue gets it.
 

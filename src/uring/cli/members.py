@@ -9,8 +9,8 @@ from uring.cli.doctor.probe import probe_all
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show, show_json, show_table
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_blocking_client, with_twisted_client
-from uring.client import Client, sync
+from uring.cli.with_client import with_client, with_settings
+from uring.client.sync import Client
 from uring.diagnosis.cluster_view import Cluster, ClusterView, Outcome
 from uring.inputs.addresses import without_scheme
 
@@ -26,13 +26,13 @@ def members(context: click.Context) -> None:
 
 
 @members.command("list")
-@with_twisted_client
-async def list_(client: Client, settings: Settings) -> None:
+@with_settings
+def list_(settings: Settings) -> None:
     """Show the members of the cluster, and which of them do not answer.
 
     Any endpoint will do, also one without a leader, or a node that was removed.
     """
-    cluster = await _cluster(settings)
+    cluster = _cluster(settings)
     leader, status = cluster.leader, cluster.results[0].status
     shown = [
         {
@@ -64,9 +64,9 @@ async def list_(client: Client, settings: Settings) -> None:
         )
 
 
-async def _cluster(settings: Settings) -> Cluster:
+def _cluster(settings: Settings) -> Cluster:
     """Ask all endpoints, and then all members that they report.  Raises Stop."""
-    results = await probe_all(settings, settings.nodes, depth=1, brief=True)
+    results = probe_all(settings, settings.nodes, depth=1, brief=True)
     clusters = ClusterView(results).named
     if clusters:
         return clusters[0]
@@ -78,8 +78,8 @@ async def _cluster(settings: Settings) -> Cluster:
 @members.command()
 @_node_id
 @click.argument("address", required=False)
-@with_blocking_client
-def add(client: sync.Client, settings: Settings, node_id: int, address: str | None) -> None:
+@with_client
+def add(client: Client, settings: Settings, node_id: int, address: str | None) -> None:
     """Add the node ID as a member.  ADDRESS is needed only if the node is not running yet."""
     client.add_member(node_id, address and without_scheme(address))
     show(settings, {"id": node_id})
@@ -87,8 +87,8 @@ def add(client: sync.Client, settings: Settings, node_id: int, address: str | No
 
 @members.command()
 @_node_id
-@with_blocking_client
-def promote(client: sync.Client, settings: Settings, node_id: int) -> None:
+@with_client
+def promote(client: Client, settings: Settings, node_id: int) -> None:
     """Wait until the new member ID has copied all data, and has a vote.
 
     This happens by itself.  If it takes longer than --timeout, the exit code is 4.
@@ -106,8 +106,8 @@ def promote(client: sync.Client, settings: Settings, node_id: int) -> None:
 @click.option(
     "--force", is_flag=True, help="Also if the running voters are no majority afterwards."
 )
-@with_blocking_client
-def remove(client: sync.Client, settings: Settings, node_id: int, force: bool) -> None:
+@with_client
+def remove(client: Client, settings: Settings, node_id: int, force: bool) -> None:
     """Remove the member ID from the cluster."""
     client.remove_member(node_id, force)
     show(settings, {"id": node_id})
@@ -115,8 +115,8 @@ def remove(client: sync.Client, settings: Settings, node_id: int, force: bool) -
 
 @members.command()
 @_node_id
-@with_blocking_client
-def transfer(client: sync.Client, settings: Settings, node_id: int) -> None:
+@with_client
+def transfer(client: Client, settings: Settings, node_id: int) -> None:
     """Make the member ID the leader."""
     client.transfer(node_id)
     show(settings, {"leader": node_id})

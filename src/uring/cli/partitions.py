@@ -15,7 +15,7 @@ from uring.cli.exit_codes import Stop
 from uring.cli.output import one_line, show, show_json, show_table
 from uring.cli.parameters import Duration
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_blocking_client
+from uring.cli.with_client import with_client
 from uring.client.partitions import counting, steering
 from uring.client.sync import Client
 from uring.diagnosis.unserved_work import as_text, describe_aside, describe_heavy
@@ -54,7 +54,7 @@ def partitions(context: click.Context) -> None:
 
 
 @partitions.command("list")
-@with_blocking_client
+@with_client
 def list_(client: Client, settings: Settings) -> None:
     """List all partitions by name, with the number that nobody serves."""
     found = client.all_partitions()
@@ -70,7 +70,7 @@ def list_(client: Client, settings: Settings) -> None:
 
 @partitions.command("show")
 @_name
-@with_blocking_client
+@with_client
 def show_(client: Client, settings: Settings, name: str) -> None:
     """Show the workers that share the partitions NAME, their processes, and their partitions."""
     found = threaded.run(steering.look(client._core, name))
@@ -118,7 +118,7 @@ def _remarks(found: Mapping[str, Any]) -> Iterator[str]:
 
 @partitions.command()
 @_name
-@with_blocking_client
+@with_client
 def moves(client: Client, settings: Settings, name: str) -> None:
     """List the recent moves of the partitions NAME with their reasons, the newest first."""
     found = threaded.run(steering.look(client._core, name)).get("moves", [])
@@ -141,7 +141,7 @@ def moves(client: Client, settings: Settings, name: str) -> None:
 @partitions.command()
 @_name
 @click.argument("count", type=click.IntRange(1, COUNT_MAX))
-@with_blocking_client
+@with_client
 def resize(client: Client, settings: Settings, name: str, count: int) -> None:
     """Change the number of the partitions NAME to COUNT, a multiple of the present number."""
     threaded.run(counting.resize(client._core, name, count))
@@ -156,7 +156,7 @@ def resize(client: Client, settings: Settings, name: str, count: int) -> None:
     type=Duration(),
     help="Wait until the worker has no partitions; fail if that takes longer.",
 )
-@with_blocking_client
+@with_client
 def drain(client: Client, settings: Settings, name: str, worker: str, wait: float | None) -> None:
     """Move all partitions NAME away from WORKER, and give it no others.
 
@@ -187,7 +187,7 @@ def _owned_by(found: Mapping[str, Any], worker: str) -> int:
 @partitions.command()
 @_name
 @_worker
-@with_blocking_client
+@with_client
 def undrain(client: Client, settings: Settings, name: str, worker: str) -> None:
     """Give WORKER partitions NAME again, after a drain or after its crashes."""
     found = threaded.run(steering.act(client._core, name, "undrain", {"worker": worker}))
@@ -197,7 +197,7 @@ def undrain(client: Client, settings: Settings, name: str, worker: str) -> None:
 @partitions.command()
 @_name
 @_numbers
-@with_blocking_client
+@with_client
 def pause(client: Client, settings: Settings, name: str, numbers: Sequence[list[int]]) -> None:
     """Stop the work on some of the partitions NAME, such as 17 or 0-3,5, until "resume"."""
     found = threaded.run(
@@ -209,7 +209,7 @@ def pause(client: Client, settings: Settings, name: str, numbers: Sequence[list[
 @partitions.command()
 @_name
 @_numbers
-@with_blocking_client
+@with_client
 def resume(client: Client, settings: Settings, name: str, numbers: Sequence[list[int]]) -> None:
     """Start the work on paused partitions again, or retry those now that are set aside."""
     body = {"partitions": sorted(set().union(*numbers))}
@@ -225,7 +225,7 @@ def _show_paused(settings: Settings, found: Mapping[str, Any]) -> None:
 @partitions.command("end-wait")
 @_name
 @_worker
-@with_blocking_client
+@with_client
 def end_wait(client: Client, settings: Settings, name: str, worker: str) -> None:
     """Give the partitions NAME that wait for the stopped WORKER to other workers now."""
     found = threaded.run(steering.act(client._core, name, "end-wait", {"worker": worker}))

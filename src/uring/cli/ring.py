@@ -16,7 +16,7 @@ from uring.cli.json_input import read_document
 from uring.cli.output import show, show_json, show_table, show_text
 from uring.cli.parameters import Parsed, UserFile, name_of
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_blocking_client
+from uring.cli.with_client import with_client
 from uring.client import RingNode
 from uring.client.sync import Client
 from uring.diagnosis.unserved_work import as_text
@@ -37,7 +37,7 @@ def ring(context: click.Context) -> None:
 
 
 @ring.command("show")
-@with_blocking_client
+@with_client
 def show_(client: Client, settings: Settings) -> None:
     """Show the nodes of the ring, the vnodes of each, and vnodes that are not served."""
     nodes = client.ring_nodes()
@@ -59,7 +59,7 @@ def show_(client: Client, settings: Settings) -> None:
     help="Whether vnodes wait for a worker that has ended (the default), or go to other workers "
     "without their data.",
 )
-@with_blocking_client
+@with_client
 def size(client: Client, settings: Settings, vnodes: int | None, hold: bool | None) -> None:
     """Print the number of vnodes.  It can be set once."""
     if hold is not None:
@@ -76,7 +76,7 @@ def size(client: Client, settings: Settings, vnodes: int | None, hold: bool | No
 
 @ring.command()
 @click.argument("node")
-@with_blocking_client
+@with_client
 def add(client: Client, settings: Settings, node: str) -> None:
     """Add NODE, and show the new ring."""
     _show_ring(settings, client.add_ring_node(node))
@@ -84,7 +84,7 @@ def add(client: Client, settings: Settings, node: str) -> None:
 
 @ring.command()
 @click.argument("node")
-@with_blocking_client
+@with_client
 def remove(client: Client, settings: Settings, node: str) -> None:
     """Remove NODE, and show the new ring."""
     _show_ring(settings, client.remove_ring_node(node))
@@ -92,7 +92,7 @@ def remove(client: Client, settings: Settings, node: str) -> None:
 
 @ring.command()
 @click.argument("node")
-@with_blocking_client
+@with_client
 def abandon(client: Client, settings: Settings, node: str) -> None:
     """Give up the data of NODE, whose process has ended: other workers get its vnodes."""
     taken = client.abandon_ring_node(node)  # refused if its process is running
@@ -148,7 +148,7 @@ def _repeated(*names: str, parse: Any = str, **more: Any) -> Any:
 )
 @_repeated("--zone", "zones", parse=_pair, metavar="NAME=ZONE", help="Change a zone.")
 @click.option("--out", type=UserFile("wb"), help='File for the plan, to be used by "commit".')
-@with_blocking_client
+@with_client
 def plan(
     client: Client,
     settings: Settings,
@@ -197,7 +197,7 @@ def _given_away(relocations: Mapping[str, Any]) -> dict[str, int]:
 
 @ring.command()
 @click.argument("file", type=UserFile("rb"), metavar="PLAN")
-@with_blocking_client
+@with_client
 def commit(client: Client, settings: Settings, file: Any) -> None:
     """Carry out the PLAN that "uring ring plan --out FILE" wrote, and show the ring.
 

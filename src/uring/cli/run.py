@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from uring.cli.executable import require_executable, run_under_witness
+from uring.cli.child_process import require_executable, run_under_witness
 
 
 @click.command()

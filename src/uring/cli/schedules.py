@@ -9,7 +9,7 @@ from attrs import asdict
 
 from uring.cli.output import local_time, show, show_json, show_table, timetable_text
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_blocking_client
+from uring.cli.with_client import with_client
 from uring.client.sync import Client
 
 _name = click.argument("name")
@@ -25,7 +25,7 @@ def schedules(context: click.Context) -> None:
 
 
 @schedules.command("list")
-@with_blocking_client
+@with_client
 def list_(client: Client, settings: Settings) -> None:
     """List all schedules with their last and next run, in the time zone of this machine."""
     found = client.all_schedules()
@@ -48,7 +48,7 @@ def list_(client: Client, settings: Settings) -> None:
 
 @schedules.command("show")
 @_name
-@with_blocking_client
+@with_client
 def show_(client: Client, settings: Settings, name: str) -> None:
     """Show the last runs of the schedule NAME, the newest first."""
     found = client.schedule(name).history()
@@ -71,7 +71,7 @@ def show_(client: Client, settings: Settings, name: str) -> None:
 
 @schedules.command()
 @_name
-@with_blocking_client
+@with_client
 def pause(client: Client, settings: Settings, name: str) -> None:
     """Let no process start a run of the schedule NAME."""
     client.schedule(name).pause()
@@ -80,7 +80,7 @@ def pause(client: Client, settings: Settings, name: str) -> None:
 
 @schedules.command()
 @_name
-@with_blocking_client
+@with_client
 def resume(client: Client, settings: Settings, name: str) -> None:
     """End the pause of the schedule NAME.  The due times of the pause are skipped."""
     client.schedule(name).resume()
@@ -89,7 +89,7 @@ def resume(client: Client, settings: Settings, name: str) -> None:
 
 @schedules.command()
 @_name
-@with_blocking_client
+@with_client
 def run(client: Client, settings: Settings, name: str) -> None:
     """Let one of its processes run the schedule NAME now, in addition to the due times."""
     client.schedule(name).trigger()
@@ -98,7 +98,7 @@ def run(client: Client, settings: Settings, name: str) -> None:
 
 @schedules.command()
 @_name
-@with_blocking_client
+@with_client
 def remove(client: Client, settings: Settings, name: str) -> None:
     """Delete the schedule NAME and its history.  A process that runs it creates it anew."""
     client.schedule(name).remove()

@@ -22,17 +22,15 @@ from uring.cli.exit_codes import Stop
 from uring.cli.parameters import Duration, Parsed
 from uring.cli.progress import warn
 from uring.cli.settings_file import Default
-from uring.cli.token_scope import TokenScope
 from uring.inputs.addresses import split_list
 from uring.inputs.escaping import printable
-from uring.inputs.files import InputError
+from uring.inputs.files import InputError, read_pem
 from uring.inputs.names import mistaken_variables
-from uring.runtime.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
+from uring.runtime.endpoints import ETCD, SECURE, endpoint
 
 if TYPE_CHECKING:
-    from uring.client import Client, sync
-    from uring.client.configuration import Configuration
     from uring.client.discovery import LocalCluster
+    from uring.client.sync import Client
 
 NO_CLUSTER = """\
 no cluster was found on this machine.
@@ -52,6 +50,29 @@ class Source(NamedTuple):
     kind: ParameterSource
     name: str
     """The option, the variable or the line of the file, for messages."""
+
+
+class TokenScope(NamedTuple):
+    """The nodes that may get a token that is stored together with its cluster's endpoints."""
+
+    endpoints: tuple[str, ...]
+    ca: str | None
+    """The file with the authorities of the cluster."""
+
+    def includes(self, endpoint: str, trusted: str | None) -> bool:
+        """Tell whether a client that trusts the authorities in ``trusted`` may send the token.
+
+        A client sends nothing before it has verified the certificate.  So any endpoint with TLS
+        is included as long as the client trusts only the authorities of the cluster.
+        """
+        if endpoint.lower() in map(str.lower, self.endpoints):
+            return True
+        if not (endpoint.startswith(SECURE) and self.ca and trusted):
+            return False
+        try:
+            return read_pem(trusted) == read_pem(self.ca)
+        except InputError:
+            return False
 
 
 @dataclass  # attrs would take longer to import
@@ -209,34 +230,28 @@ class Settings:
         except ValueError as problem:
             raise click.BadParameter(str(problem), param_hint="--cert and --key") from None
 
-    def twisted_client(self, *nodes: str, timeout: float = inf, retry: bool = True) -> Client:
-        """Return a client for all nodes, or for ``nodes``, with at most this timeout."""
-        from uring.client import Client
+    def blocking_client(self, *nodes: str, timeout: float = inf, retry: bool = True) -> Client:
+        """Return a client for all nodes, or for ``nodes``, with at most this timeout.
 
-        return Client._configured(self._configuration(nodes, timeout, retry))
+        Unlike a program, a command fails immediately if no node can be reached.
+        """
+        from uring.client.configuration import configure, patient_limits
+        from uring.client.sync import Client
 
-    def blocking_client(self, *nodes: str, retry: bool = True) -> sync.Client:
-        """Return a client for all nodes, or for ``nodes``.  A terminal shows when it waits."""
-        from uring.client import sync
-
-        configuration = self._configuration(nodes, inf, retry)
-        if sys.stderr.isatty():
-            text = f"No node can answer.  Trying again for {self.patience or self.timeout:g} s ..."
-            configuration = configuration._replace(on_wait=lambda: click.echo(text, err=True))
-        return sync.Client._configured(configuration)
-
-    def _configuration(self, nodes: tuple[str, ...], at_most: float, retry: bool) -> Configuration:
-        """Unlike a program, a command fails at once if no node can be reached."""
-        from uring.client.configuration import Configuration, patient_limits
-        from uring.client.transport.failover import Limits
-
-        nodes, timeout = nodes or self.nodes, min(self.timeout, at_most)
-        limits = Limits(timeout, None, retry, wait_for_ready=False)
-        if self.patience is not None and retry and at_most == inf:
-            limits = patient_limits(timeout, self.patience, True, len(nodes))
-        token = self.token_for(nodes)
-        nodes, etcd = ((DEFAULT_ENDPOINT,), nodes[0]) if _is_etcd(nodes) else (nodes, None)
-        return Configuration(nodes, etcd, timeout, limits, self.authority, token, self.certificate)
+        nodes, seconds = nodes or self.nodes, min(self.timeout, timeout)
+        token, (cert, key) = self.token_for(nodes), self.certificate or (None, None)
+        found = configure(
+            nodes, seconds, None, retry, False, self.authority, token, cert=cert, key=key
+        )
+        if retry and timeout == inf:
+            if self.patience is not None:
+                found = found._replace(
+                    limits=patient_limits(seconds, self.patience, True, len(nodes))
+                )
+            if sys.stderr.isatty():
+                text = f"No node can answer.  Trying again for {self.patience or seconds:g} s ..."
+                found = found._replace(on_wait=lambda: click.echo(text, err=True))
+        return Client._configured(found)
 
 
 def _is_etcd(endpoints: Sequence[str]) -> bool:

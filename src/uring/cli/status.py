@@ -10,7 +10,7 @@ from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show_json, show_table
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_blocking_client
+from uring.cli.with_client import with_client
 from uring.client.sync import Client
 from uring.errors import UringError
 
@@ -21,7 +21,7 @@ _FIELDS = (
 
 
 @click.command()
-@with_blocking_client
+@with_client
 def status(client: Client, settings: Settings) -> None:
     """Show the state of each node that was named, or found on this machine."""
     found: dict[str, Any] = {}

@@ -16,7 +16,7 @@ from uring.cli.json_input import read_document
 from uring.cli.output import local_time, one_line, show, show_json, show_table, timetable_text
 from uring.cli.parameters import KEY_PREFIX, Duration, Parsed, UserFile, literal_prefix, name_of
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_blocking_client
+from uring.cli.with_client import with_client
 from uring.client import Timer
 from uring.client.jobs.timetable import check_zone
 from uring.client.sync import Client
@@ -46,7 +46,7 @@ def timers(context: click.Context) -> None:
 @click.argument("prefix", default="", type=KEY_PREFIX)
 @click.option("--failed", is_flag=True, help="Only timers whose last attempt has failed.")
 @click.option("--limit", type=click.IntRange(1), metavar="N", help="At most N timers.")
-@with_blocking_client
+@with_client
 def list_(
     client: Client,
     settings: Settings,
@@ -82,7 +82,7 @@ def list_(
 @timers.command("show")
 @_set
 @_name
-@with_blocking_client
+@with_client
 def show_(client: Client, settings: Settings, set_name: str, name: str) -> None:
     """Show the timer NAME of SET, with its data and its last error."""
     found = client.timers(set_name).get(name)
@@ -135,7 +135,7 @@ def _parse_data(text: str) -> Any:
 )
 @click.option("--data", type=Parsed("json", _parse_data), help="The value of run.data.")
 @_replace
-@with_blocking_client
+@with_client
 def set_(
     client: Client, settings: Settings, set_name: str, name: str, zone: str | None, **options: Any
 ) -> None:
@@ -157,7 +157,7 @@ def set_(
 @_set
 @click.argument("file", type=UserFile("rb"), default="-")
 @_replace
-@with_blocking_client
+@with_client
 def set_many(
     client: Client, settings: Settings, set_name: str, file: IO[bytes], replace: bool
 ) -> None:
@@ -195,7 +195,7 @@ def _parse_options(options: Any) -> None:
 @_set
 @click.argument("name", metavar="[NAME]", required=False)
 @click.option("--failed", is_flag=True, help="Retry all failed timers; NAME is then a prefix.")
-@with_blocking_client
+@with_client
 def retry(
     client: Client, settings: Settings, set_name: str, name: str | None, failed: bool
 ) -> None:
@@ -217,7 +217,7 @@ def retry(
 @timers.command()
 @_set
 @_name
-@with_blocking_client
+@with_client
 def cancel(client: Client, settings: Settings, set_name: str, name: str) -> None:
     """Delete the timer NAME of SET.  A run that has begun goes on."""
     if not client.timers(set_name).cancel(name):

@@ -7,7 +7,7 @@ import click
 from uring.cli.output import show, show_json, show_table
 from uring.cli.parameters import KEY_PREFIX
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_blocking_client
+from uring.cli.with_client import with_client
 from uring.client.sync import Client
 
 
@@ -35,7 +35,7 @@ def token() -> None:
     is_flag=True,
     help="Give the role to clients whose certificates have the common name NAME, without a secret.",
 )
-@with_blocking_client
+@with_client
 def add(
     client: Client,
     settings: Settings,
@@ -50,7 +50,7 @@ def add(
 
 
 @token.command("list")
-@with_blocking_client
+@with_client
 def list_(client: Client, settings: Settings) -> None:
     """List the tokens, without their secret parts."""
     found = client.tokens()
@@ -71,7 +71,7 @@ def list_(client: Client, settings: Settings) -> None:
 
 @token.command()
 @click.argument("token_id", metavar="ID")
-@with_blocking_client
+@with_client
 def remove(client: Client, settings: Settings, token_id: str) -> None:
     """Remove the token ID, which is the part of the token before the dot."""
     client.remove_token(token_id)

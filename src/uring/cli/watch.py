@@ -7,13 +7,13 @@ from contextlib import suppress
 from typing import Any
 
 import click
-from twisted.internet.defer import CancelledError
 
 from uring.cli.output import one_line, show
 from uring.cli.parameters import KEY_PREFIX
 from uring.cli.settings import Settings
-from uring.cli.with_client import with_twisted_client
-from uring.client import Change, Client
+from uring.cli.with_client import with_client
+from uring.client import Change
+from uring.client.sync import Client
 from uring.client.values import key_from_json
 
 
@@ -31,8 +31,8 @@ from uring.client.values import key_from_json
     show_default=True,
     help="Watch keys (kv), the ring (mring), or the members of the cluster (uring).",
 )
-@with_twisted_client
-async def watch(
+@with_client
+def watch(
     client: Client,
     settings: Settings,
     prefix: str,
@@ -49,8 +49,8 @@ async def watch(
     if not settings.json and sys.stderr.isatty():
         click.echo("Waiting for changes.  Ctrl-C stops.", err=True)
     seen = 0
-    with suppress(CancelledError):  # Ctrl-C is the normal end
-        async for news in client.watch(channel, prefix=prefix, start=start, snapshot=snapshot):
+    with suppress(KeyboardInterrupt):  # Ctrl-C is the normal end
+        for news in client.watch(channel, prefix=prefix, start=start, snapshot=snapshot):
             if isinstance(news, Change):
                 seen += 1
                 lines = [_line(news.revision, *each) for each in news.event.items()]

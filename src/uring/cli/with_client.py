@@ -1,4 +1,4 @@
-"""Runs commands, with the blocking client or in Twisted's reactor, and reports their errors."""
+"""Runs a command with a client, and turns its errors and signals into exit codes."""
 
 from __future__ import annotations
 
@@ -45,32 +45,40 @@ def _explained(error: UringError) -> str:
     return str(error)
 
 
-def with_blocking_client(act: Callable[..., None]) -> Callable[..., None]:
-    """Let click call ``act(client, settings, ...)``, which starts faster without Twisted."""
+def on_signals(handler: Callable[[int], object]) -> None:
+    """Call ``handler`` for the signals that ask this process to exit."""
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        # nohup and the & of a shell ignore a signal, and child processes must inherit that.
+        if number == signal.SIGTERM or signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, lambda number, frame: handler(number))
+
+
+def _interrupt(number: int) -> None:
+    on_signals(lambda number: None)  # a second signal must not abort the cleanup
+    raise KeyboardInterrupt
+
+
+def with_settings(act: Callable[..., None]) -> Callable[..., None]:
+    """Let click call ``act(settings, ...)``.  SIGTERM and SIGHUP interrupt it as Ctrl-C does."""
 
     @click.pass_obj
     @functools.wraps(act)
-    def run(settings: Settings, /, *args: Any, **kwargs: Any) -> None:
-        signal.signal(signal.SIGTERM, signal.default_int_handler)  # clean up as after Ctrl-C
-        with errors_as_exits(), settings.blocking_client() as client:
-            act(client, settings, *args, **kwargs)
+    def run(*args: Any, **kwargs: Any) -> None:
+        on_signals(_interrupt)
+        with errors_as_exits():
+            act(*args, **kwargs)
 
     return run
 
 
-def with_twisted_client(act: Callable[..., Awaitable[None]]) -> Callable[..., None]:
-    """Let click call the coroutine function ``act(client, settings, ...)`` in Twisted's reactor."""
+def with_client(act: Callable[..., None]) -> Callable[..., None]:
+    """Let click call ``act(client, settings, ...)``."""
 
-    @click.pass_obj
+    @with_settings
     @functools.wraps(act)
     def run(settings: Settings, /, *args: Any, **kwargs: Any) -> None:
-        settings.nodes  # noqa: B018  # without a cluster, the command ends before Twisted starts
-
-        async def work(reactor: Any) -> None:
-            async with settings.twisted_client() as client:
-                await act(client, settings, *args, **kwargs)
-
-        in_reactor(work)
+        with settings.blocking_client() as client:
+            act(client, settings, *args, **kwargs)
 
     return run
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Any, Self
+from typing import Any
 
 from uring.client.base import BaseClient
-from uring.client.configuration import Configuration, configure
+from uring.client.configuration import configure
 from uring.client.context import Context
 
 try:
@@ -60,22 +60,6 @@ class Client(BaseClient):
             cert,
             key,
         )
-        self._configure(given, reactor, http)
-
-    def __getstate__(self) -> dict[str, Any]:
-        return {**super().__getstate__(), "reactor": None}
-
-    def __setstate__(self, state: dict[str, Any]) -> None:
-        vars(self).update(state, reactor=state["_context"].runtime.reactor)
-
-    @classmethod
-    def _configured(cls, configuration: Configuration) -> Self:
-        """Return a client that ignores the environment, for the command line."""
-        client = cls.__new__(cls)
-        client._configure(configuration)
-        return client
-
-    def _configure(self, given: Configuration, reactor: Any = None, http: Any = None) -> None:
         runtime = TwistedRuntime(reactor)
         self.reactor = runtime.reactor
         if http is not None:
@@ -83,3 +67,9 @@ class Client(BaseClient):
 
             http = TreqClient(runtime.reactor, http)
         super().__init__(Context(runtime, given, http))
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {**super().__getstate__(), "reactor": None}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        vars(self).update(state, reactor=state["_context"].runtime.reactor)

@@ -11,7 +11,6 @@ from typing import Any
 
 from attrs import evolve
 from click.testing import CliRunner
-from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.diagnosis.results import answer, dead, gone, line, silent
@@ -109,7 +108,7 @@ class LocalTests(SynchronousTestCase):
         settings = parse_command(
             ["-e", self.address, "-i", "3", "-d", str(self.path), *words.split()]
         )
-        local = LocalNode(settings, Machine(), Clock())
+        local = LocalNode(settings, Machine())
         return [each.kind for each in local.examine(ClusterView(list(results)), before)]
 
     def test_data_readable_by_others(self) -> None:

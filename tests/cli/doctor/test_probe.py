@@ -2,7 +2,7 @@
 
 import socket
 
-from twisted.trial.unittest import TestCase
+from twisted.trial.unittest import SynchronousTestCase
 
 from tests.client.transport.test_blocking import Server
 from uring.cli.doctor.probe import probe_all
@@ -10,23 +10,23 @@ from uring.cli.settings import Settings
 from uring.diagnosis.cluster_view import Outcome
 
 
-class OutcomeTests(TestCase):
-    async def outcome(self, address, timeout=10.0):
-        (result,) = await probe_all(Settings((address,), timeout), [address])
+class OutcomeTests(SynchronousTestCase):
+    def outcome(self, address, timeout=10.0):
+        (result,) = probe_all(Settings((address,), timeout), [address])
         return result.outcome
 
-    async def test_refused(self):
+    def test_refused(self):
         with socket.socket() as bound:
             bound.bind(("127.0.0.1", 0))
-            outcome = await self.outcome(f"127.0.0.1:{bound.getsockname()[1]}")
+            outcome = self.outcome(f"127.0.0.1:{bound.getsockname()[1]}")
         self.assertEqual(outcome, Outcome.REFUSED)
 
-    async def test_silent(self):
+    def test_silent(self):
         with socket.create_server(("127.0.0.1", 0)) as port:
-            outcome = await self.outcome(f"127.0.0.1:{port.getsockname()[1]}", 0.1)
+            outcome = self.outcome(f"127.0.0.1:{port.getsockname()[1]}", 0.1)
         self.assertEqual(outcome, Outcome.SILENT)
 
-    async def test_other_protocol(self):
+    def test_other_protocol(self):
         server = Server(lambda request: b"-ERR unknown command\r\n\r\n")
         self.addCleanup(server.close)
-        self.assertEqual(await self.outcome(server.address), Outcome.FOREIGN)
+        self.assertEqual(self.outcome(server.address), Outcome.FOREIGN)

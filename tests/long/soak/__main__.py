@@ -15,7 +15,7 @@ from tests.long.soak.plot import plot
 from tests.long.soak.samples import Sample, curves, growth, measure
 from tests.support.nodes import running_nodes
 from tests.support.programs import Program, python
-from uring.cli.process_tree import _children
+from uring.cli.child_guard import _children
 from uring.client.sync import Client
 from uring.errors import UringError
 

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any
+import time
 
 import click
-from twisted.internet.task import deferLater
-from twisted.internet.threads import deferToThread
 
 from uring.cli import exit_codes
 from uring.cli.doctor.local_node import LocalNode, endpoints, listener_of, parse_command
@@ -15,7 +13,7 @@ from uring.cli.doctor.report import show_diagnosis
 from uring.cli.exit_codes import Stop
 from uring.cli.parameters import UserPath
 from uring.cli.settings import Settings
-from uring.cli.with_client import in_reactor
+from uring.cli.with_client import with_settings
 from uring.diagnosis.cluster_view import ClusterView
 from uring.diagnosis.conclusions import diagnose
 from uring.diagnosis.findings import Finding, ordered
@@ -37,7 +35,7 @@ DEPTH_MAX = 2
 )
 @click.option("--data-dir", "-d", type=UserPath(), help="Its data directory, if not in FILE.")
 @click.argument("words", nargs=-1, type=click.UNPROCESSED, metavar="[-- NODE-OPTIONS...]")
-@click.pass_obj
+@with_settings
 def doctor(
     settings: Settings, config: str | None, data_dir: str | None, words: tuple[str, ...]
 ) -> None:
@@ -62,35 +60,30 @@ def doctor(
         raise Stop(exit_codes.BAD_USE, str(problem)) from None
     named = list(settings.nodes if settings.endpoints or node is None else ())
     named += endpoints(node) if node is not None else []
-
-    async def work(reactor: Any) -> None:
-        local = None if node is None else LocalNode(node, Machine(), reactor)
-        view, findings = await examine(reactor, settings, named, local)
-        show_diagnosis(settings, view, findings)
-        if findings:
-            raise Stop(exit_codes.FINDINGS)
-
-    in_reactor(work)
+    view, findings = examine(settings, named, None if node is None else LocalNode(node, Machine()))
+    show_diagnosis(settings, view, findings)
+    if findings:
+        raise Stop(exit_codes.FINDINGS)
 
 
-async def examine(
-    reactor: Any, settings: Settings, named: list[str], local: LocalNode | None = None
+def examine(
+    settings: Settings, named: list[str], local: LocalNode | None = None
 ) -> tuple[ClusterView, list[Finding]]:
     """Return the state of all clusters that ``named`` addresses lead to, and the findings."""
-    results = await probe_all(settings, dict.fromkeys(named), DEPTH_MAX)
+    results = probe_all(settings, dict.fromkeys(named), DEPTH_MAX)
     machine = Machine() if local is None else local.machine
     view = ClusterView(results, process=lambda address: listener_of(machine, address))
     for _ in range(PROBES_MAX - 1):
         if is_clear(view):
             break
-        await deferLater(reactor, AGAIN_SECONDS)
+        time.sleep(AGAIN_SECONDS)
         earlier = ClusterView(view.results)
         view = ClusterView(
-            await probe_again(settings, view.results), earlier=earlier, process=view.process
+            probe_again(settings, view.results), earlier=earlier, process=view.process
         )
     found = diagnose(view)
     if local is not None:
-        found = await deferToThread(local.examine, view, found)
+        found = local.examine(view, found)
     return view, ordered(found)
 
 

@@ -11,7 +11,6 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from statistics import median
-from typing import Any
 
 from attrs import define, evolve
 from twisted.python.usage import UsageError
@@ -80,7 +79,6 @@ def listener_of(machine: Machine, address: str) -> Process | None:
 class LocalNode:
     settings: Settings
     machine: Machine
-    reactor: Any
 
     @property
     def path(self) -> Path:
@@ -162,7 +160,7 @@ class LocalNode:
 
     def _configuration(self) -> Iterator[Finding]:
         try:
-            secure(self.settings, self.reactor)
+            secure(self.settings, reactor=None)  # it does not listen
             advertised(self.settings.advertise or self.settings.endpoint)
         except (ValueError, OSError) as problem:
             advice = f"{self.settings.command} --check-config"

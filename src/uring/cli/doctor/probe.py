@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Awaitable, Coroutine, Iterable, Sequence
+from collections.abc import Awaitable, Iterable, Sequence
 from typing import Any, TypeVar
 
 import h11
 from attrs import evolve
-from twisted.internet.defer import Deferred, gatherResults
 
 from uring import errors
 from uring.cli.settings import Settings
-from uring.client import Client
+from uring.client.base import BaseClient
 from uring.client.errors import ProtocolError, TlsFailed
 from uring.diagnosis.cluster_view import Outcome, ProbeResult, plain
 from uring.errors import UringError
+from uring.runtime import threaded
 from uring.runtime.endpoints import endpoint
 
 T = TypeVar("T")
@@ -30,13 +30,18 @@ _OF_CLUSTER = re.compile(r"\]member ok: node (\d+) of cluster ([0-9a-f]{32})")
 _FULL = "its limit of connections"
 
 
-async def gather(*work: Coroutine[Any, Any, Any]) -> list[Any]:
-    """Run coroutines at the same time, and return their results."""
-    started: list[Deferred[Any]] = [Deferred.fromCoroutine(each) for each in work]
-    return await gatherResults(started, consumeErrors=True)
+async def gather(*work: Awaitable[Any]) -> list[Any]:
+    """Run coroutines concurrently in the event loop of the blocking client."""
+    tasks = [threaded.ThreadedRuntime().start(each) for each in work]
+    return [await each.join() for each in tasks]
 
 
-async def probe_all(
+def probe_client(settings: Settings, address: str, retry: bool = False) -> BaseClient:
+    """Return the coroutine interface of a client for one node, for use with :func:`gather`."""
+    return settings.blocking_client(address, timeout=PROBE_SECONDS, retry=retry)._core
+
+
+def probe_all(
     settings: Settings, addresses: Iterable[str], depth: int = 0, brief: bool = False
 ) -> list[ProbeResult]:
     """Ask several addresses, and then the addresses that these nodes report, up to ``depth``.
@@ -46,7 +51,8 @@ async def probe_all(
     """
     results: list[ProbeResult] = []
     for level in range(depth + 1):
-        results += await gather(*(_probe(settings, each, not level, brief) for each in addresses))
+        probes = (_probe(settings, each, not level, brief) for each in addresses)
+        results += threaded.run(gather(*probes))
         addresses = _unknown_addresses(results)
     unique: dict[object, ProbeResult] = {}
     for each in results:
@@ -58,18 +64,18 @@ async def probe_all(
     return list(unique.values())
 
 
-async def probe_again(settings: Settings, results: Sequence[ProbeResult]) -> list[ProbeResult]:
+def probe_again(settings: Settings, results: Sequence[ProbeResult]) -> list[ProbeResult]:
     """Ask the nodes that answered once more."""
 
     async def again(result: ProbeResult) -> ProbeResult:
         newer = await _probe(settings, result.address, result.named) if result.answered else result
         return newer if newer.answered else result
 
-    return await gather(*map(again, results))
+    return threaded.run(gather(*map(again, results)))
 
 
 async def _probe(settings: Settings, address: str, named: bool, brief: bool = False) -> ProbeResult:
-    client = settings.twisted_client(address, timeout=PROBE_SECONDS, retry=False)
+    client = probe_client(settings, address)
     result = ProbeResult(address, named)
     try:
         status = await client.status()
@@ -115,7 +121,7 @@ async def _probe(settings: Settings, address: str, named: bool, brief: bool = Fa
         await client.close()
 
 
-async def _ring_nodes(client: Client) -> list[dict[str, Any]]:
+async def _ring_nodes(client: BaseClient) -> list[dict[str, Any]]:
     """Return the workers of the ring."""
     if await client.ring_size() is None:
         return []
@@ -130,7 +136,7 @@ async def _attempt(work: Awaitable[T]) -> tuple[T | None, str]:
         return None, str(error) or type(error).__name__
 
 
-async def _without_token(client: Client, result: ProbeResult) -> ProbeResult:
+async def _without_token(client: BaseClient, result: ProbeResult) -> ProbeResult:
     """Add the answer to GET /readyz, which needs no token."""
     try:
         lines = (await client.checks()).splitlines()

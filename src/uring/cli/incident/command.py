@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 import sys
 from pathlib import Path
-from typing import Any
 
 import click
 
@@ -17,7 +16,7 @@ from uring.cli.incident.report import make_report
 from uring.cli.output import show_json, show_text
 from uring.cli.parameters import Duration, UserPath
 from uring.cli.settings import Settings
-from uring.cli.with_client import in_reactor
+from uring.cli.with_client import with_settings
 
 DAY_SECONDS = 86_400
 """Nodes remember a day."""
@@ -37,28 +36,23 @@ DAY_SECONDS = 86_400
     metavar="FILE",
     help="Write one HTML file, which needs nothing else.",
 )
-@click.pass_obj
+@with_settings
 def incident(settings: Settings, last: float, html: Path | None) -> None:
     """Show what happened to the cluster lately, for the post-mortem.
 
     Asks every member for its timeline, its faults and its warnings, and puts them into one order.
     On a terminal this is text; elsewhere it is an HTML page: uring incident > incident.html
     """
-    nodes = list(settings.nodes)
-
-    async def work(reactor: Any) -> None:
-        view, findings = await examine(reactor, settings, nodes)
-        if not view.clusters:
-            problems = "; ".join(f"{each.address}: {each.detail}" for each in view.results)
-            raise Stop(exit_codes.UNAVAILABLE, f"no member of a cluster answered ({problems})")
-        report = await make_report(settings, view, findings, math.ceil(last))
-        if html is not None:
-            html.write_text(page(report), "utf-8")
-            click.echo(f"wrote {html}")
-        elif settings.output == "json":
-            show_json(report.json())
-        else:
-            is_text = settings.output == "text" or sys.stdout.isatty()
-            show_text(text(report) if is_text else page(report))
-
-    in_reactor(work)
+    view, findings = examine(settings, list(settings.nodes))
+    if not view.clusters:
+        problems = "; ".join(f"{each.address}: {each.detail}" for each in view.results)
+        raise Stop(exit_codes.UNAVAILABLE, f"no member of a cluster answered ({problems})")
+    report = make_report(settings, view, findings, math.ceil(last))
+    if html is not None:
+        html.write_text(page(report), "utf-8")
+        click.echo(f"wrote {html}")
+    elif settings.output == "json":
+        show_json(report.json())
+    else:
+        is_text = settings.output == "text" or sys.stdout.isatty()
+        show_text(text(report) if is_text else page(report))

@@ -8,12 +8,13 @@ from typing import Any
 
 from attrs import define, field, frozen
 
-from uring.cli.doctor.probe import PROBE_SECONDS, gather
+from uring.cli.doctor.probe import gather, probe_client
 from uring.cli.output import fields
 from uring.cli.settings import Settings
 from uring.diagnosis.cluster_view import ClusterView, ProbeResult
 from uring.diagnosis.findings import Finding
 from uring.errors import UringError
+from uring.runtime import threaded
 
 SAME_SECONDS = 5.0
 """Events of several nodes within this time are the same event."""
@@ -82,12 +83,12 @@ class Report:
         }
 
 
-async def make_report(
+def make_report(
     settings: Settings, view: ClusterView, findings: list[Finding], last: int
 ) -> Report:
     """Ask every node in ``view`` for the last ``last`` seconds."""
     results = [each for cluster in view.named for each in cluster.results]
-    answers = await gather(*(_ask(settings, result, last) for result in results))
+    answers = threaded.run(gather(*(_ask(settings, result, last) for result in results)))
     sources = [source for source, _ in answers]
     known = {source.id for source in sources}
     for member in (member for cluster in view.named for member in cluster.members.values()):
@@ -112,7 +113,7 @@ async def _ask(settings: Settings, result: ProbeResult, last: int) -> tuple[Sour
     """Return a node and its events.  Their times are relative, so its own clock does not matter."""
     name = f"node {result.id} ({result.advertised})"
     try:
-        async with settings.twisted_client(result.address, timeout=PROBE_SECONDS) as client:
+        async with probe_client(settings, result.address, retry=True) as client:
             before = time.time()
             timeline, warnings = await gather(client.timeline(last), client.warnings(last))
             now = (before + time.time()) / 2
