@@ -23,8 +23,8 @@ from twisted.logger import globalLogBeginner
 from contrib.cluster import Cluster, Node, PortTaken
 from contrib.fruit import Commands, Refused
 from contrib.relay import Network
+from uring.cli.commands.up import FAILED
 from uring.cli.local.server import NodeStopped
-from uring.cli.up import FAILED
 from uring.errors import UringError
 
 PROMPT = "fruitninja> "

@@ -330,7 +330,7 @@ RUN = """
 from pathlib import Path
 from click import echo as say
 
-from uring.cli.up import run_cluster
+from uring.cli.commands.up import run_cluster
 
 class Server:
     running = True

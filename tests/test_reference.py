@@ -79,8 +79,8 @@ class CopiedLimitsTests(SynchronousTestCase):
     def test_copies(self):
         """Packages that must not import a limit have a copy of it, which their messages show."""
         for copy, original in {
-            "cli.ring:SIZE_MAX": "ring.model:SIZE_MAX",
-            "cli.ring:WEIGHT_MAX": "ring.plans:WEIGHT_MAX",
+            "cli.commands.ring:SIZE_MAX": "ring.model:SIZE_MAX",
+            "cli.commands.ring:WEIGHT_MAX": "ring.plans:WEIGHT_MAX",
             "client.arguments:KEY_BYTES_MAX": "keyspace.limits:KEY_BYTES_MAX",
             "client.jobs.batching:OPERATIONS_MAX": "keyspace.limits:TXN_OPERATIONS_MAX",
         }.items():

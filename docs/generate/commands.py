@@ -22,7 +22,7 @@ def all_commands() -> str:
     index = [
         (f"[`{name}`](#uring-{name})", text)
         for section in COMMANDS.values()
-        for name, (_, text) in section.items()
+        for name, text in section.items()
     ]
     parts = [table(("command", "purpose"), index)]
     for title, section in COMMANDS.items():

@@ -12,7 +12,8 @@ from uring.api.schema import timers as timer_views
 from uring.api.schema.arguments import PAGE_BYTES, PAGE_MAX
 from uring.api.websocket.subscriptions import PROGRESS_SECONDS_MAX
 from uring.auth import tokens
-from uring.cli import importing, json_input
+from uring.cli import json_input
+from uring.cli.import_export import importer
 from uring.client.jobs.timers.timers import CONCURRENCY_MAX
 from uring.etcd_protocol.http2_frames import HEADER_BYTES_MAX
 from uring.inputs.toml_file import TOML_BYTES_MAX
@@ -114,7 +115,7 @@ _FIXED = {
         "a transaction or a plan of the ring; the cluster accepts less": size(
             json_input.DOCUMENT_BYTES_MAX
         ),
-        "the keys of an import that share one lease": number(importing.GROUP_RECORDS_MAX),
+        "the keys of an import that share one lease": number(importer.GROUP_RECORDS_MAX),
         "one object of an import; the file can have any size": size(
             json_input.OBJECT_CHARACTERS_MAX
         ),

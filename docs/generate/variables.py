@@ -1,7 +1,7 @@
 """The environment variables."""
 
 from docs.generate.markdown import require_described, table
-from uring.cli.settings import OPTIONS
+from uring.cli.common_options import OPTIONS
 from uring.inputs.names import VARIABLES
 from uring.server.config_file import variables
 from uring.server.options import Options

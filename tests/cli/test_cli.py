@@ -14,8 +14,9 @@ from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib import SOURCE
-from uring.cli import backups, exit_codes, output
-from uring.cli.backups import by_progress
+from uring.cli import exit_codes, output
+from uring.cli.commands import backup
+from uring.cli.commands.backup import by_progress
 from uring.cli.exit_codes import Stop
 from uring.cli.main import main
 from uring.cli.settings import Settings
@@ -263,7 +264,7 @@ class ReactorTests(SynchronousTestCase):
             "import os, signal, click",
             "from twisted.internet.defer import Deferred",
             "from twisted.internet.task import deferLater",
-            "from uring.cli.with_client import in_reactor",
+            "from uring.cli.commands.up import in_reactor",
             "signal.signal(signal.SIGHUP, signal.SIG_DFL)",
             "async def work(reactor):",
             *(f"    {line}" for line in lines),
@@ -322,9 +323,9 @@ class BackupTests(SynchronousTestCase):
 
     def test_reserve(self) -> None:
         """A backup ends with an error before the disk is full."""
-        add = backups.size_counter(Path())
+        add = backup.size_counter(Path())
         add(1)
-        self.patch(backups, "RESERVE", 1 << 60)
+        self.patch(backup, "RESERVE", 1 << 60)
         self.assertRaises(OSError, add, 1)
 
 

@@ -1,7 +1,8 @@
-"""The command of ``uring lock``, when ``uring lock`` is killed."""
+"""The command of ``uring lock``, when ``uring lock`` is signalled or killed."""
 
 from __future__ import annotations
 
+import signal
 import sys
 from subprocess import PIPE, Popen
 
@@ -50,3 +51,10 @@ class KilledTests(TestCase):
         await deferToThread(process.stdout.readline)
         process.kill()
         await self.assertEnds(process)
+
+    async def test_signals_terminate_the_command_and_its_exit_code_is_passed_on(self):
+        process = await self.holder("trap 'exit 5' TERM; sleep 50 & echo; wait")
+        process.terminate()
+        process.send_signal(signal.SIGHUP)
+        await self.assertEnds(process)
+        self.assertEqual(await deferToThread(process.wait), 5)

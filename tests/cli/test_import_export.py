@@ -9,11 +9,11 @@ from twisted.trial.unittest import TestCase
 
 from tests.client.partitions.test_partitions import TTL
 from tests.client.partitions.test_registration import RegistrationTestCase
+from uring.cli.commands.del_ import remove_all
+from uring.cli.commands.export import Export
 from uring.cli.exit_codes import Stop
-from uring.cli.import_export import Export
-from uring.cli.importing import Import
-from uring.cli.keys import remove_all
-from uring.cli.records import Record, read_records
+from uring.cli.import_export.file_format import Record, read_records
+from uring.cli.import_export.importer import Import
 from uring.client import Client
 from uring.errors import Forbidden, OutcomeUnknown
 from uring.testing import start_node

@@ -8,9 +8,9 @@ import msgspec
 from tests.client.jobs.test_schedules import SchedulesTestCase
 from tests.support.jobs import crashing_schedule, timer_keys
 from tests.support.nearby import Nearby
-from uring.cli.import_export import Export
-from uring.cli.importing import Import
-from uring.cli.records import read_records
+from uring.cli.commands.export import Export
+from uring.cli.import_export.file_format import read_records
+from uring.cli.import_export.importer import Import
 from uring.recipes.timers import ClaimInfo
 
 

@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from uring.api.schema.replies import refusal, reply
 from uring.api.websocket.fast_frames import text_frames
-from uring.cli.keys import remove_all
+from uring.cli.commands.del_ import remove_all
 from uring.cli.load.connection import Connection, SendTimes
 from uring.cli.load.generator import PROGRESS_STEPS, Load
 from uring.cli.load.latencies import Latencies

@@ -6,8 +6,8 @@ import json
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.inputs.forms import Endless, Trickle, saved_forms
+from uring.cli.import_export.file_format import Record, read_records
 from uring.cli.json_input import DOCUMENT_BYTES_MAX, OBJECT_CHARACTERS_MAX, read_document
-from uring.cli.records import Record, read_records
 from uring.inputs.files import InputError
 from uring.keyspace.limits import VALUE_BYTES_MAX
 

@@ -14,10 +14,11 @@ from twisted.trial.unittest import SynchronousTestCase
 import uring
 from tests.inputs.forms import saved_forms
 from uring.cli import exit_codes, output
+from uring.cli.common_options import OPTIONS
 from uring.cli.init.certificates import new_authority
 from uring.cli.main import main
 from uring.cli.progress import progress_bar
-from uring.cli.settings import OPTIONS, Settings
+from uring.cli.settings import Settings
 from uring.client import discovery
 from uring.client.configuration import configure
 from uring.client.key_calls import KeyCalls

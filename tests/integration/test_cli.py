@@ -65,7 +65,7 @@ class CommandTests(CommandTestCase):
         self.assertEqual(await self.uring("lease", "keep-alive", lease), "60\n")
         self.assertEqual(await self.uring("list", "--keys", "a/"), "a/1\na/2\n")
         self.assertEqual(
-            (await self.uring("list", "a/")).splitlines()[1], "a/1         3      -  y"
+            (await self.uring("list", "a/")).splitlines()[1], "a/1         3         -  y"
         )
         await self.uring("lease", "revoke", lease)
         await self.uring("get", "a/2", code=1)

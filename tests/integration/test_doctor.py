@@ -16,7 +16,7 @@ from tests.integration.base import START_SECONDS, CommandTestCase
 from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
 from uring.cli import exit_codes
-from uring.cli.doctor.command import examine
+from uring.cli.commands.doctor import examine
 from uring.cli.settings import Settings
 from uring.diagnosis.findings import Finding
 

@@ -15,7 +15,7 @@ from tests.support.fake_engine import FakeEngine
 from tests.support.node import make_bench
 from uring.auth import tokens
 from uring.auth.tokens import Token, digest
-from uring.cli.recover import recover
+from uring.cli.commands.recover import recover
 from uring.errors import OutcomeUnknown, Unavailable
 from uring.keyspace.commands import RangeResult
 from uring.server import admin_token

@@ -14,7 +14,7 @@ from tests.long.sim.stores import Crashed, Files, open_files, simulated_files
 from tests.store.base import sync
 from tests.support.commands import get, put, value
 from tests.support.disk import JOURNAL_BYTES
-from uring.cli.recover import recover as command
+from uring.cli.commands.recover import recover as command
 from uring.keyspace.commands import Command, Grant, Lease
 from uring.keyspace.encoding import Proposal, encode
 from uring.keyspace.state_machine import StateMachine

@@ -1,20 +1,17 @@
-"""Runs the user's command for ``uring lock``, ``elect``, ``cron`` and ``run``."""
+"""Runs the user's command under a lock, for ``uring lock``, ``elect`` and ``cron``."""
 
 from __future__ import annotations
 
-import functools
 import os
-import shutil
-import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable
 from queue import SimpleQueue
 from subprocess import Popen
 from threading import Thread
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING
 
 from uring.cli.child_guard import ProcessTree, guarded
-from uring.cli.exit_codes import BY_SIGNAL, NO_COMMAND, NOT_EXECUTABLE, Stop
-from uring.client.witness.program import interpreter_arguments, is_from_terminal
+from uring.cli.exit_codes import BY_SIGNAL, NOT_EXECUTABLE, Stop
+from uring.client.witness.program import is_from_terminal
 
 if TYPE_CHECKING:
     from uring.client.sync import Lock, Run
@@ -25,36 +22,6 @@ ORPHAN_SHARE = 0.25
 """If this process is killed, the command has this share of the TTL instead, if that is shorter.
 The lease is renewed after each third of it, so the command exits before the lock is free."""
 _EXITED, _LOST = -1, -2
-
-
-def require_executable(program: str) -> None:
-    """Raise Stop if there is no such program, or if it cannot be executed."""
-    if shutil.which(program) is not None:
-        return
-    if os.path.exists(program):
-        raise Stop(NOT_EXECUTABLE, f"{program}: cannot be executed")
-    raise Stop(NO_COMMAND, f"{program}: no such command")
-
-
-def run_under_witness(command: Sequence[str], variables: Mapping[str, str]) -> NoReturn:
-    """Replace this process by a smaller one, which runs ``command`` and passes signals on."""
-    words = [sys.executable, *interpreter_arguments(), *command]
-    os.execve(sys.executable, words, {**os.environ, **variables})
-
-
-def reaping_orphans(act: Callable[..., None]) -> Callable[..., None]:
-    """Start this command again under a witness if it is the first process of a container.
-
-    That process inherits all orphans, which stay zombies until it waits for them.
-    """
-
-    @functools.wraps(act)
-    def run(*args: Any, **kwargs: Any) -> None:
-        if os.getpid() == 1:
-            run_under_witness([sys.executable, *sys.orig_argv[1:]], {})
-        act(*args, **kwargs)
-
-    return run
 
 
 def run_command(

@@ -12,9 +12,10 @@ import click
 
 import uring
 from uring.cli import exit_codes, settings_file
+from uring.cli.common_options import OPTIONS, accept_everywhere, keys_of_settings_file
 from uring.cli.exit_codes import short_errors
 from uring.cli.progress import warn
-from uring.cli.settings import OPTIONS, Settings, accept_everywhere, keys_of_settings_file
+from uring.cli.settings import Settings
 from uring.inputs.environment import clean
 from uring.inputs.files import InputError
 from uring.inputs.names import PREFIX, unknown_variables
@@ -22,58 +23,58 @@ from uring.inputs.names import PREFIX, unknown_variables
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
-COMMANDS: dict[str, dict[str, tuple[str, str]]] = {
+COMMANDS: dict[str, dict[str, str]] = {
     "Keys and values": {
-        "get": ("keys.get", "Print the value of a key."),
-        "put": ("keys.put", "Store a value under a key."),
-        "del": ("keys.delete", "Delete a key, or all keys with a prefix."),
-        "list": ("keys.list_", "List keys and their values."),
-        "watch": ("watch.watch", "Print changes as they happen."),
-        "cas": ("keys.cas", "Replace a value only if it is the expected one."),
-        "txn": ("keys.txn", "Run several operations as one transaction."),
-        "export": ("import_export.export", "Print keys and values, one JSON object on each line."),
-        "copy": ("copy.copy", "Copy keys from etcd to uring, or back."),
-        "import": ("import_export.import_", "Store keys and values that were exported."),
+        "get": "Print the value of a key.",
+        "put": "Store a value under a key.",
+        "del": "Delete a key, or all keys with a prefix.",
+        "list": "List keys and their values.",
+        "watch": "Print changes as they happen.",
+        "cas": "Replace a value only if it is the expected one.",
+        "txn": "Run several operations as one transaction.",
+        "export": "Print keys and values, one JSON object on each line.",
+        "copy": "Copy keys from etcd to uring, or back.",
+        "import": "Store keys and values that were exported.",
     },
     "Coordination": {
-        "lock": ("lock_and_elect.lock", "Run a command while holding a lock."),
-        "locks": ("locks.locks", "Show who holds locks and who waits, or break one."),
-        "elect": ("lock_and_elect.elect", "Run a command as the leader of an election."),
-        "cron": ("cron.cron", "Run a command at fixed times, on one of several machines."),
-        "schedules": ("schedules.schedules", "Show, pause, or start the runs of schedules."),
-        "timers": ("timers.timers", "List, set, or cancel the timers of programs."),
-        "run": ("run.run", "Run a worker whose partitions move at once if it is killed."),
-        "lease": ("leases.lease", "Delete keys when their owner no longer renews them."),
-        "partitions": ("partitions.partitions", "Show the work that programs share."),
-        "ring": ("ring.ring", "Divide work, and its data, among nodes."),
+        "lock": "Run a command while holding a lock.",
+        "locks": "Show who holds locks and who waits, or break one.",
+        "elect": "Run a command as the leader of an election.",
+        "cron": "Run a command at fixed times, on one of several machines.",
+        "schedules": "Show, pause, or start the runs of schedules.",
+        "timers": "List, set, or cancel the timers of programs.",
+        "run": "Run a worker whose partitions move at once if it is killed.",
+        "lease": "Delete keys when their owner no longer renews them.",
+        "partitions": "Show the work that programs share.",
+        "ring": "Divide work, and its data, among nodes.",
     },
     "Clusters": {
-        "up": ("up.up", "Start a cluster of three nodes on this machine."),
-        "status": ("status.status", "Show the state of the nodes."),
-        "doctor": ("doctor.command.doctor", "Find out what is wrong, and what to do about it."),
-        "incident": ("incident.command.incident", "Report what happened to the cluster."),
-        "members": ("members.members", "Show, add, or remove members."),
-        "token": ("tokens.token", "Manage access tokens."),
-        "backup": ("backups.backup", "Write a copy of the whole cluster to a file."),
-        "restore": ("backups.restore", "Create a new cluster from a backup."),
-        "recover": ("recover.recover", "Rescue a cluster that has lost its quorum for good."),
-        "bench": ("bench.bench", "Measure how fast a cluster is."),
+        "up": "Start a cluster of three nodes on this machine.",
+        "status": "Show the state of the nodes.",
+        "doctor": "Find out what is wrong, and what to do about it.",
+        "incident": "Report what happened to the cluster.",
+        "members": "Show, add, or remove members.",
+        "token": "Manage access tokens.",
+        "backup": "Write a copy of the whole cluster to a file.",
+        "restore": "Create a new cluster from a backup.",
+        "recover": "Rescue a cluster that has lost its quorum for good.",
+        "bench": "Measure how fast a cluster is.",
     },
     "Installation": {
-        "init": ("init.command.init", "Write the files of a secure cluster, or renew them."),
-        "files": ("install.files", "Show where the systemd units and examples are."),
-        "completion": ("install.completion", "Print the completion script for your shell."),
+        "init": "Write the files of a secure cluster, or renew them.",
+        "files": "Show where the systemd units and examples are.",
+        "completion": "Print the completion script for your shell.",
     },
 }
-"""By section and name: the command's place below uring.cli, and its description."""
+"""The description of each command, by section.  Its code is in ``commands/NAME.py``."""
 
-_ALL = {name: found for section in COMMANDS.values() for name, found in section.items()}
+_ALL = {name: text for section in COMMANDS.values() for name, text in section.items()}
 
 
 @cache
 def _load(name: str) -> click.Command:
-    module, _, attribute = _ALL[name][0].rpartition(".")
-    command: click.Command = getattr(import_module(f"uring.cli.{module}"), attribute)
+    module = f"{name}_" if name in ("del", "import", "list") else name
+    command: click.Command = getattr(import_module(f"uring.cli.commands.{module}"), module)
     accept_everywhere(command)
     return command
 
@@ -117,7 +118,7 @@ class Commands(click.Group):
     def format_commands(self, context: click.Context, formatter: click.HelpFormatter) -> None:
         for title, section in COMMANDS.items():
             with formatter.section(title):
-                formatter.write_dl([(name, text) for name, (_, text) in section.items()])
+                formatter.write_dl(list(section.items()))
 
     def shell_complete(self, context: click.Context, incomplete: str) -> list[CompletionItem]:
         """Complete the name of a command without importing any."""
@@ -125,7 +126,7 @@ class Commands(click.Group):
 
         found = [
             CompletionItem(name, help=text)
-            for name, (_, text) in _ALL.items()
+            for name, text in _ALL.items()
             if name.startswith(incomplete)
         ]
         return [*found, *click.Command.shell_complete(self, context, incomplete)]

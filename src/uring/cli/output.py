@@ -64,8 +64,18 @@ def show_table(rows: Iterable[Sequence[Any]], *heads: str) -> None:
         click.echo("  ".join(cells).rstrip())
 
 
-def local_time(seconds: float) -> str:
+def show_list(settings: Settings, value: Any, rows: Iterable[Sequence[Any]], *heads: str) -> None:
+    """Print ``value`` as JSON, or else ``rows`` as a table."""
+    if settings.json:
+        show_json(value)
+    else:
+        show_table(rows, *heads)
+
+
+def local_time(seconds: float | None) -> str | None:
     """Return a time since 1970 in the time zone of this machine."""
+    if seconds is None:
+        return None
     return datetime.fromtimestamp(seconds).astimezone().isoformat(timespec="seconds")
 
 
@@ -81,3 +91,18 @@ def one_line(value: Any) -> str:
     if isinstance(value, bool):
         return "yes" if value else "no"
     return escaping.one_line(str(value))
+
+
+def key_text(key: str | dict[str, str]) -> str:
+    """Return a key of an answer, which is in base64 unless it is UTF-8."""
+    return key if isinstance(key, str) else f"base64:{key['base64']}"
+
+
+def age(held: dict[str, Any]) -> str | None:
+    """Return for how long a lease or a lock is held, None if the node does not know."""
+    seconds, is_exact = held["seconds"], held["exact"]
+    if not (seconds or is_exact):
+        return None
+    units = ((86_400, "d"), (3600, "h"), (60, "min"))
+    length, unit = next((each for each in units if seconds >= 2 * each[0]), (1, "s"))
+    return f"{'' if is_exact else '> '}{int(seconds / length)} {unit}"

@@ -6,7 +6,8 @@ import math
 import os
 import sys
 from collections.abc import Callable
-from typing import IO, Any
+from functools import partial
+from typing import IO, Any, TypeVar
 
 import click
 
@@ -15,49 +16,47 @@ from uring.inputs.files import expand
 from uring.inputs.names import quoted
 from uring.inputs.units import format_duration, format_size, parse_duration, parse_size
 
+T = TypeVar("T", int, float)
 
-class Duration(click.ParamType):  # type: ignore[type-arg]
+
+class Parsed(click.ParamType):  # type: ignore[type-arg]
+    """The type of options that ``parse`` converts.  It raises ValueError for wrong values."""
+
+    def __init__(self, name: str, parse: Callable[[str], Any]) -> None:
+        self.name = name
+        self._parse = parse
+
+    def convert(
+        self, value: Any, param: click.Parameter | None, context: click.Context | None
+    ) -> Any:
+        """See click.ParamType."""
+        try:
+            return self._parse(value) if isinstance(value, str) else value
+        except ValueError as problem:
+            self.fail(str(problem), param, context)
+
+
+class Duration(Parsed):
     """Seconds from ``least`` to ``most``, written as a number or with units."""
 
-    name = "duration"
-
     def __init__(self, least: float = 0.0, most: float = math.inf) -> None:
-        self._least, self._most = least, most
-
-    def convert(
-        self, value: Any, param: click.Parameter | None, context: click.Context | None
-    ) -> float:
-        """See click.ParamType."""
-        try:
-            seconds = parse_duration(value)
-        except ValueError as problem:
-            self.fail(str(problem), param, context)
-        if seconds < self._least:
-            self.fail(f"{value} is less than {format_duration(self._least)}", param, context)
-        if seconds > self._most:
-            self.fail(f"{value} is more than {format_duration(self._most)}", param, context)
-        return seconds
+        super().__init__("duration", partial(_within, parse_duration, format_duration, least, most))
 
 
-class Size(click.ParamType):  # type: ignore[type-arg]
+class Size(Parsed):
     """Up to ``most`` bytes, written as a number or with a unit."""
 
-    name = "size"
-
     def __init__(self, most: int) -> None:
-        self._most = most
+        super().__init__("size", partial(_within, parse_size, format_size, 0, most))
 
-    def convert(
-        self, value: Any, param: click.Parameter | None, context: click.Context | None
-    ) -> int:
-        """See click.ParamType."""
-        try:
-            size = parse_size(value)
-        except ValueError as problem:
-            self.fail(str(problem), param, context)
-        if size > self._most:
-            self.fail(f"{value} is more than {format_size(self._most)}", param, context)
-        return size
+
+def _within(parse: Callable[[str], T], show: Callable[[T], str], least: T, most: T, text: str) -> T:
+    value = parse(text)
+    if value < least:
+        raise ValueError(f"{text} is less than {show(least)}")
+    if value > most:
+        raise ValueError(f"{text} is more than {show(most)}")
+    return value
 
 
 def literal_prefix(prefix: str) -> str:
@@ -99,23 +98,6 @@ def name_of(file: IO[Any]) -> str:
     """Return what messages call a file that a :class:`UserFile` has opened."""
     name = getattr(file, "name", None)
     return name if isinstance(name, str) and name != "<stdin>" else "standard input"
-
-
-class Parsed(click.ParamType):  # type: ignore[type-arg]
-    """The type of options that ``parse`` converts.  It raises ValueError for wrong values."""
-
-    def __init__(self, name: str, parse: Callable[[str], Any]) -> None:
-        self.name = name
-        self._parse = parse
-
-    def convert(
-        self, value: Any, param: click.Parameter | None, context: click.Context | None
-    ) -> Any:
-        """See click.ParamType."""
-        try:
-            return self._parse(value) if isinstance(value, str) else value
-        except ValueError as problem:
-            self.fail(str(problem), param, context)
 
 
 KEY_PREFIX = Parsed("text", literal_prefix)

@@ -1,25 +1,23 @@
-"""The options that every command accepts, before or after its name, and the clients they describe.
+"""The settings of a command: which cluster it uses, with which token and certificates.
 
 This module imports little, because it is needed even for ``uring --version``.
 """
 
 from __future__ import annotations
 
-import copy
 import os
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from math import inf
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import click
 from click.core import ParameterSource
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
-from uring.cli.parameters import Duration, Parsed
 from uring.cli.progress import warn
 from uring.cli.settings_file import Default
 from uring.inputs.addresses import split_list
@@ -36,12 +34,6 @@ NO_CLUSTER = """\
 no cluster was found on this machine.
 To start one, run "uring up".  To use another one, name a node of it: --endpoint HOST:PORT, or set
 the variable URING_ENDPOINTS."""
-_PRECEDENCE = (
-    ParameterSource.DEFAULT_MAP,
-    ParameterSource.ENVIRONMENT,
-    ParameterSource.COMMANDLINE,
-)
-"""The settings file, a variable, and an option.  Each overrides those before it."""
 
 
 class Source(NamedTuple):
@@ -176,7 +168,7 @@ class Settings:
         if listed is None:
             return None
         try:
-            return TokenScope(_endpoints(listed.value), ca.value if ca else None)
+            return TokenScope(parse_endpoints(listed.value), ca.value if ca else None)
         except ValueError as problem:
             raise Stop(exit_codes.BAD_USE, f"{listed.source}: {problem}") from None
 
@@ -258,7 +250,7 @@ def _is_etcd(endpoints: Sequence[str]) -> bool:
     return any(each.startswith(ETCD) for each in endpoints)
 
 
-def _endpoints(given: str) -> tuple[str, ...]:
+def parse_endpoints(given: str) -> tuple[str, ...]:
     if _is_etcd([given]):
         from uring.etcd_engine.address import parse
 
@@ -268,133 +260,3 @@ def _endpoints(given: str) -> tuple[str, ...]:
     if not found:
         raise ValueError("name at least one node, as host:port")
     return found
-
-
-def _authorities(file: str) -> str:
-    from uring.runtime.tls_contexts import authorities
-
-    authorities(file)
-    return file
-
-
-class _CommonOption(click.Option):
-    """An option whose errors name the variable or the line of the file that has set it."""
-
-    def source(self, context: click.Context) -> str:
-        assert self.name is not None
-        match context.get_parameter_source(self.name):
-            case ParameterSource.ENVIRONMENT:
-                return str(self.envvar or f"{context.auto_envvar_prefix}_{self.name.upper()}")
-            case ParameterSource.DEFAULT_MAP if self.name in context.obj.defaults:
-                return str(context.obj.defaults[self.name].source)
-        return max(self.opts, key=len)
-
-    def get_error_hint(self, context: Any) -> str:
-        """See click.Parameter."""
-        return super().get_error_hint(context) if context is None else self.source(context)
-
-
-def _keep(context: click.Context, option: Any, value: Any) -> None:
-    """Set the field of Settings that is named after an option."""
-    assert option.name is not None
-    source = context.get_parameter_source(option.name)
-    if source not in _PRECEDENCE:
-        return
-    if option.name == "output" and value == "table":  # the name in the first release
-        value = "text"
-    earlier = context.obj.sources.get(option.name)  # from before the name of the command
-    if earlier is None or _PRECEDENCE.index(source) >= _PRECEDENCE.index(earlier.kind):
-        setattr(context.obj, option.name, value)
-        context.obj.sources[option.name] = Source(source, option.source(context))
-
-
-def _option(*names: str, **more: Any) -> click.Option:
-    return _CommonOption(names, callback=_keep, expose_value=False, **more)
-
-
-OPTIONS = (
-    _option(
-        *("endpoints", "-e", "--endpoint", "--endpoints"),
-        type=Parsed("endpoints", _endpoints),
-        show_envvar=True,
-        metavar="HOST:PORT,...",
-        help="Nodes of the cluster; one is enough.  For TLS write https://HOST:PORT.  "
-        "[default: the cluster that runs on this machine]",
-    ),
-    _option(
-        "--ca",
-        type=Parsed("file", _authorities),
-        show_envvar=True,
-        metavar="FILE",
-        help="Certificate authorities to trust, instead of the system's.",
-    ),
-    _option(
-        *("cert_file", "--cert"),
-        envvar="URING_CERT",
-        show_envvar=True,
-        metavar="FILE",
-        help="Your certificate, for nodes that require one.",
-    ),
-    _option(
-        *("key_file", "--key"),
-        envvar="URING_KEY",
-        show_envvar=True,
-        metavar="FILE",
-        help="Its private key, unless it is in the same file.",
-    ),
-    _option(
-        "--token-file",
-        show_envvar=True,
-        metavar="FILE",
-        help="File with your access token.  You can also set URING_TOKEN to the token itself.",
-    ),
-    _option(
-        *("--output", "-o"),
-        type=click.Choice(["text", "json", "table"]),
-        metavar="[text|json]",
-        show_envvar=True,
-        help="Form of the output.  [default: text on a terminal, JSON in a pipe or file]",
-    ),
-    *(
-        _option(
-            *("output", f"--{each}"),
-            flag_value=each,
-            allow_from_autoenv=False,
-            help=f"Short for --output {each}.",
-        )
-        for each in ("text", "json")
-    ),
-    _option(
-        "--timeout",
-        type=Duration(0.001, 3600),
-        default="10s",
-        show_default=True,
-        help="How long to try, also at other nodes and during an election.",
-    ),
-    _option(
-        "--patience",
-        type=Duration(0, 3600),
-        hidden=True,  # deprecated, but scripts for the first release use it
-    ),
-)
-
-
-def keys_of_settings_file() -> dict[str, str]:
-    """Return the parameter for each key of the settings file, which has the names of options."""
-    return {
-        max(option.opts, key=len).removeprefix("--"): option.name
-        for option in OPTIONS
-        if option.name and not option.is_flag
-    }
-
-
-def accept_everywhere(command: click.Command) -> None:
-    """Let ``command`` and all commands below it accept the options after their names, too."""
-    for option in OPTIONS:
-        hidden = copy.copy(option)
-        hidden.hidden = True  # "uring --help" lists them
-        command.params.append(hidden)
-    command.epilog = command.epilog or '"uring --help" lists more options, such as --json.'
-    if isinstance(command, click.Group):
-        for each in command.commands.values():
-            accept_everywhere(each)

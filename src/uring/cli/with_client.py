@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import functools
-import os
 import signal
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
@@ -81,42 +80,3 @@ def with_client(act: Callable[..., None]) -> Callable[..., None]:
             act(client, settings, *args, **kwargs)
 
     return run
-
-
-def in_reactor(work: Callable[[Any], Awaitable[None]]) -> None:
-    """Run ``work(reactor)``, and end the process with the exit code of what it raises."""
-    from twisted.internet.defer import CancelledError, Deferred
-    from twisted.internet.task import react
-
-    async def guarded(reactor: Any, ended: Deferred[None]) -> None:
-        try:
-            with errors_as_exits():
-                await work(reactor)
-        except click.ClickException as problem:
-            problem.show()
-            raise SystemExit(problem.exit_code) from None
-        except CancelledError:
-            raise SystemExit(exit_codes.INTERRUPTED) from None
-        except BrokenPipeError:  # for example, "head" has ended
-            os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # Python writes the rest when it exits
-            raise SystemExit(1) from None  # as click does without Twisted
-        finally:
-            ended.callback(None)
-
-    def start(reactor: Any) -> Deferred[None]:
-        ended: Deferred[None] = Deferred()
-        running = Deferred.fromCoroutine(guarded(reactor, ended))
-
-        def interrupt() -> Deferred[None]:
-            """Let the command clean up before the reactor stops."""
-            for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-                signal.signal(each, signal.SIG_IGN)  # the reactor cannot be stopped twice
-            running.cancel()
-            return ended
-
-        reactor.addSystemEventTrigger("before", "shutdown", interrupt)
-        if signal.getsignal(signal.SIGHUP) == signal.SIG_DFL:  # otherwise, nohup has started us
-            signal.signal(signal.SIGHUP, reactor.sigTerm)
-        return running
-
-    react(start)

@@ -1,10 +1,12 @@
-"""The shell command that starts this node again, for operators."""
+"""The shell commands that start a node, for messages to operators."""
 
 from __future__ import annotations
 
 import os
 import shlex
+import shutil
 import sys
+import sysconfig
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -26,6 +28,18 @@ def start_command(words: Sequence[str]) -> str:
         return shown(f"cd {shlex.quote(str(Path.cwd()))} && {shlex.join([*program, *words])}")
     except (ValueError, OSError):  # another program, or a directory that was removed
         return ""
+
+
+def twist_uring() -> str:
+    """Return ``twist uring`` in a form that works in this shell.
+
+    ``uv tool`` and ``pipx`` put only the command ``uring`` on the PATH, and the ``twist`` of
+    another environment does not find the plugin.
+    """
+    own, found = Path(sysconfig.get_path("scripts"), "twist"), shutil.which("twist")
+    if not own.exists():
+        return f"{shlex.quote(sys.executable)} -m twisted uring"
+    return "twist uring" if found and own.samefile(found) else f"{shlex.quote(str(own))} uring"
 
 
 def shown(text: str) -> str:

@@ -14,8 +14,8 @@ from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.diagnosis.results import answer, dead, gone, line, silent
+from uring.cli.commands.doctor import doctor
 from uring.cli.doctor import local_node as module
-from uring.cli.doctor.command import doctor
 from uring.cli.doctor.local_node import LocalNode, endpoints, parse_command
 from uring.diagnosis.cluster_view import ClusterView
 from uring.diagnosis.findings import Finding, Kind

@@ -25,11 +25,11 @@ from tests.long.sim.replicas import Replicas
 from tests.long.sim.stores import open_files
 from tests.long.sim.versions import NEWER
 from tests.support.callbacks import single
-from uring.cli.copy import Copy
+from uring.cli.commands.copy import Copy
+from uring.cli.commands.export import Export
 from uring.cli.exit_codes import Stop
-from uring.cli.import_export import Export
-from uring.cli.importing import Import
-from uring.cli.records import read_records
+from uring.cli.import_export.file_format import read_records
+from uring.cli.import_export.importer import Import
 from uring.client.transactions import delete_op
 from uring.errors import UringError
 from uring.keyspace import history, keys, leases

@@ -1,5 +1,5 @@
-"""``uring doctor``: finds out what is wrong with a cluster, and what to do about it.
+"""The helpers of ``uring doctor``.
 
-Start with ``command.py``.  ``probe.py`` asks nodes, and ``local_node.py`` examines a node's ports
-and files on this machine.  :mod:`uring.diagnosis` derives the findings, which ``report.py`` prints.
+Start with ``report.py``, which prints the findings of :mod:`uring.diagnosis`.  ``local_node.py``
+examines a node's ports and files on this machine.
 """

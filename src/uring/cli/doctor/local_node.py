@@ -15,9 +15,8 @@ from statistics import median
 from attrs import define, evolve
 from twisted.python.usage import UsageError
 
-from uring.cli.doctor.probe import is_address
 from uring.cli.local.cluster import PortTaken, require_free
-from uring.cli.twist import twist_uring
+from uring.cli.probe import is_address
 from uring.diagnosis.cluster_view import SECURE, Cluster, ClusterView, MemberView, Outcome, plain
 from uring.diagnosis.findings import (
     Finding,
@@ -33,6 +32,7 @@ from uring.node.monitoring.disk_probe import measure
 from uring.peers.address import advertised, format_address, listening, parse
 from uring.server.options import Options, Settings
 from uring.server.security import secure
+from uring.server.start_command import twist_uring
 from uring.server.startup_checks import conversion_problem
 from uring.store.directory import LOCK, has_data
 from uring.store.permissions import is_exposed

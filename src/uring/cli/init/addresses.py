@@ -75,7 +75,7 @@ class Address:
     @classmethod
     def parse(cls, text: str) -> Self:
         """Return the address HOST or HOST:PORT.  Raises ValueError."""
-        text = text.strip().removeprefix("https://").removesuffix("/")
+        text = re.sub(r"(?i)^https://", "", text.strip()).removesuffix("/")
         if _ip(text) is not None:
             return cls(host_name(text), DEFAULT_PORT)
         found = _HOST_AND_PORT.fullmatch(text)

@@ -15,7 +15,7 @@ from uring.cli.init.folders import ClusterFolder
 from uring.cli.init.kubernetes import KubernetesFolder
 from uring.cli.progress import warn
 from uring.cli.settings_file import default_path
-from uring.cli.twist import twist_uring
+from uring.server.start_command import twist_uring
 
 
 def created(folder: ClusterFolder, names: Sequence[str], has_settings: bool) -> None:

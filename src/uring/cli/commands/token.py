@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from uring.cli.output import show, show_json, show_table
+from uring.cli.output import show, show_list
 from uring.cli.parameters import KEY_PREFIX
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
@@ -54,19 +54,16 @@ def add(
 def list_(client: Client, settings: Settings) -> None:
     """List the tokens, without their secret parts."""
     found = client.tokens()
-    if settings.json:
-        show_json(found)
-    else:
-        fields = ("id", "name", "role", "created")
-        rows = [
-            [
-                *(each[name] for name in fields),
-                "certificate" if each.get("certificate") else "secret",
-                " ".join(each["prefixes"]),
-            ]
-            for each in found
+    fields = ("id", "name", "role", "created")
+    rows = (
+        [
+            *(each[name] for name in fields),
+            "certificate" if each.get("certificate") else "secret",
+            " ".join(each["prefixes"]),
         ]
-        show_table(rows, *fields, "proof", "prefixes")
+        for each in found
+    )
+    show_list(settings, found, rows, *fields, "proof", "prefixes")
 
 
 @token.command()

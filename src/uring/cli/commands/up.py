@@ -8,14 +8,14 @@ import shutil
 import signal
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
 import click
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.task import deferLater
+from twisted.internet.task import deferLater, react
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
@@ -28,7 +28,7 @@ from uring.cli.local.secure_cluster import SecureCluster
 from uring.cli.local.server import NodeStopped, UringServer
 from uring.cli.parameters import UserPath
 from uring.cli.settings import Settings
-from uring.cli.with_client import in_reactor
+from uring.cli.with_client import errors_as_exits
 from uring.client.discovery import Access, announced, lock_ports, running
 from uring.errors import UringError
 from uring.inputs.files import read_text
@@ -229,3 +229,40 @@ async def _run(cluster: Cluster, formed: Callable[[Cluster, float], None]) -> No
             click.echo(f'"uring" will not find this cluster by itself: {error}')
         formed(cluster, time.monotonic() - began)
         await ended
+
+
+def in_reactor(work: Callable[[Any], Awaitable[None]]) -> None:
+    """Run ``work(reactor)``, and exit with the exit code of what it raises."""
+
+    async def guarded(reactor: Any, ended: Deferred[None]) -> None:
+        try:
+            with errors_as_exits():
+                await work(reactor)
+        except click.ClickException as problem:
+            problem.show()
+            raise SystemExit(problem.exit_code) from None
+        except CancelledError:
+            raise SystemExit(exit_codes.INTERRUPTED) from None
+        except BrokenPipeError:  # for example, "head" has ended
+            os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # Python writes the rest when it exits
+            raise SystemExit(1) from None  # as click does without Twisted
+        finally:
+            ended.callback(None)
+
+    def start(reactor: Any) -> Deferred[None]:
+        ended: Deferred[None] = Deferred()
+        running = Deferred.fromCoroutine(guarded(reactor, ended))
+
+        def interrupt() -> Deferred[None]:
+            """Let the command clean up before the reactor stops."""
+            for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+                signal.signal(each, signal.SIG_IGN)  # the reactor cannot be stopped twice
+            running.cancel()
+            return ended
+
+        reactor.addSystemEventTrigger("before", "shutdown", interrupt)
+        if signal.getsignal(signal.SIGHUP) == signal.SIG_DFL:  # otherwise, nohup has started us
+            signal.signal(signal.SIGHUP, reactor.sigTerm)
+        return running
+
+    react(start)

@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 
 from uring.cli import exit_codes
-from uring.cli.doctor.command import examine
+from uring.cli.commands.doctor import examine
 from uring.cli.exit_codes import Stop
 from uring.cli.incident.formats import page, text
 from uring.cli.incident.report import make_report

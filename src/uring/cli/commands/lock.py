@@ -1,4 +1,4 @@
-"""The commands ``uring lock`` and ``uring elect``."""
+"""The command ``uring lock``."""
 
 from __future__ import annotations
 
@@ -9,13 +9,14 @@ from queue import SimpleQueue
 import click
 
 from uring.cli import exit_codes
-from uring.cli.child_process import GRACE_SECONDS, reaping_orphans, require_executable, run_command
+from uring.cli.child_process import GRACE_SECONDS, run_command
+from uring.cli.commands.run import reaping_orphans, require_executable
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show
 from uring.cli.parameters import Duration, Parsed
 from uring.cli.settings import Settings
 from uring.cli.with_client import on_signals, with_client
-from uring.client import Leader, LockLost
+from uring.client import LockLost
 from uring.client.locks.queue import check_name
 from uring.client.sync import Client, Lock
 from uring.keyspace.limits import LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN
@@ -27,7 +28,7 @@ TTL = click.option(
     show_default=True,
     help="If this process dies or is cut off, release the lock after this time.",
 )
-_WAIT = click.option(
+WAIT = click.option(
     "--wait",
     type=Duration(0),
     help="How long to wait for the lock; 0: do not wait.  [default: no limit]",
@@ -52,7 +53,7 @@ URING_LOCK_KEY.  Without COMMAND, both are printed, and the lock is held until C
 @NAME
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 @TTL
-@_WAIT
+@WAIT
 @click.option(
     "--limit", type=click.IntRange(1, 2**63 - 1), metavar="N", help="Allow up to N holders."
 )
@@ -93,52 +94,3 @@ def hold(lock: Lock, command: tuple[str, ...], settings: Settings) -> None:
     except LockLost as error:
         raise Stop(exit_codes.LOST, str(error)) from None
     raise Stop(code)
-
-
-@click.command()
-@NAME
-@click.argument("value", required=False)
-@click.argument("command", nargs=-1, type=click.UNPROCESSED)
-@click.option("--listen", is_flag=True, help="Print the leader, and every change, until Ctrl-C.")
-@TTL
-@_WAIT
-@reaping_orphans
-@with_client
-def elect(
-    client: Client,
-    settings: Settings,
-    name: str,
-    value: str | None,
-    command: tuple[str, ...],
-    listen: bool,
-    ttl: float,
-    wait: float | None,
-) -> None:
-    """Take part in the election NAME, and run COMMAND as the leader.
-
-    For example: uring elect main "$(hostname)" -- ./main.sh
-
-    VALUE tells others who the leader is.  COMMAND runs as it does under "uring lock".  Without
-    VALUE, print the current leader.
-    """
-    election = client.election(name, ttl)
-    if value is not None and not listen:
-        hold(election.campaign(value, wait), command, settings)
-    elif value is not None:
-        raise click.UsageError("--listen only prints the leader: leave VALUE out")
-    elif listen:
-        with suppress(KeyboardInterrupt):  # Ctrl-C is the normal end
-            for leader in election.observe():
-                _show(leader, settings)
-    else:
-        leader = election.leader()
-        if leader is None:
-            raise Stop(exit_codes.NOT_FOUND, f"the election {name!r} has no leader")
-        _show(leader, settings)
-
-
-def _show(leader: Leader | None, settings: Settings) -> None:
-    value = None if leader is None else leader.value
-    text = value.decode("utf-8", "replace") if isinstance(value, bytes) else value
-    token, key = (0, None) if leader is None else (leader.token, leader.key)
-    show(settings, {"value": text, "token": token, "key": key}, "-" if text is None else text)

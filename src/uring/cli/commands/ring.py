@@ -13,7 +13,7 @@ import msgspec
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.json_input import read_document
-from uring.cli.output import show, show_json, show_table, show_text
+from uring.cli.output import show, show_json, show_list, show_table, show_text
 from uring.cli.parameters import Parsed, UserFile, name_of
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
@@ -103,11 +103,9 @@ def abandon(client: Client, settings: Settings, node: str) -> None:
 
 
 def _show_ring(settings: Settings, nodes: Sequence[RingNode]) -> None:
-    if settings.json:
-        show_json([{"id": node.id, "vnodes": node.vnodes} for node in nodes])
-    else:
-        rows = [(node.id, len(node.vnodes), as_text(ranges(node.vnodes))) for node in nodes]
-        show_table(rows, "node", "load", "vnodes")
+    found = [{"id": node.id, "vnodes": node.vnodes} for node in nodes]
+    rows = ((node.id, len(node.vnodes), as_text(ranges(node.vnodes))) for node in nodes)
+    show_list(settings, found, rows, "node", "load", "vnodes")
 
 
 def _weight(text: str) -> int:

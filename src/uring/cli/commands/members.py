@@ -5,9 +5,9 @@ from __future__ import annotations
 import click
 
 from uring.cli import exit_codes
-from uring.cli.doctor.probe import probe_all
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show, show_json, show_table
+from uring.cli.probe import probe_all
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client, with_settings
 from uring.client.sync import Client

@@ -1,24 +1,21 @@
-"""The commands ``uring export`` and ``uring import``: keys and values as lines of JSON."""
+"""The command ``uring export``."""
 
 from __future__ import annotations
 
-import os
-import stat
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import suppress
-from typing import IO, Any, cast
+from typing import Any, cast
 
 import click
 import msgspec
 from attrs import define, evolve, field
 
-from uring.cli.bulk_leases import BulkLeases
-from uring.cli.importing import Import
-from uring.cli.output import show, show_json
-from uring.cli.parameters import KEY_PREFIX, UserFile, name_of
-from uring.cli.progress import progress_bar, warn
-from uring.cli.records import Record, read_records
+from uring.cli.import_export.bulk_leases import BulkLeases
+from uring.cli.import_export.file_format import Record
+from uring.cli.output import show_json
+from uring.cli.parameters import KEY_PREFIX
+from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.base import BaseClient
@@ -29,12 +26,8 @@ from uring.recipes import running_keys
 PAGE_KEYS = 1000
 LEFT_OUT = "{count} keys of running locks, elections and workers were left out"
 HOW_TO_INCLUDE = "; --include-running includes them"
-TOKENS = (
-    "If these keys come from another cluster, fencing tokens begin anew here: before you start "
-    "programs, delete those in databases.  uring restore and uring copy keep tokens rising."
-)
 
-_include_running = click.option(
+include_running_option = click.option(
     "--include-running",
     is_flag=True,
     help="Include the keys of running locks, elections and workers.",
@@ -63,7 +56,7 @@ class Export:
             cursor = page.cursor or ""
 
 
-class _AwaitableClient:
+class AwaitableClient:
     """Lets a coroutine await the calls of the blocking client, in the thread of the command.
 
     Exports and imports are coroutines, so that the simulator can run them.  They must not run in
@@ -80,16 +73,16 @@ class _AwaitableClient:
         return call
 
 
-def _complete(work: Coroutine[Any, Any, None]) -> None:
-    """Run a coroutine that awaits only an :class:`_AwaitableClient`, and so never suspends."""
+def complete(work: Coroutine[Any, Any, None]) -> None:
+    """Run a coroutine that awaits only an :class:`AwaitableClient`, and so never suspends."""
     with suppress(StopIteration):
         work.send(None)
         raise RuntimeError("the coroutine waits for an event loop")
 
 
-@click.command("export")
+@click.command()
 @click.argument("prefix", default="", type=KEY_PREFIX)
-@_include_running
+@include_running_option
 @with_client
 def export(client: Client, settings: Settings, prefix: str, include_running: bool) -> None:
     """Print all keys that begin with PREFIX, or all keys, for "uring import".
@@ -101,8 +94,8 @@ def export(client: Client, settings: Settings, prefix: str, include_running: boo
     Changes that happen during an export may or may not be included.  For an exact copy of the whole
     cluster, use "uring backup".
     """
-    exporting = Export(cast(BaseClient, _AwaitableClient(client)), include_running)
-    _complete(_print(exporting.records(prefix)))
+    exporting = Export(cast(BaseClient, AwaitableClient(client)), include_running)
+    complete(_print(exporting.records(prefix)))
     if exporting.left_out:
         click.echo(LEFT_OUT.format(count=exporting.left_out) + HOW_TO_INCLUDE, err=True)
 
@@ -117,49 +110,3 @@ async def _print(records: AsyncIterator[Record]) -> None:
                 sys.stdout.buffer.write(msgspec.json.encode(record.json()) + b"\n")
             advance(1)
         sys.stdout.buffer.flush()
-
-
-@click.command("import")
-@click.argument("file", type=UserFile("rb"), default="-")
-@_include_running
-@with_client
-def import_(client: Client, settings: Settings, file: IO[bytes], include_running: bool) -> None:
-    """Store the keys in FILE, or from the standard input, as "uring export" prints them.
-
-    FILE can also be a JSON array of such objects.
-
-    Existing keys are replaced.  Keys that are not in FILE remain.  The keys of running locks,
-    elections and workers are left out.  With --include-running, they are stored if they do not
-    exist, and block locks and partitions until their time to live is over.
-
-    A schedule that has run since the export keeps its state, so that no run is repeated.  A timer
-    is stored unless one with its name exists.
-
-    An import does not raise the revision: in another cluster, fencing tokens begin anew.
-    """
-    name = name_of(file)
-    with progress_bar(
-        "importing", _size(file), "keys", position=file.tell, hidden=file.isatty()
-    ) as advance:
-        importing = Import(
-            cast(BaseClient, _AwaitableClient(client)), include_running, name, advance
-        )
-        _complete(importing.run(read_records(file, name, warn)))
-    stored, left_out = importing.stored, importing.left_out
-    result = {"stored": stored} | ({"left_out": left_out} if left_out else {})
-    result |= {"kept_timers": importing.kept_timers} if importing.kept_timers else {}
-    show(settings, result, f"{stored} keys stored")
-    if left_out:
-        reason = ": they are in use" if include_running else HOW_TO_INCLUDE + " unless in use"
-        click.echo(LEFT_OUT.format(count=left_out) + reason, err=True)
-    if importing.kept_timers:
-        click.echo(f"{importing.kept_timers} timers exist, and were not replaced", err=True)
-    click.echo(TOKENS, err=True)
-
-
-def _size(file: IO[bytes]) -> int | None:
-    """Return the size of a file; None for a pipe."""
-    with suppress(OSError):
-        status = os.fstat(file.fileno())
-        return status.st_size if stat.S_ISREG(status.st_mode) else None
-    return None

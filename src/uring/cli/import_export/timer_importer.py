@@ -10,7 +10,7 @@ import re
 
 from attrs import define, field
 
-from uring.cli.records import Record
+from uring.cli.import_export.file_format import Record
 from uring.client.base import BaseClient
 from uring.client.transactions import compare, get_op, put_op
 from uring.client.values import key_to_json

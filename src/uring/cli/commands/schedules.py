@@ -7,7 +7,7 @@ from typing import Any
 import click
 from attrs import asdict
 
-from uring.cli.output import local_time, show, show_json, show_table, timetable_text
+from uring.cli.output import local_time, show, show_list, timetable_text
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.sync import Client
@@ -29,10 +29,7 @@ def schedules(context: click.Context) -> None:
 def list_(client: Client, settings: Settings) -> None:
     """List all schedules with their last and next run, in the time zone of this machine."""
     found = client.all_schedules()
-    if settings.json:
-        show_json(found)
-        return
-    rows = [
+    rows = (
         (
             each["name"],
             timetable_text(each["cron"], each["every"], each["zone"]),
@@ -42,8 +39,8 @@ def list_(client: Client, settings: Settings) -> None:
             _condition(each),
         )
         for each in found
-    ]
-    show_table(rows, "name", "when", "processes", "last", "next", "state")
+    )
+    show_list(settings, found, rows, "name", "when", "processes", "last", "next", "state")
 
 
 @schedules.command("show")
@@ -52,10 +49,7 @@ def list_(client: Client, settings: Settings) -> None:
 def show_(client: Client, settings: Settings, name: str) -> None:
     """Show the last runs of the schedule NAME, the newest first."""
     found = client.schedule(name).history()
-    if settings.json:
-        show_json([asdict(each) for each in found])
-        return
-    rows = [
+    rows = (
         (
             local_time(each.due.timestamp()),
             each.attempt,
@@ -65,8 +59,9 @@ def show_(client: Client, settings: Settings, name: str) -> None:
             each.error,
         )
         for each in found
-    ]
-    show_table(rows, "due", "attempt", "started", "seconds", "process", "error")
+    )
+    heads = "due", "attempt", "started", "seconds", "process", "error"
+    show_list(settings, list(map(asdict, found)), rows, *heads)
 
 
 @schedules.command()
@@ -116,6 +111,6 @@ def _condition(found: dict[str, Any]) -> str:
         "hanging": found.get("hanging"),
         f"overdue by {found['overdue']} s": found["overdue"],
         "failed": found["last"] and found["last"]["error"],
-        f"next attempt at {retry_at and local_time(retry_at)}": retry_at,
+        f"next attempt at {local_time(retry_at)}": retry_at,
     }
     return ", ".join(text for text, holds in conditions.items() if holds) or "ok"

@@ -1,4 +1,4 @@
-"""Recovery of a stopped node, when the quorum or all admin tokens are lost."""
+"""The command ``uring recover``, for a lost quorum or lost admin tokens."""
 
 from __future__ import annotations
 

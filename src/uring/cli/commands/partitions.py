@@ -5,15 +5,14 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from datetime import datetime
 from typing import Any
 
 import click
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
-from uring.cli.output import one_line, show, show_json, show_table
-from uring.cli.parameters import Duration
+from uring.cli.output import local_time, one_line, show, show_json, show_list, show_table
+from uring.cli.parameters import Duration, Parsed
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.partitions import counting, steering
@@ -26,23 +25,22 @@ POLL_SECONDS = 0.25
 RANGES_SHOWN = 12
 
 
-class _Numbers(click.ParamType):  # type: ignore[type-arg]
-    name = "numbers"
-
-    def convert(self, value: Any, param: Any, ctx: Any) -> list[int]:
-        numbers: list[int] = []
-        for each in value.split(","):
-            found = re.fullmatch(r"([0-9]{1,5})(?:-([0-9]{1,5}))?", each)
-            first, last = (int(found[1]), int(found[2] or found[1])) if found else (1, 0)
-            if not first <= last < COUNT_MAX:
-                self.fail(f"{value!r} are no numbers of partitions, such as 17 or 0-3,5")
-            numbers += range(first, last + 1)
-        return numbers
+def _parse_numbers(text: str) -> list[int]:
+    numbers: list[int] = []
+    for each in text.split(","):
+        found = re.fullmatch(r"([0-9]{1,5})(?:-([0-9]{1,5}))?", each)
+        first, last = (int(found[1]), int(found[2] or found[1])) if found else (1, 0)
+        if not first <= last < COUNT_MAX:
+            raise ValueError(f"{text!r} are no numbers of partitions, such as 17 or 0-3,5")
+        numbers += range(first, last + 1)
+    return numbers
 
 
 _name = click.argument("name")
 _worker = click.argument("worker")
-_numbers = click.argument("numbers", nargs=-1, required=True, type=_Numbers())
+_numbers = click.argument(
+    "numbers", nargs=-1, required=True, type=Parsed("numbers", _parse_numbers)
+)
 
 
 @click.group(invoke_without_command=True)
@@ -58,14 +56,11 @@ def partitions(context: click.Context) -> None:
 def list_(client: Client, settings: Settings) -> None:
     """List all partitions by name, with the number that nobody serves."""
     found = client.all_partitions()
-    if settings.json:
-        show_json(found)
-        return
-    rows = [
+    rows = (
         (each["name"], each["count"], len(each["workers"]), _count(each["unserved"]))
         for each in found
-    ]
-    show_table(rows, "name", "partitions", "workers", "unserved")
+    )
+    show_list(settings, found, rows, "name", "partitions", "workers", "unserved")
 
 
 @partitions.command("show")
@@ -85,7 +80,7 @@ def show_(client: Client, settings: Settings, name: str) -> None:
     # Balancing by load scatters the partitions of a worker over hundreds of ranges.
     text = _shortened if found.get("balance") == "load" else as_text
     workers = (
-        {**each, "text": text(each["ranges"]), "started": _time(each.get("started_at"))}
+        {**each, "text": text(each["ranges"]), "started": local_time(each.get("started_at"))}
         for each in found["workers"]
     )
     show_table([[each.get(key) for key in columns.values()] for each in workers], *columns)
@@ -122,20 +117,17 @@ def _remarks(found: Mapping[str, Any]) -> Iterator[str]:
 def moves(client: Client, settings: Settings, name: str) -> None:
     """List the recent moves of the partitions NAME with their reasons, the newest first."""
     found = threaded.run(steering.look(client._core, name)).get("moves", [])
-    if settings.json:
-        show_json(found)
-        return
-    rows = [
+    rows = (
         (
-            _time(each["at"]),
+            local_time(each["at"]),
             each["reason"],
             each["count"],
             *(", ".join(each[side]) or None for side in ("from", "to")),
             _shortened(each["ranges"]),
         )
         for each in found
-    ]
-    show_table(rows, "time", "reason", "count", "from", "to", "partitions")
+    )
+    show_list(settings, found, rows, "time", "reason", "count", "from", "to", "partitions")
 
 
 @partitions.command()
@@ -143,7 +135,7 @@ def moves(client: Client, settings: Settings, name: str) -> None:
 @click.argument("count", type=click.IntRange(1, COUNT_MAX))
 @with_client
 def resize(client: Client, settings: Settings, name: str, count: int) -> None:
-    """Change the number of the partitions NAME to COUNT, a multiple of the present number."""
+    """Change the number of the partitions NAME to COUNT, a multiple of the current number."""
     threaded.run(counting.resize(client._core, name, count))
     show(settings, {"name": name, "count": count}, count)
 
@@ -163,7 +155,7 @@ def drain(client: Client, settings: Settings, name: str, worker: str, wait: floa
     WORKER is its name, its ID, or HOST:PID.  It stays drained until "undrain", or until its process
     ends.  It keeps its partitions as long as no other worker can take them.
     """
-    found = threaded.run(steering.act(client._core, name, "drain", {"worker": worker}))
+    found = _steer(client, name, "drain", worker=worker)
     deadline = time.monotonic() + (wait or 0)
     while (left := _owned_by(found, worker)) and time.monotonic() < deadline:
         time.sleep(POLL_SECONDS)
@@ -190,7 +182,7 @@ def _owned_by(found: Mapping[str, Any], worker: str) -> int:
 @with_client
 def undrain(client: Client, settings: Settings, name: str, worker: str) -> None:
     """Give WORKER partitions NAME again, after a drain or after its crashes."""
-    found = threaded.run(steering.act(client._core, name, "undrain", {"worker": worker}))
+    found = _steer(client, name, "undrain", worker=worker)
     show(settings, found, f"{worker} can get partitions")
 
 
@@ -200,10 +192,7 @@ def undrain(client: Client, settings: Settings, name: str, worker: str) -> None:
 @with_client
 def pause(client: Client, settings: Settings, name: str, numbers: Sequence[list[int]]) -> None:
     """Stop the work on some of the partitions NAME, such as 17 or 0-3,5, until "resume"."""
-    found = threaded.run(
-        steering.act(client._core, name, "pause", {"partitions": sorted(set().union(*numbers))})
-    )
-    _show_paused(settings, found)
+    _show_paused(settings, _steer(client, name, "pause", partitions=sorted(set().union(*numbers))))
 
 
 @partitions.command()
@@ -212,8 +201,11 @@ def pause(client: Client, settings: Settings, name: str, numbers: Sequence[list[
 @with_client
 def resume(client: Client, settings: Settings, name: str, numbers: Sequence[list[int]]) -> None:
     """Start the work on paused partitions again, or retry those now that are set aside."""
-    body = {"partitions": sorted(set().union(*numbers))}
-    _show_paused(settings, threaded.run(steering.act(client._core, name, "resume", body)))
+    _show_paused(settings, _steer(client, name, "resume", partitions=sorted(set().union(*numbers))))
+
+
+def _steer(client: Client, name: str, action: str, **body: Any) -> dict[str, Any]:
+    return threaded.run(steering.act(client._core, name, action, body))
 
 
 def _show_paused(settings: Settings, found: Mapping[str, Any]) -> None:
@@ -228,14 +220,8 @@ def _show_paused(settings: Settings, found: Mapping[str, Any]) -> None:
 @with_client
 def end_wait(client: Client, settings: Settings, name: str, worker: str) -> None:
     """Give the partitions NAME that wait for the stopped WORKER to other workers now."""
-    found = threaded.run(steering.act(client._core, name, "end-wait", {"worker": worker}))
+    found = _steer(client, name, "end-wait", worker=worker)
     show(settings, found, f"no partition waits for {worker}")
-
-
-def _time(seconds: float | None) -> str | None:
-    if seconds is None:
-        return None
-    return datetime.fromtimestamp(seconds).astimezone().isoformat(timespec="seconds")
 
 
 def _shortened(ranges: Sequence[Sequence[int]]) -> str:

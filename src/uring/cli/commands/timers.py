@@ -13,7 +13,15 @@ from attrs import asdict
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.json_input import read_document
-from uring.cli.output import local_time, one_line, show, show_json, show_table, timetable_text
+from uring.cli.output import (
+    local_time,
+    one_line,
+    show,
+    show_json,
+    show_list,
+    show_table,
+    timetable_text,
+)
 from uring.cli.parameters import KEY_PREFIX, Duration, Parsed, UserFile, literal_prefix, name_of
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
@@ -230,15 +238,9 @@ def _missing(set_name: str, name: str) -> Stop:
 
 
 def _show_sets(settings: Settings, sets: list[dict[str, Any]]) -> None:
-    if settings.json:
-        show_json(sets)
-        return
     counts = ("workers", "waiting", "running", "late", "failed")
-    rows = [
-        (each["name"], *(each[it] for it in counts), each["next"] and local_time(each["next"]))
-        for each in sets
-    ]
-    show_table(rows, "set", *counts, "next")
+    rows = ((each["name"], *(each[it] for it in counts), local_time(each["next"])) for each in sets)
+    show_list(settings, sets, rows, "set", *counts, "next")
 
 
 def _when(timer: Timer) -> str:

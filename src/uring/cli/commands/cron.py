@@ -9,9 +9,10 @@ from typing import Any, get_args
 
 import click
 
-from uring.cli.child_process import reaping_orphans, require_executable, run_command
+from uring.cli.child_process import run_command
+from uring.cli.commands.lock import NAME, TTL
+from uring.cli.commands.run import reaping_orphans, require_executable
 from uring.cli.exit_codes import BY_SIGNAL
-from uring.cli.lock_and_elect import NAME, TTL
 from uring.cli.parameters import Duration
 from uring.cli.settings import Settings
 from uring.cli.with_client import on_signals, with_client

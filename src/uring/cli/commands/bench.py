@@ -11,8 +11,8 @@ from random import random, randrange
 import click
 
 from uring.cli import exit_codes
+from uring.cli.commands.del_ import remove_all
 from uring.cli.exit_codes import Stop
-from uring.cli.keys import remove_all
 from uring.cli.load.connection import Connection, Request
 from uring.cli.load.generator import PROGRESS_STEPS, Connect, Load
 from uring.cli.load.latencies import PERCENTILES

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import click
 
-from uring.cli.output import show, show_json, show_table
+from uring.cli.output import age, key_text, show, show_list
 from uring.cli.parameters import Duration
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
@@ -26,10 +24,7 @@ def lease() -> None:
 def list_(client: Client, settings: Settings) -> None:
     """List all leases, with their length in seconds, their purpose, and their first key."""
     found = client.all_leases()
-    if settings.json:
-        show_json(found)
-        return
-    rows = [
+    rows = (
         (
             each["id"],
             f"{each['ttl']:.10g}",
@@ -39,8 +34,8 @@ def list_(client: Client, settings: Settings) -> None:
             key_text(each["keys"][0]) if each["keys"] else each["node"],
         )
         for each in found
-    ]
-    show_table(rows, "lease", "ttl", "for", "purpose", "keys", "first key")
+    )
+    show_list(settings, found, rows, "lease", "ttl", "for", "purpose", "keys", "first key")
 
 
 @lease.command()
@@ -79,18 +74,3 @@ def revoke(client: Client, settings: Settings, lease_id: int) -> None:
     """End the lease ID now, and delete its keys."""
     client.revoke(lease_id)
     show(settings, {"id": lease_id})
-
-
-def key_text(key: str | dict[str, str]) -> str:
-    """Return a key of an answer, which is in base64 unless it is UTF-8."""
-    return key if isinstance(key, str) else f"base64:{key['base64']}"
-
-
-def age(held: dict[str, Any]) -> str | None:
-    """Return for how long a lease or a lock is held, None if the node does not know."""
-    seconds, is_exact = held["seconds"], held["exact"]
-    if not (seconds or is_exact):
-        return None
-    units = ((86_400, "d"), (3600, "h"), (60, "min"))
-    length, unit = next((each for each in units if seconds >= 2 * each[0]), (1, "s"))
-    return f"{'' if is_exact else '> '}{int(seconds / length)} {unit}"

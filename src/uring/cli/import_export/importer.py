@@ -7,10 +7,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from attrs import define, field
 
 from uring.cli import exit_codes
-from uring.cli.bulk_leases import BulkLeases
 from uring.cli.exit_codes import Stop
-from uring.cli.importing_timers import TimerImport
-from uring.cli.records import Record
+from uring.cli.import_export.bulk_leases import BulkLeases
+from uring.cli.import_export.file_format import Record
+from uring.cli.import_export.timer_importer import TimerImport
 from uring.client.base import BaseClient
 from uring.client.results import Item
 from uring.client.transactions import compare, get_op, put_op

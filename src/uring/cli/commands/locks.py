@@ -9,8 +9,7 @@ import click
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
-from uring.cli.leases import age, key_text
-from uring.cli.output import one_line, show_json, show_table
+from uring.cli.output import age, key_text, one_line, show_json, show_list
 from uring.cli.parameters import KEY_PREFIX
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
@@ -35,11 +34,8 @@ def locks(context: click.Context) -> None:
 def list_(client: Client, settings: Settings, prefix: str) -> None:
     """List the holders and waiters of all locks whose names begin with PREFIX."""
     found = client.all_locks(prefix)
-    if settings.json:
-        show_json(found)
-        return
-    rows = [(key_text(lock["name"]), *row) for lock in found for row in _rows(lock)]
-    show_table(rows, "lock", *_HEADS)
+    rows = ((key_text(lock["name"]), *row) for lock in found for row in _rows(lock))
+    show_list(settings, found, rows, "lock", *_HEADS)
 
 
 @locks.command("show")
@@ -50,10 +46,7 @@ def show_(client: Client, settings: Settings, name: str) -> None:
     found = client.lock_queue(name)
     if found is None:
         raise Stop(exit_codes.NOT_FOUND, f"nobody holds the lock {name!r}")
-    if settings.json:
-        show_json(found)
-    else:
-        show_table(_rows(found), *_HEADS)
+    show_list(settings, found, _rows(found), *_HEADS)
 
 
 @locks.command("break")

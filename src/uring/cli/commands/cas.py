@@ -1,0 +1,27 @@
+"""The command ``uring cas``."""
+
+from __future__ import annotations
+
+import click
+
+from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop
+from uring.cli.output import show
+from uring.cli.settings import Settings
+from uring.cli.with_client import with_client
+from uring.client.sync import Client
+
+
+@click.command()
+@click.argument("key")
+@click.argument("value")
+@click.option("--check", help="The expected value.  Without it, the key must not exist.")
+@with_client
+def cas(client: Client, settings: Settings, key: str, value: str, check: str | None) -> None:
+    """Store VALUE under KEY if KEY has the expected value (compare and swap)."""
+    f"{check}{value}".encode()  # raises UnicodeEncodeError: the request is JSON
+    swap = client.cas(key, check, value)
+    show(settings, {"key": key, "stored": swap.stored, "current": swap.current})
+    if not swap.stored:
+        there = "does not exist" if swap.current is None else f"has the value {swap.current!r}"
+        raise Stop(exit_codes.CONFLICT, f"the key {key!r} {there}")

@@ -1,0 +1,61 @@
+"""The command ``uring del``."""
+
+from __future__ import annotations
+
+import click
+
+from uring.cli import exit_codes
+from uring.cli.commands.put import if_revision_option
+from uring.cli.exit_codes import Stop
+from uring.cli.output import show, show_json, show_text
+from uring.cli.parameters import literal_prefix
+from uring.cli.settings import Settings
+from uring.cli.with_client import with_client
+from uring.client.base import BaseClient
+from uring.client.sync import Client
+from uring.client.transactions import delete_op
+from uring.client.values import key_to_json, to_json
+from uring.runtime import threaded
+
+_PAGE = 1000
+
+
+@click.command("del")
+@click.argument("key")
+@click.option("--prefix", is_flag=True, help="Delete all keys that begin with KEY.")
+@if_revision_option
+@with_client
+def del_(
+    client: Client, settings: Settings, key: str, prefix: bool, if_revision: int | None
+) -> None:
+    """Delete KEY, and print the value it had."""
+    if prefix:
+        if if_revision is not None:
+            raise click.UsageError("--if-revision is for one key, and not for a --prefix")
+        removed = threaded.run(remove_all(client._core, literal_prefix(key)))
+        show(settings, {"deleted": removed}, f"{removed} keys deleted")
+        if not removed:
+            raise Stop(exit_codes.NOT_FOUND, f"no key begins with {key!r}")
+        return
+    old = client.remove(key, revision=if_revision)
+    if old is None:
+        raise Stop(exit_codes.NOT_FOUND, f"there is no key {key!r}")
+    show_json({"key": key, "value": to_json(old)}) if settings.json else show_text(old)
+
+
+async def remove_all(client: BaseClient, prefix: str) -> int:
+    """Remove every key that begins with ``prefix``; return how many there were."""
+    removed = 0
+    while True:
+        page = await client.page(prefix, None, _PAGE)
+        if not page.items:
+            return removed
+        deletes = []
+        for item in page.items:
+            if isinstance(key_to_json(item.key), str):
+                deletes.append(("Delete", {"key": item.key}))
+            else:  # only a transaction takes this key
+                removed += (await client.txn(then=[delete_op(item.key)])).results[0] is not None
+        for reply in await client.batch(deletes) if deletes else ():
+            reply.expect(200, 404)
+            removed += reply.code == 200

@@ -1,0 +1,47 @@
+"""The command ``uring get``."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop
+from uring.cli.output import show_json, show_text
+from uring.cli.settings import Settings
+from uring.cli.with_client import with_client
+from uring.client.results import Item
+from uring.client.sync import Client
+from uring.client.values import key_to_json, to_json
+
+revision_option = click.option(
+    "--revision",
+    type=click.IntRange(0),
+    default=0,
+    metavar="N",
+    help="Read the state as it was at this revision.",
+)
+
+
+def item_json(item: Item) -> dict[str, Any]:
+    return {
+        "key": key_to_json(item.key),
+        "value": to_json(item.value),
+        "created": item.created,
+        "revision": item.revision,
+        "lease": item.lease,
+    }
+
+
+@click.command()
+@click.argument("key")
+@click.option("--stale", is_flag=True, help="Answer faster, with a value that may be outdated.")
+@revision_option
+@with_client
+def get(client: Client, settings: Settings, key: str, stale: bool, revision: int) -> None:
+    """Print the value of KEY.  As JSON, this includes its revisions and its lease."""
+    item = client.look(key, stale=stale, revision=revision)
+    if item is None:
+        raise Stop(exit_codes.NOT_FOUND, f"there is no key {key!r}")
+    show_json(item_json(item)) if settings.json else show_text(item.value)

@@ -1,0 +1,78 @@
+"""The command ``uring import``."""
+
+from __future__ import annotations
+
+import os
+import stat
+from contextlib import suppress
+from typing import IO, cast
+
+import click
+
+from uring.cli.commands.export import (
+    HOW_TO_INCLUDE,
+    LEFT_OUT,
+    AwaitableClient,
+    complete,
+    include_running_option,
+)
+from uring.cli.import_export.file_format import read_records
+from uring.cli.import_export.importer import Import
+from uring.cli.output import show
+from uring.cli.parameters import UserFile, name_of
+from uring.cli.progress import progress_bar, warn
+from uring.cli.settings import Settings
+from uring.cli.with_client import with_client
+from uring.client.base import BaseClient
+from uring.client.sync import Client
+
+TOKENS = (
+    "If these keys come from another cluster, fencing tokens begin anew here: before you start "
+    "programs, delete those in databases.  uring restore and uring copy keep tokens rising."
+)
+
+
+@click.command("import")
+@click.argument("file", type=UserFile("rb"), default="-")
+@include_running_option
+@with_client
+def import_(client: Client, settings: Settings, file: IO[bytes], include_running: bool) -> None:
+    """Store the keys in FILE, or from the standard input, as "uring export" prints them.
+
+    FILE can also be a JSON array of such objects.
+
+    Existing keys are replaced.  Keys that are not in FILE remain.  The keys of running locks,
+    elections and workers are left out.  With --include-running, they are stored if they do not
+    exist, and block locks and partitions until their time to live is over.
+
+    A schedule that has run since the export keeps its state, so that no run is repeated.  A timer
+    is stored unless one with its name exists.
+
+    An import does not raise the revision: in another cluster, fencing tokens begin anew.
+    """
+    name = name_of(file)
+    with progress_bar(
+        "importing", _size(file), "keys", position=file.tell, hidden=file.isatty()
+    ) as advance:
+        importing = Import(
+            cast(BaseClient, AwaitableClient(client)), include_running, name, advance
+        )
+        complete(importing.run(read_records(file, name, warn)))
+    stored, left_out = importing.stored, importing.left_out
+    result = {"stored": stored} | ({"left_out": left_out} if left_out else {})
+    result |= {"kept_timers": importing.kept_timers} if importing.kept_timers else {}
+    show(settings, result, f"{stored} keys stored")
+    if left_out:
+        reason = ": they are in use" if include_running else HOW_TO_INCLUDE + " unless in use"
+        click.echo(LEFT_OUT.format(count=left_out) + reason, err=True)
+    if importing.kept_timers:
+        click.echo(f"{importing.kept_timers} timers exist, and were not replaced", err=True)
+    click.echo(TOKENS, err=True)
+
+
+def _size(file: IO[bytes]) -> int | None:
+    """Return the size of a file; None for a pipe."""
+    with suppress(OSError):
+        status = os.fstat(file.fileno())
+        return status.st_size if stat.S_ISREG(status.st_mode) else None
+    return None

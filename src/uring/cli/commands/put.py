@@ -1,0 +1,68 @@
+"""The command ``uring put``."""
+
+from __future__ import annotations
+
+import os
+
+import click
+
+from uring.cli.output import show
+from uring.cli.parameters import Duration, UserFile
+from uring.cli.settings import Settings
+from uring.cli.with_client import with_client
+from uring.client.arguments import TTL_SECONDS_MAX, TTL_SECONDS_MIN
+from uring.client.sync import Client
+from uring.errors import UringError
+from uring.inputs.files import read_limited
+from uring.keyspace.limits import VALUE_BYTES_MAX
+
+if_revision_option = click.option(
+    "--if-revision",
+    type=click.IntRange(1),
+    metavar="N",
+    help="Only if the key is at this revision.",
+)
+
+
+@click.command()
+@click.argument("key")
+@click.argument("value")
+@click.option(
+    "--ttl",
+    type=Duration(TTL_SECONDS_MIN, TTL_SECONDS_MAX),
+    help="Delete the key after this time, such as 90 (seconds), 5m or 7d.",
+)
+@click.option(
+    "--lease", type=click.IntRange(1), metavar="ID", help="Delete the key when this lease ends."
+)
+@click.option("--if-absent", is_flag=True, help="Only if the key does not exist.")
+@if_revision_option
+@with_client
+def put(
+    client: Client,
+    settings: Settings,
+    key: str,
+    value: str,
+    ttl: float | None,
+    lease: int | None,
+    if_absent: bool,
+    if_revision: int | None,
+) -> None:
+    """Store VALUE under KEY.  If VALUE is "-", it is read from the standard input."""
+    if if_absent and if_revision is not None:
+        raise click.UsageError("--if-revision and --if-absent exclude each other")
+    if ttl is not None and lease is not None:
+        raise click.UsageError("--ttl and --lease exclude each other")
+    if value == "-":
+        pipe = UserFile("rb").convert("-", None, None)
+        data = read_limited(pipe, "the value in the standard input", VALUE_BYTES_MAX)
+    else:
+        data = os.fsencode(value)
+    attached = lease or 0 if ttl is None else client.grant(ttl)
+    try:
+        revision = client.store(key, data, revision=if_revision, absent=if_absent, lease=attached)
+    except UringError as error:
+        if ttl is not None and error.definite:
+            client.revoke(attached)
+        raise
+    show(settings, {"key": key, "revision": revision, "lease": attached})

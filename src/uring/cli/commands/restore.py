@@ -1,0 +1,93 @@
+"""The command ``uring restore``."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+import click
+
+from uring.cli.commands.backup import file_errors
+from uring.cli.output import fields, local_time, show, show_text
+from uring.cli.parameters import UserPath
+from uring.cli.progress import progress_bar, warn
+from uring.cli.settings import Settings
+from uring.inputs.addresses import without_scheme
+from uring.node.backup.contents import Contents, find_fuller, read_contents
+from uring.server import restore as restoring
+
+CLOCK_SECONDS = 5.0
+"""The difference between the clocks of two machines that is not worth a warning."""
+WRONG_CLOCK = (
+    "By the clock of this machine, the backup is from the future.  Fencing tokens are taken from "
+    "this clock, and may be smaller than those after an earlier restore: correct the clock, empty "
+    "the data directory, and restore again."
+)
+
+
+@click.command()
+@click.argument("file", type=UserPath(exists=True, dir_okay=False, path_type=Path))
+@click.option("--id", "node_id", type=click.IntRange(1, 2**63 - 1), help="ID of the new node.")
+@click.option("--advertise", metavar="HOST:PORT", help="Address of the new node.")
+@click.option(
+    "--data-dir",
+    type=UserPath(path_type=Path),
+    help="A new or empty directory.  [default: raft-leveldb-<id>]",
+)
+@click.option("--check", is_flag=True, help="Only check that the backup is complete and undamaged.")
+@click.pass_obj
+def restore(
+    settings: Settings,
+    file: Path,
+    node_id: int | None,
+    advertise: str | None,
+    data_dir: Path | None,
+    check: bool,
+) -> None:
+    """Create the data of a new cluster, with one node, from the backup FILE.
+
+    It first shows the backup's cluster, time and number of keys, and warns if another backup in the
+    same directory is much fuller.  With --check, it does only that.
+    """
+    with file_errors(file):
+        if check:
+            contents = _preview(settings, file)
+            manifest, done = contents.manifest, f"{file}: complete; cluster"
+            keys: int | None = contents.keys
+        elif node_id is None or advertise is None:
+            raise click.UsageError("name the new node: --id 1 --advertise HOST:PORT")
+        else:
+            directory = data_dir or Path(f"raft-leveldb-{node_id}")
+            address = without_scheme(advertise)
+            # A pipe can be read only once.
+            keys = _preview(settings, file).keys if file.is_file() else None
+            with progress_bar("restoring", file.stat().st_size, "bytes") as progress:
+                manifest = restoring.restore_file(file, directory, node_id, address, progress)
+            if time.time() < manifest.taken - CLOCK_SECONDS:
+                click.echo(WRONG_CLOCK, err=True)
+            done = f"{directory}: restored from a backup of cluster"
+    result = {"file": str(file), **fields(manifest, "cluster", "revision", "taken"), "keys": keys}
+    show(settings, result, f"{done} {manifest.cluster}, revision {manifest.revision}")
+
+
+def _preview(settings: Settings, file: Path) -> Contents:
+    """Verify a backup, show what it contains, and warn if it is probably the wrong one."""
+    with progress_bar("checking", file.stat().st_size, "bytes") as progress:
+        contents = read_contents(file, progress)
+    if not settings.json:
+        show_text(_describe(contents))
+    if fuller := find_fuller(contents):
+        warn(
+            f"this backup {'has far fewer keys than' if contents.keys else 'is empty, unlike'} "
+            f"{_describe(fuller)}.  A node that loses its disk can found a new cluster, and back "
+            "that up.  If you need those keys, restore that file into an empty directory instead."
+        )
+    return contents
+
+
+def _describe(contents: Contents) -> str:
+    manifest, keys = contents.manifest, f"{contents.keys:,} key{'' if contents.keys == 1 else 's'}"
+    return (
+        f"{contents.path}: {keys} of cluster {manifest.cluster[:8]}, backed up by node "
+        f"{manifest.node} at {local_time(manifest.taken)}"
+    )

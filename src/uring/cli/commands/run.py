@@ -1,0 +1,63 @@
+"""The command ``uring run``, whose witness also serves ``lock``, ``elect`` and ``cron``."""
+
+from __future__ import annotations
+
+import functools
+import os
+import shutil
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, NoReturn
+
+import click
+
+from uring.cli.exit_codes import NO_COMMAND, NOT_EXECUTABLE, Stop
+from uring.client.witness.program import interpreter_arguments
+
+
+@click.command()
+@click.argument("name")
+@click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
+def run(name: str, command: tuple[str, ...]) -> None:
+    """Run COMMAND, a worker that shares the partitions NAME with others.
+
+    For example, in a container: uring run jobs -- python worker.py
+
+    If COMMAND is killed, other workers get its partitions at once.  Without "uring run", this works
+    unless COMMAND is the first process of a container, with which all its other processes end.
+
+    COMMAND gets the signals that are sent to this process, and NAME in URING_PARTITIONS.  The exit
+    code is that of COMMAND.
+    """
+    require_executable(command[0])
+    run_under_witness(command, {"URING_PARTITIONS": name})
+
+
+def require_executable(program: str) -> None:
+    """Raise Stop if there is no such program, or if it cannot be executed."""
+    if shutil.which(program) is not None:
+        return
+    if os.path.exists(program):
+        raise Stop(NOT_EXECUTABLE, f"{program}: cannot be executed")
+    raise Stop(NO_COMMAND, f"{program}: no such command")
+
+
+def run_under_witness(command: Sequence[str], variables: Mapping[str, str]) -> NoReturn:
+    """Replace this process by a smaller one, which runs ``command`` and passes signals on."""
+    words = [sys.executable, *interpreter_arguments(), *command]
+    os.execve(sys.executable, words, {**os.environ, **variables})
+
+
+def reaping_orphans(act: Callable[..., None]) -> Callable[..., None]:
+    """Start this command again under a witness if it is the first process of a container.
+
+    That process inherits all orphans, which stay zombies until it waits for them.
+    """
+
+    @functools.wraps(act)
+    def run(*args: Any, **kwargs: Any) -> None:
+        if os.getpid() == 1:
+            run_under_witness([sys.executable, *sys.orig_argv[1:]], {})
+        act(*args, **kwargs)
+
+    return run

@@ -1,0 +1,58 @@
+"""The command ``uring txn``."""
+
+from __future__ import annotations
+
+from typing import IO, Any
+
+import click
+
+from uring.cli import exit_codes
+from uring.cli.commands.get import item_json
+from uring.cli.exit_codes import Stop
+from uring.cli.json_input import read_document
+from uring.cli.output import show_json
+from uring.cli.parameters import UserFile, name_of
+from uring.cli.settings import Settings
+from uring.cli.with_client import with_client
+from uring.client.sync import Client
+from uring.errors import BadRequest
+from uring.inputs.files import InputError
+from uring.inputs.names import quoted, suggestion
+
+_PARTS = ("compare", "then", "else")
+
+
+def _parts(body: Any, name: str) -> list[Any]:
+    """Return the three lists of a transaction."""
+    if not isinstance(body, dict):
+        raise InputError(name, 'this is not a transaction, which has the form {"then": [...]}')
+    for field, part in body.items():
+        # A warning is not enough: without a misspelt "compare", the operations would always run.
+        if field not in _PARTS:
+            raise InputError(
+                name, f"a transaction has no {quoted(field)}{suggestion(field, _PARTS)}"
+            )
+        if not isinstance(part, list):
+            raise InputError(name, f"{field!r} must be a list in [ ], also for one element")
+    return [body.get(field, []) for field in _PARTS]
+
+
+@click.command()
+@click.argument("transaction", type=UserFile("rb"), default="-")
+@with_client
+def txn(client: Client, settings: Settings, transaction: IO[bytes]) -> None:
+    """Run the TRANSACTION in a file, or from the standard input, and print the result as JSON.
+
+    The format is that of POST /txn: {"compare": [...], "then": [...], "else": [...]}.  If the
+    comparisons did not hold, the exit code is 3.
+    """
+    name = name_of(transaction)
+    parts = _parts(read_document(transaction, name), name)
+    try:
+        done = client.txn(*parts)
+    except BadRequest as error:
+        raise InputError(name, str(error)) from None
+    results = [None if item is None else item_json(item) for item in done.results]
+    show_json({"succeeded": done.succeeded, "revision": done.revision, "results": results})
+    if not done.succeeded:
+        raise Stop(exit_codes.CONFLICT)

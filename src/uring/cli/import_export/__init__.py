@@ -1,0 +1,4 @@
+"""The helpers of ``uring export`` and ``uring import``.
+
+Start with ``file_format.py``.
+"""
