@@ -47,7 +47,7 @@ PACKAGES: dict[str, str] = {
         inputs keyspace.limits node.backup node.monitoring.disk_probe peers.address
         peers.certificate_names recipes runtime server store""",
     "testing": "client engine errors server",
-    "testbed": "client errors testing",
+    "testbed": "client errors runtime testing",
     "pytest_plugin": "client testbed",
     "integrations": "client errors inputs recipes runtime testbed testing",
     "service": "server",

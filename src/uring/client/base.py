@@ -5,6 +5,7 @@ Each recipe is imported when it is first used, so that short programs start quic
 
 from __future__ import annotations
 
+import inspect
 import math
 from collections.abc import Callable, Coroutine
 from copy import copy
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from zoneinfo import ZoneInfo
 
     from uring.client.groups import Group
+    from uring.client.health import Health
     from uring.client.jobs.retry_options import Backoff
     from uring.client.jobs.schedules.schedule import Schedule
     from uring.client.jobs.timers.timers import Timers
@@ -38,6 +40,7 @@ if TYPE_CHECKING:
 
 P = ParamSpec("P")
 T = TypeVar("T")
+Hook = TypeVar("Hook", bound=Callable[[Any], Any])
 
 
 class BaseClient(KeyCalls, ClusterCalls):
@@ -251,20 +254,49 @@ class BaseClient(KeyCalls, ClusterCalls):
         options = Options.check(retries, max_attempts, time_limit, on_stuck, backoff)
         return Schedule(self._context, name, cron, every, zone, missed, ttl, options)
 
-    def timers(self, name: str, *, ttl: float = TTL_SECONDS) -> Timers:
+    def timers(
+        self, name: str, *, ttl: float = TTL_SECONDS, keep: float | timedelta | None = None
+    ) -> Timers:
         """Return the set of timers ``name``, which any process can set, cancel and run.
 
-        If a machine fails, its runs are repeated after ``ttl`` seconds.
+        If a machine fails, its runs are retried after ``ttl`` seconds.  Attempts and cancellations
+        stay in the history for ``keep`` seconds.  That is stored with the set, so None leaves it as
+        it is, and 0 turns the history off.
         """
         from uring.client.jobs.timers.timers import Timers
 
-        return Timers(self._context, name, ttl)
+        return Timers(self._context, name, ttl, keep)
 
     async def run_schedules(self) -> None:
         """Do as :meth:`Schedule.run` does, for all schedules and timers that ``start`` begins."""
         from uring.client.jobs.lifecycle import run_all
 
         await run_all(self._context)
+
+    def around_jobs(self, hook: Hook) -> Hook:
+        """Run each attempt of a schedule or timer within the context manager ``hook(run)``.
+
+        Use this as a decorator.  The hook runs in the job's own thread or task, and sees its
+        exception, but cannot suppress it.  Hooks nest in the order in which they were added.
+        """
+        if (
+            not callable(hook)
+            or inspect.isgeneratorfunction(hook)
+            or inspect.isasyncgenfunction(hook)
+        ):
+            raise TypeError(f"{hook!r} must return a context manager; is @contextmanager missing?")
+        if hook not in self._context.job_hooks:
+            self._context.job_hooks.append(hook)
+        return hook
+
+    def health(self) -> Health:
+        """Return the problems that this client has noticed, for a health check.
+
+        This makes no request, and returns immediately.
+        """
+        from uring.client.health import check_health
+
+        return check_health(self._context)
 
     def rate_limit(
         self, name: str, rate: float, per: float | timedelta = 1, *, burst: int = 1

@@ -47,6 +47,8 @@ class LoopState:
         self.witness: Witness | None = None
         self.workers: WeakKeyDictionary[Worker, None] = WeakKeyDictionary()
         self.resources: WeakKeyDictionary[Resource, None] = WeakKeyDictionary()
+        self.failures: dict[str, str] = {}
+        """The errors that have stopped schedules and timers, by their titles."""
         self._shared: dict[type, dict[Hashable, Any]] = {}
         self.former_leases = FormerLeases(runtime)
         self.disconnect = partial(_disconnect, self.former_leases, transport)
@@ -70,6 +72,7 @@ class Context:
         self.runtime, self._http = runtime, http
         self.timeout = configuration.timeout
         self.uses_witness = True
+        self.job_hooks: list[Callable[[Any], Any]] = []
         self._configure(configuration)
 
     def _configure(self, own: Configuration) -> None:
@@ -104,6 +107,11 @@ class Context:
     def state(self) -> LoopState:
         loop = self.runtime.current_loop()
         return self._states.get(loop) or self._new_state(loop)
+
+    @property
+    def states(self) -> list[LoopState]:
+        """The states of all loops that are running."""
+        return [it for loop, it in list(self._states.items()) if not self.runtime.has_ended(loop)]
 
     @property
     def transport(self) -> Transport:

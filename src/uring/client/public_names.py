@@ -3,10 +3,12 @@
 from uring.client.fencing import LockLost as LockLost
 from uring.client.groups import Group as Group
 from uring.client.groups import Member as Member
+from uring.client.health import Health as Health
+from uring.client.jobs.log_filter import JobLogFilter as JobLogFilter
+from uring.client.jobs.past_run import PastRun as PastRun
 from uring.client.jobs.retry_options import GiveUp as GiveUp
 from uring.client.jobs.retry_options import Snooze as Snooze
 from uring.client.jobs.run import Run as Run
-from uring.client.jobs.schedules.control import PastRun as PastRun
 from uring.client.jobs.schedules.schedule import Schedule as Schedule
 from uring.client.jobs.timers.records import Timer as Timer
 from uring.client.jobs.timers.timers import Timers as Timers

@@ -7,6 +7,8 @@ job was running alone, and the client separates jobs that keep crashing from the
 
 from __future__ import annotations
 
+from typing import Literal, TypeAlias
+
 from attrs import frozen
 
 RETRY_MS, RETRY_MS_MAX = 1000, 60_000
@@ -23,6 +25,12 @@ ISOLATION_MS, ISOLATION_MS_MAX = 60_000, 3_600_000
 INTERRUPTED = "interrupted: its process has ended, or has lost the run"
 GIVEN_UP = "given up: its process has ended in the last attempt that max_attempts allows"
 TIMED_OUT = "TimeoutError: the job has not ended within its time limit"
+
+Outcome: TypeAlias = Literal["succeeded", "failed", "interrupted", "cancelled"]
+
+
+def outcome_of(error: str | None) -> Outcome:
+    return "succeeded" if error is None else "interrupted" if error == INTERRUPTED else "failed"
 
 
 def retry_pause(failures: int) -> int:

@@ -98,6 +98,8 @@ class Record(Stored, frozen=True):
     """Whether ``attempts`` is 1 instead of 0, so that workers of 0.4 do not move ``due`` on."""
     failed_due: int | None = None
     """The due time of a recurring timer's last run, if that was given up."""
+    traceback: str | None = None
+    """The end of the traceback that belongs to ``error``."""
 
     @property
     def is_recurring(self) -> bool:
@@ -163,7 +165,7 @@ class Record(Stored, frozen=True):
             again = replace(self, due=self.failed_due, failed_due=None)._with_attempts(0)
         else:
             return self
-        return replace(again, start=now, failures=0, crashes=0, error=None)
+        return replace(again, start=now, failures=0, crashes=0, error=None, traceback=None)
 
     def _with_attempts(self, attempts: int) -> Self:
         return replace(self, attempts=max(1, attempts), is_padded=not attempts)
@@ -180,7 +182,7 @@ class Record(Stored, frozen=True):
 
     def crash(self, now: int, rules: Rules, was_alone: bool) -> Self:
         """Record that the process of the attempt has died, or has lost its lease."""
-        crashed = replace(self, crashes=self.crashes + 1, error=INTERRUPTED)
+        crashed = replace(self, crashes=self.crashes + 1, error=INTERRUPTED, traceback=None)
         if rules.gives_up(self.counted_attempts, was_alone):
             return replace(crashed, error=GIVEN_UP)._leave_due(now)
         return replace(crashed, start=crashed._after_pause(self.start, now))
@@ -208,7 +210,8 @@ class Keys:
         self.prefix = f"{PREFIX}{name}/"
         self.timer, self.due = f"{self.prefix}timer/", f"{self.prefix}due/"
         self.run, self.failed = f"{self.prefix}run/", f"{self.prefix}failed/"
-        self.worker = f"{self.prefix}worker/"
+        self.worker, self.options = f"{self.prefix}worker/", f"{self.prefix}options"
+        self.history, self.expiry = f"{self.prefix}history/", f"{self.prefix}expiry/"
         self.outbox = f"{self.prefix}outbox/"
 
     def worker_key(self, lease: int) -> str:
@@ -221,9 +224,12 @@ class Keys:
     def due_key(self, name: str, time: int) -> str:
         return f"{self.due_before(time)}/{name}"
 
-    def parse_due(self, key: str) -> tuple[int, str]:
-        """Return the time and the name in a key of the index.  Raises InvalidValue."""
-        time, _, name = key.removeprefix(self.due).partition("/")
+    def expiry_key(self, name: str, time: int) -> str:
+        return f"{self.expiry}{time:0{_TIME_DIGITS}}/{name}"
+
+    def parse_due(self, key: str, index: str | None = None) -> tuple[int, str]:
+        """Return the time and the name in a key of ``due`` or ``index``.  Raises InvalidValue."""
+        time, _, name = key.removeprefix(index or self.due).partition("/")
         if len(time) != _TIME_DIGITS or not time.isdecimal():
             raise InvalidValue(f"{key!r} is not the key of a due time")
         return int(time), name

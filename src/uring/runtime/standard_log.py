@@ -29,4 +29,5 @@ class StandardLog:
 
 def _emit(level: int, text: str, fields: dict[str, Any], exc_info: bool = False) -> None:
     if _logger.isEnabledFor(level):
-        _logger.log(level, text.format(**fields), exc_info=exc_info, stacklevel=3)
+        extra = {name: value for name, value in fields.items() if name.startswith("uring_")}
+        _logger.log(level, text.format(**fields), exc_info=exc_info, extra=extra, stacklevel=3)

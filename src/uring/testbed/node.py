@@ -2,20 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
 import atexit
 import os
 import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import timedelta
+from typing import Any
 
 from attrs import frozen
 
+from uring.client.arguments import check_seconds
+from uring.client.jobs import time_travel
 from uring.client.locks.holders import holders_of
 from uring.client.locks.queue import queue_of
 from uring.client.redirection import redirected_to
 from uring.client.sync import Client
 from uring.errors import NotFound
+from uring.testbed.advance import advance
 
 
 class Host:
@@ -61,10 +67,12 @@ def fresh_node() -> Iterator[UringNode]:
     _idle_hosts[:] = [each for each in _idle_hosts if each.is_usable]
     host = _idle_hosts.pop() if _idle_hosts else Host()
     endpoint, etcd = host.ask("create")
+    offset = time_travel.offset
     try:
         with redirected_to(endpoint):
             yield UringNode(endpoint, etcd, host)
     finally:
+        time_travel.offset = offset
         if host.is_usable:
             host.ask("remove")
             _idle_hosts.append(host)
@@ -77,6 +85,23 @@ class UringNode:
     etcd: str
     """The "host:port" for etcd's clients."""
     _host: Host
+
+    def advance(self, delta: timedelta | float = 0, *, timeout: float = 30, **units: float) -> Any:
+        """Move the clock of this process's schedules and timers, and wait for those that are due.
+
+        Pass seconds, a ``timedelta``, or its arguments, as in ``advance(days=1)``.  In a coroutine,
+        await the result.  Raises TimeoutError if jobs are still due after ``timeout`` seconds.
+        """
+        seconds = delta.total_seconds() if isinstance(delta, timedelta) else delta
+        seconds = check_seconds("the time to advance", seconds + timedelta(**units).total_seconds())
+        try:
+            asyncio.get_running_loop()
+        except RuntimeError:
+            return self._advance(seconds, timeout)
+        return asyncio.to_thread(self._advance, seconds, timeout)  # the jobs need the loop
+
+    def _advance(self, seconds: float, timeout: float) -> None:
+        advance(self.endpoint, seconds, timeout)
 
     def take_away(self, lock_name: str) -> None:
         """End the leases of the holders of a lock, or of the leader of an election.

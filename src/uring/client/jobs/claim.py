@@ -5,7 +5,7 @@ Any request can get lost or arrive twice, so each transaction compares what it h
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from attrs import define
@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 
 Operations: TypeAlias = Sequence[dict[str, Any]]
 """Comparisons or changes of a transaction."""
+Records: TypeAlias = Mapping[str, Item | None]
+"""Keys by their names; None for one that does not exist."""
 
 
 class JobSession(Session):
@@ -80,23 +82,24 @@ class Claim:
     async def release(
         self,
         conditions: Operations,
-        record_key: str,
-        record: Item | None,
-        changes: Callable[[Item | None], Operations | None],
+        records: Records,
+        changes: Callable[[Records], Operations | None],
         lease: HeldLease | None = None,
     ) -> bool:
-        """Delete the key and make ``changes(record)``; return whether this call has done so.
+        """Delete the key and make ``changes(records)``; return whether this call has done so.
 
-        ``record`` is the job's stored state as last seen.  If that has changed, as by a pause or a
+        ``records`` is the job's stored state as last seen.  If that has changed, as by a pause or a
         new ``set``, ``changes`` is called again.  It returns None to leave everything as it is.
         """
-        while (wanted := changes(record)) is not None:
-            is_same = compare(record_key, "revision", 0 if record is None else record.revision)
+        while (wanted := changes(records)) is not None:
+            are_same = [
+                compare(key, "revision", it.revision if it else 0) for key, it in records.items()
+            ]
             writes = [delete_op(self.key), *wanted]
-            done = await self.retry_txn([*conditions, is_same], writes, lease)
+            done = await self.retry_txn([*conditions, *are_same], writes, lease)
             if done is None or done.revision or not done.holds(conditions):
                 return done is not None and done.revision > 0
-            record = done.found.get(record_key)
+            records = {key: done.found.get(key) for key in records}
         return False
 
     async def retry_txn(

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from uring.client.cluster_time import TRUST_VARIABLE, read_origin, trusts_own_clock
+from uring.client.jobs.time_travel import job_time
 from uring.errors import UringError
 from uring.runtime.base import Condition
 
@@ -42,7 +43,7 @@ class JobClock:
 
     def now_ms(self) -> int:
         """Return the milliseconds since 1970."""
-        now = self._runtime.wall_time()  # first, in case the clock jumps during this call
+        now = job_time(self._runtime)  # first, in case the clock jumps during this call
         if self._origin is not None and self.is_wrong():
             now = self._origin + self._runtime.seconds()
         return int(now * 1000)

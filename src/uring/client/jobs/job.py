@@ -8,11 +8,14 @@ import os
 import signal
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from uring.client.jobs.crash_isolation import CrashIsolation, Mark
+from uring.client.jobs.errors import describe_error, describe_traceback
+from uring.client.jobs.hooks import call_async, call_blocking
 from uring.client.jobs.retry_options import GiveUp, Options, Snooze, check_delay, default_backoff
-from uring.client.jobs.run import Run
+from uring.client.jobs.run import RUN, Run
 from uring.client.rate_limits.rate_limit import RateLimited, join_queue
 from uring.client.witness.program import MARGIN
 from uring.recipes.retries import TIMED_OUT, isolation_time
@@ -21,7 +24,6 @@ from uring.runtime.base import Task
 if TYPE_CHECKING:
     from uring.client.context import Context
 
-ERROR_LENGTH = 500
 GRACE_SECONDS = 0.5
 """The time in which a job must end after its time limit.  After that, it is stuck."""
 RECORD_SECONDS = 1.0
@@ -48,6 +50,7 @@ class Result(NamedTuple):
     """Whether the process exits or is killed because of it, which counts as a crash."""
     retry_in: int | None = None
     """The milliseconds until the next attempt; None if the run is over."""
+    traceback: str | None = None
 
     @property
     def is_snoozed(self) -> bool:
@@ -137,11 +140,9 @@ class Job:
         try:
             run._raise_loss()  # the process may have been stopped since its claim
             if self._runtime.has_blocking_work:
-                value = await self._runtime.call_work(self._function, run)
-            elif inspect.isawaitable(value := self._function(run)):
-                value = await value
-            if inspect.isgenerator(value) or inspect.isasyncgen(value):
-                raise TypeError(f"{self._function!r} has not run, because it contains `yield`")
+                await self._runtime.call_work(partial(call_blocking, self._function, run), run)
+            else:
+                await call_async(self._function, run)
         except BaseException as error:
             return error
         return None
@@ -188,17 +189,17 @@ class Job:
         kills = self.options.kills and not call.is_done
         result = None
         if run._is_overdue:
-            runtime.log.error("{run} has failed: it has exceeded its time limit", run=run.title)
+            runtime.log.error(f"{RUN} has exceeded its time limit", **run._log_fields)
             result = Result(seconds, f"{TIMED_OUT} of {self.options.time_limit:g} s", kills)
         elif run._loss is not None:
-            runtime.log.warn("{loss}; it will be retried", loss=run._loss)
+            runtime.log.warn("{loss}; it will be retried", loss=run._loss, **run._log_fields)
         elif isinstance(error, Snooze | RateLimited):
             result = Result(seconds, None, retry_in=await self._snooze_ms(error))
+        elif error is not None and (text := describe_error(error)):
+            result = Result(seconds, text, exits, traceback=describe_traceback(error))
+            runtime.log_error(f"{RUN} has failed", error, **run._log_fields)
         else:
-            text = describe_error(error)
-            if error is not None and text is not None:
-                runtime.log_error("{run} has failed", error, run=run.title)
-            result = Result(seconds, text, exits and text is not None)
+            result = Result(seconds, None)
         if result and result.error and not (run.is_last_attempt or isinstance(error, GiveUp)):
             result = result._replace(retry_in=self._backoff_ms(run, progress.failures + 1))
         if not call.is_done:
@@ -206,7 +207,7 @@ class Job:
             self.isolation.keep(run)
             runtime.spawn(self._outlast(run, call))
         if kills:
-            runtime.log.error("{run} is stuck, so this process is killed", run=run.title)
+            runtime.log.error(f"{RUN} is stuck, so this process is killed", **run._log_fields)
             if result is not None:
                 await runtime.start(record(result)).wait(RECORD_SECONDS)
             kill_process()
@@ -224,7 +225,7 @@ class Job:
         try:
             seconds = check_delay("the result of backoff", self.options.backoff(failures))
         except Exception as error:
-            self._runtime.log_error("{run} gets the default backoff", error, run=run.title)
+            self._runtime.log_error(f"{RUN} gets the default backoff", error, **run._log_fields)
             seconds = default_backoff(failures)
         return math.ceil(seconds * 1000)
 
@@ -238,13 +239,3 @@ class Job:
 def kill_process() -> None:
     os.kill(os.getpid(), getattr(signal, "SIGKILL", signal.SIGTERM))  # Windows has only SIGTERM
     os._exit(128 + 9)  # the first process of a container ignores its own signals
-
-
-def describe_error(error: BaseException | None) -> str | None:
-    if error is None or (isinstance(error, SystemExit) and not error.code):
-        return None
-    try:
-        text = f"{type(error).__name__}: {error}".removesuffix(": ")[:ERROR_LENGTH]
-    except Exception:  # in its __str__
-        text = type(error).__name__
-    return text.encode(errors="replace").decode()  # JSON has no lone surrogates

@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
-from uring.client.jobs.job import Job
+from uring.client.jobs import time_travel
+from uring.client.jobs.errors import describe_error
+from uring.client.jobs.job import STUCK_MAX, Job
 from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import Run
+from uring.client.key_calls import KeyCalls
 from uring.runtime.base import Task
 
 if TYPE_CHECKING:
@@ -30,6 +33,7 @@ class Service:
         self._serving: Task[None] | None = None
         self._waiter: Waiter | None = None
         self._is_stopping = False
+        self._failures: dict[str, str] = {}
 
     @property
     def is_stopping(self) -> bool:
@@ -42,6 +46,28 @@ class Service:
         if self._job is not None:
             self._job.is_stopping = True
         self._wake()
+
+    @property
+    def _title(self) -> str:
+        """The name of the schedule or the set of timers in messages."""
+        raise NotImplementedError
+
+    @property
+    def _is_blocked(self) -> bool:
+        return self._job is not None and self._job.stuck >= STUCK_MAX
+
+    def _uses(self, endpoint: str) -> bool:
+        """Return whether the client may be connected to the node with this address."""
+        given = self._context.configuration
+        return given.etcd is not None or endpoint in given.endpoints
+
+    async def _is_stored(self, calls: KeyCalls) -> bool:
+        """Return whether the cluster knows what is due from now on; see ``time_travel``."""
+        return True
+
+    async def _is_idle(self, calls: KeyCalls) -> bool:
+        """Return whether nothing is running or due, in any process."""
+        raise NotImplementedError
 
     def _wake(self) -> None:
         """Look at what there is to do."""
@@ -62,6 +88,9 @@ class Service:
             self._serving, self._waiter, self._is_stopping = None, None, False
         state = self._context.state
         self._job, job.is_stopping, state.workers[self] = job, self._is_stopping, None
+        state.failures.pop(self._title, None)
+        self._failures = state.failures
+        time_travel.workers[self] = self._runtime.threadsafe()
         if waiter := waiter or state.shared(Waiter).get(None):
             waiter.add(self)
         self._serving = self._runtime.start(serve(job), self._ended)
@@ -77,10 +106,17 @@ class Service:
         serving = self._serving
         if serving is None or not serving.is_done:
             return
+        time_travel.workers.pop(self, None)
+        if (error := describe_error(serving.error)) and not (
+            serving.is_cancelled or self._is_stopping
+        ):
+            self._failures[self._title] = error
         if self._waiter is not None:
             self._waiter.remove(self, serving.error)
         elif serving.error is not None and not serving.is_cancelled:
-            self._runtime.log_error("the work for {name} ends", serving.error, name=self.name)
+            self._runtime.log_error(
+                "the worker for {name} has stopped", serving.error, name=self._title
+            )
 
     def _exit(self, error: BaseException) -> None:
         """End the program for a job, if that is possible.  Otherwise, the work goes on."""

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from attrs import define, field
 
 from uring.client.fencing import FencedKey
+from uring.client.jobs.log_filter import log_fields
 from uring.client.key_calls import KeyCalls
 from uring.client.leases import HeldLease
 from uring.client.results import TxnResult
@@ -18,6 +19,9 @@ from uring.runtime.threads import InThread, ReusedThreads
 
 if TYPE_CHECKING:
     from uring.client.context import Context
+
+RUN = "{run} (ID {uring_run_id}, attempt {uring_attempt})"
+"""Names a run in a log message, given its ``_log_fields``."""
 
 
 @define(eq=False)
@@ -66,6 +70,10 @@ class Run(FencedKey):
         """The name of the run in messages."""
         timer = "" if self.timer is None else f"the timer {self.timer!r} of "
         return f"the run of {timer}{self.name!r} for {self.due}"
+
+    @property
+    def _log_fields(self) -> dict[str, Any]:
+        return {"run": self.title, **log_fields(self.name, self.timer, self.id, self.attempt)}
 
     @property
     def is_held(self) -> bool:

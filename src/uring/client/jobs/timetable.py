@@ -9,6 +9,7 @@ from zoneinfo import ZoneInfo, available_timezones
 
 from uring.client.arguments import check_seconds, check_text
 from uring.client.errors import InvalidType, InvalidValue
+from uring.client.jobs.time_travel import job_time
 from uring.recipes.timetable import EPOCH, TIME_MAX, Timetable, find_zone, is_known_zone
 from uring.runtime.base import Runtime
 from uring.runtime.standard_log import StandardLog
@@ -28,8 +29,8 @@ _RANGE_TO_SUNDAY = re.compile(r"(?i)\b(MON|TUE|WED|THU|FRI|SAT|[1-7])-(?:SUN|0)\
 
 
 def now_ms(runtime: Runtime) -> int:
-    """Read the wall clock, in milliseconds since 1970."""
-    return int(runtime.wall_time() * 1000)
+    """Return the time of jobs, in milliseconds since 1970."""
+    return int(job_time(runtime) * 1000)
 
 
 def check_time(name: str, time: datetime) -> int:

@@ -37,7 +37,9 @@ from uring.runtime.threaded import ThreadedRuntime
 if TYPE_CHECKING:
     from uring.client import Change as Change
     from uring.client import GiveUp as GiveUp
+    from uring.client import Health as Health
     from uring.client import Item as Item
+    from uring.client import JobLogFilter as JobLogFilter
     from uring.client import Leader as Leader
     from uring.client import LockLost as LockLost
     from uring.client import LockTimeout as LockTimeout

@@ -16,12 +16,14 @@ if TYPE_CHECKING:
     from zoneinfo import ZoneInfo
 
     from uring.client.base import BaseClient as CoreBaseClient
+    from uring.client.base import Hook
     from uring.client.fencing import P
     from uring.client.groups import Group as CoreGroup
     from uring.client.groups import Member as CoreMember
+    from uring.client.health import Health
+    from uring.client.jobs.past_run import PastRun
     from uring.client.jobs.retry_options import Backoff
     from uring.client.jobs.run import Run as CoreRun
-    from uring.client.jobs.schedules.control import PastRun
     from uring.client.jobs.schedules.schedule import Schedule as CoreSchedule
     from uring.client.jobs.timers.records import Timer, TimerArguments
     from uring.client.jobs.timers.timers import Timers as CoreTimers
@@ -771,6 +773,13 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         """Retry all failed timers whose names begin with ``prefix``, and return their number."""
         return self._wait(self._core.retry_failed, prefix)
 
+    def history(self, name: str) -> list[PastRun]:
+        """Return the recent attempts and cancellations of the timer ``name``, the newest first.
+
+        The list is empty unless the set has ``keep``.
+        """
+        return self._wait(self._core.history, name)
+
     def get(self, name: str) -> Timer | None:
         """Return the timer ``name``, or None."""
         return self._wait(self._core.get, name)
@@ -1424,16 +1433,35 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
             backoff=backoff,
         )
 
-    def timers(self, name: str, *, ttl: float = TTL_SECONDS) -> Timers:
+    def timers(
+        self, name: str, *, ttl: float = TTL_SECONDS, keep: float | timedelta | None = None
+    ) -> Timers:
         """Return the set of timers ``name``, which any process can set, cancel and run.
 
-        If a machine fails, its runs are repeated after ``ttl`` seconds.
+        If a machine fails, its runs are retried after ``ttl`` seconds.  Attempts and cancellations
+        stay in the history for ``keep`` seconds.  That is stored with the set, so None leaves it as
+        it is, and 0 turns the history off.
         """
-        return self._call(self._core.timers, name, ttl=ttl)
+        return self._call(self._core.timers, name, ttl=ttl, keep=keep)
 
     def run_schedules(self) -> None:
         """Do as :meth:`Schedule.run` does, for all schedules and timers that ``start`` begins."""
         self._wait(self._core.run_schedules)
+
+    def around_jobs(self, hook: Hook) -> Hook:
+        """Run each attempt of a schedule or timer within the context manager ``hook(run)``.
+
+        Use this as a decorator.  The hook runs in the job's own thread or task, and sees its
+        exception, but cannot suppress it.  Hooks nest in the order in which they were added.
+        """
+        return self._call(self._core.around_jobs, hook)
+
+    def health(self) -> Health:
+        """Return the problems that this client has noticed, for a health check.
+
+        This makes no request, and returns immediately.
+        """
+        return self._call(self._core.health)
 
     def rate_limit(
         self, name: str, rate: float, per: float | timedelta = 1, *, burst: int = 1

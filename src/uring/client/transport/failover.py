@@ -82,6 +82,8 @@ class Transport(ABC):
         self._current = 0
         self.moves = 0
         """How often :meth:`move_on` was called."""
+        self.outage: tuple[float, UringError] | None = None
+        """The time and the error of the last round in which no node served, until one does."""
         self._key_prefix, self._keys = "", 0
         self._stamp: int | None = None
         self._stamp_until = float("-inf")
@@ -228,6 +230,7 @@ class Transport(ABC):
                 limit = max(PAUSE_SECONDS, min(self._attempt_seconds(limits), left))
                 answer, error = await self._attempt(request, endpoint, limit)
                 if error is None or not _may_try_elsewhere(request, error):
+                    self.outage = None if answer is not None else self.outage
                     return _decided(answer, error, is_in_doubt)
                 failures.pop(endpoint, None)
                 failures[endpoint] = error
@@ -237,6 +240,7 @@ class Transport(ABC):
                 left = began + limits.timeout - self.seconds()
                 if left <= 0:
                     break
+            self.outage = self.seconds(), _failure(failures, False)
             if left <= PAUSE_SECONDS or not _is_worth_another_round(failures, limits, left):
                 raise _failure(failures, is_in_doubt)
             await self._pause(min(pause, left / 2))

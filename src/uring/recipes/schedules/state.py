@@ -38,6 +38,13 @@ class Attempt:
 
 
 @frozen
+class PastAttempt(Attempt):
+    """An attempt in the history.  The state, which all processes watch, has no tracebacks."""
+
+    traceback: str | None = None
+
+
+@frozen
 class State:
     timetable: Timetable
     next: int
@@ -250,10 +257,10 @@ def encode(value: State | Attempt | Crashes | WorkerInfo) -> str:
     return msgspec.json.encode(value).decode()
 
 
-def past_attempts(state: State, history: Sequence[str | bytes | None]) -> list[Attempt]:
+def past_attempts(state: State, history: Sequence[str | bytes | None]) -> list[PastAttempt]:
     """Return the attempts that are over, the newest first, given the values of ``history_keys``."""
     values = (history[(state.count - back) % HISTORY_LENGTH] for back in range(HISTORY_LENGTH))
-    attempts = [attempt for each in values if each and (attempt := decode(Attempt, each))]
+    attempts = [attempt for each in values if each and (attempt := decode(PastAttempt, each))]
     current = state.current
     if current is None or len(attempts) < HISTORY_LENGTH:
         return attempts

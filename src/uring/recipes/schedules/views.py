@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Any
 
-from uring.recipes.retries import SUSPECT_CRASHES, TIMED_OUT
+from uring.recipes.retries import SUSPECT_CRASHES, TIMED_OUT, outcome_of
 from uring.recipes.schedules.keys import CRASHES, RUN, STATE, WORKER
 from uring.recipes.schedules.state import (
     Attempt,
@@ -47,7 +47,10 @@ def view_all(live: Iterable[tuple[bytes, bytes]], now: float) -> list[dict[str, 
 
 def view_history(state: State, history: Sequence[bytes | None]) -> list[dict[str, Any] | None]:
     """Return the attempts that are over, the newest first, given the values of their keys."""
-    return [_attempt(each) for each in past_attempts(state, history)]
+    return [
+        {**(_attempt(each) or {}), "traceback": each.traceback, "outcome": outcome_of(each.error)}
+        for each in past_attempts(state, history)
+    ]
 
 
 def _view(

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from attrs import define, field
 
-from uring.client.jobs.claim import Claim, JobSession, Operations
+from uring.client.jobs.claim import Claim, JobSession, Operations, Records
 from uring.client.leases import HeldLease
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
@@ -72,8 +72,9 @@ class ScheduleClaim:
         """
         key, own, is_superseded = STATE + self.name, self.state, False
 
-        def changes(item: Item | None) -> Operations | None:
+        def changes(records: Records) -> Operations | None:
             nonlocal is_superseded
+            item = records[key]
             state = own if item is written else State.of(item)
             if not item or not state or (state.count, state.current) != (own.count, own.current):
                 is_superseded = True
@@ -82,6 +83,6 @@ class ScheduleClaim:
 
         written = Item(key, "", 0, self.token)
         fence, lease = (self._is_own, self.lease) if needs_lease else ([], None)
-        await self._claim.release(fence, key, written, changes, lease)
+        await self._claim.release(fence, {key: written}, changes, lease)
         if is_superseded:
             await self._claim.retry_txn(self._is_own, [delete_op(RUN + self.name)], self.lease)

@@ -3,29 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from datetime import datetime
 
-from attrs import frozen
-
+from uring.client.jobs.past_run import PastRun
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.errors import Conflict, NotFound
+from uring.recipes.retries import outcome_of
 from uring.recipes.schedules.keys import RUN, STATE, all_keys, history_keys
 from uring.recipes.schedules.state import State, encode, past_attempts
-
-
-@frozen
-class PastRun:
-    """One attempt in the history of a schedule."""
-
-    due: datetime
-    attempt: int
-    process: str
-    started: datetime
-    duration: float | None
-    """In seconds; None if the attempt was interrupted."""
-    error: str | None
 
 
 async def history(calls: KeyCalls, name: str) -> list[PastRun]:
@@ -43,6 +29,8 @@ async def history(calls: KeyCalls, name: str) -> list[PastRun]:
             local(each.started),
             None if each.ended is None else (each.ended - each.started) / 1000,
             each.error,
+            each.traceback,
+            outcome_of(each.error),
         )
         for each in attempts
     ]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from attrs import evolve
+from attrs import asdict, evolve
 from msgspec.structs import replace
 
 from uring.client.context import process_name
@@ -23,7 +23,16 @@ from uring.client.transactions import delete_op, put_op
 from uring.errors import UringError
 from uring.recipes.retries import GIVEN_UP, INTERRUPTED
 from uring.recipes.schedules.keys import CRASHES, RUN, STATE
-from uring.recipes.schedules.state import Attempt, Crashes, Missed, Offer, State, encode, run_id
+from uring.recipes.schedules.state import (
+    Attempt,
+    Crashes,
+    Missed,
+    Offer,
+    PastAttempt,
+    State,
+    encode,
+    run_id,
+)
 from uring.recipes.timetable import Timetable
 from uring.runtime.base import Condition
 
@@ -268,7 +277,8 @@ class Runner:
         is_noted = self._crashes_key in self._worker.keys or rules.is_last(state.counted_attempts)
 
         def also(item: Item) -> Operations:
-            history = put_history(self.name, state, attempt)
+            past = PastAttempt(**asdict(attempt), traceback=result.traceback)
+            history = put_history(self.name, state, past)
             if result.exits:
                 return [*history, *self._put_crashes(crashes.one_more(ended))]
             if is_noted or item.revision != claim.token:  # another process may have noted a crash

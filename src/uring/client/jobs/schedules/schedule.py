@@ -12,16 +12,18 @@ from uring.client.arguments import check_length, check_number, check_text, check
 from uring.client.errors import RETRY_SECONDS, InvalidValue
 from uring.client.jobs.job import Job
 from uring.client.jobs.lifecycle import Service, Waiter
+from uring.client.jobs.past_run import PastRun
 from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import Run
 from uring.client.jobs.schedules import control
-from uring.client.jobs.schedules.control import PastRun
 from uring.client.jobs.schedules.runner import Runner
 from uring.client.jobs.timetable import check_time, make_timetable, now_ms
+from uring.client.key_calls import KeyCalls
 from uring.client.locks.queue import check_name
+from uring.client.transactions import get_op
 from uring.errors import NotFound
-from uring.recipes.schedules.keys import RUN, history_key
-from uring.recipes.schedules.state import Missed, run_id
+from uring.recipes.schedules.keys import CRASHES, RUN, STATE, history_key
+from uring.recipes.schedules.state import Crashes, Missed, State, run_id
 from uring.recipes.timetable import Timetable
 
 if TYPE_CHECKING:
@@ -93,6 +95,24 @@ class Schedule(Service):
             return self._runner.serve()
 
         self._start(function, self._options, serve, waiter)
+
+    @property
+    def _title(self) -> str:
+        return f"the schedule {self.name!r}"
+
+    async def _is_stored(self, calls: KeyCalls) -> bool:
+        return await calls.get(STATE + self.name) is not None
+
+    async def _is_idle(self, calls: KeyCalls) -> bool:
+        reads = [get_op(prefix + self.name) for prefix in (STATE, CRASHES, RUN)]
+        stored, noted, claim = (await calls.txn(then=reads, repeatable=True)).results
+        state, now = State.of(stored), now_ms(self._runtime)
+        if state is None:
+            return False
+        if claim is not None:
+            return state.is_early and state.current is not None and state.current.started > now
+        not_before = Crashes.of(state, None if noted is None else noted.value).not_before
+        return state.pending is None or max(state.pending, not_before) > now
 
     def _wake(self) -> None:
         if self._runner is not None:

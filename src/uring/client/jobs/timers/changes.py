@@ -10,12 +10,15 @@ from typing import Any, NamedTuple
 from attrs import define, field, frozen
 from msgspec.structs import replace
 
+from uring.client.context import process_name
 from uring.client.errors import InvalidValue
 from uring.client.jobs.batching import CHARACTERS_MAX
+from uring.client.jobs.timetable import now_ms
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op, holds, put_op
 from uring.errors import UringError
+from uring.recipes.timer_history import Event, add_event, keep_of
 from uring.recipes.timers import ClaimInfo, Keys, Record
 
 CONFLICTS_MAX = 3
@@ -41,6 +44,10 @@ class TimerChange:
     replace: bool = True
     conditions: Sequence[dict[str, Any]] = ()
     also: Sequence[dict[str, Any]] = ()
+
+    @property
+    def is_cancellation(self) -> bool:
+        return self.record is None
 
     def overwrites(self, old: Record | None) -> bool:
         """Return whether the result does not depend on the state of the stored timer."""
@@ -71,6 +78,10 @@ class TimerRetry(TimerChange):
 
     now: int = 0
 
+    @property
+    def is_cancellation(self) -> bool:
+        return False
+
     def overwrites(self, old: Record | None) -> bool:
         return False
 
@@ -94,7 +105,8 @@ async def change_timers(
     The first try assumes that a timer does not exist, so that new ones need a single request.  The
     timeout starts again whenever a change is done.  After UringError, some changes may be done.
     """
-    pending = [_Pending(keys, each) for each in changes]
+    now = now_ms(calls._transport._runtime)
+    pending = [_Pending(keys, each, now) for each in changes]
     queue, tries = deque(pending), None
     while queue:
         tries = tries or calls._tries(f"the timer {queue[0].change.name!r}")
@@ -115,8 +127,11 @@ class _Pending:
 
     keys: Keys
     change: TimerChange
+    now: int
     timer: Item | None = None
     claim: Item | None = None
+    history: Item | None = None
+    keep: int = 0
     conflicts: int = 0
     result: Changed | None = None
     comparisons: list[dict[str, Any]] = field(factory=list)
@@ -146,9 +161,22 @@ class _Pending:
             ]
             if new != old or (exists and change.overwrites(old)):
                 changes = keys.changes(name, old, new, self.claim is not None)
+        if change.is_cancellation:
+            changes = {**changes, **self._record_cancellation(old)}
         self.writes = [*as_operations(changes), *change.also]
         if exists and not self.writes and not change.conditions:
             self.result = self._planned
+
+    def _record_cancellation(self, old: Record | None) -> dict[str, str | None]:
+        """Return the changes to the history.  The comparison also makes a failure read its key."""
+        name, history = self.change.name, self.history
+        if not self.is_blind:
+            revision = history.revision if history else 0
+            self.comparisons.append(compare(self.keys.history + name, "revision", revision))
+        if old is None or not self.keep:
+            return {}
+        event = Event.about(old, "cancelled", process_name(), self.now, self.now)
+        return add_event(self.keys, name, history, event, self.keep)
 
     def succeed(self) -> None:
         self.result = self._planned
@@ -161,6 +189,10 @@ class _Pending:
             self.timer, self.claim = (
                 found.get(self.keys.timer + name),
                 found.get(self.keys.run + name),
+            )
+            self.history, self.keep = (
+                found.get(self.keys.history + name),
+                keep_of(found.get(self.keys.options)),
             )
             self.conflicts += known != (self.timer, self.claim)
         if not all(holds(each, found.get(each["key"])) for each in self.change.conditions):
@@ -192,7 +224,7 @@ async def _send(calls: KeyCalls, batch: Sequence[_Pending]) -> None:
     comparisons = [each for pending in batch for each in pending.comparisons]
     writes = [each for pending in batch for each in pending.writes]
     reads = [get_op(key) for key in dict.fromkeys(each["key"] for each in comparisons)]
-    done = await calls.txn(comparisons, writes, reads)
+    done = await calls.txn(comparisons, writes, [*reads, get_op(batch[0].keys.options)])
     found = _by_key(done.results)
     for each in batch:
         if not done.succeeded:

@@ -49,6 +49,8 @@ class Timer:
     """The number of attempts for ``due`` that are over."""
     failed: bool
     """Whether it is given up.  It then stays until it is retried, set again or cancelled."""
+    traceback: str | None = None
+    """The end of the traceback that belongs to ``error``."""
 
 
 def as_timer(name: str, record: Record) -> Timer:
@@ -67,6 +69,7 @@ def as_timer(name: str, record: Record) -> Timer:
         timetable.zone,
         record.past_attempts,
         record.failed,
+        record.traceback,
     )
 
 

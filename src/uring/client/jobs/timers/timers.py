@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
@@ -12,9 +13,12 @@ from uring.client.arguments import CONCURRENCY, check_flag, check_number, check_
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.jobs.job import Job
 from uring.client.jobs.lifecycle import Service, Waiter
-from uring.client.jobs.retry_options import Backoff, Options
+from uring.client.jobs.past_run import PastRun
+from uring.client.jobs.retry_options import Backoff, Options, check_delay
 from uring.client.jobs.run import Run
+from uring.client.jobs.time_travel import job_time
 from uring.client.jobs.timers.changes import Changed, TimerChange, TimerRetry, change_timers
+from uring.client.jobs.timers.history import read_history, store_keep
 from uring.client.jobs.timers.records import (
     Timer,
     TimerArguments,
@@ -24,6 +28,7 @@ from uring.client.jobs.timers.records import (
 )
 from uring.client.jobs.timers.worker import TimerWorker
 from uring.client.jobs.timetable import now_ms
+from uring.client.key_calls import KeyCalls
 from uring.recipes.timers import NAME_BYTES_MAX, SET_NAME_BYTES_MAX, Keys, Record
 
 if TYPE_CHECKING:
@@ -36,11 +41,14 @@ CHECKS_PER_TURN = 1000
 class Timers(Service):
     """The set of timers ``name``, made by :meth:`uring.client.Client.timers`."""
 
-    def __init__(self, context: Context, name: str, ttl: float) -> None:
+    def __init__(
+        self, context: Context, name: str, ttl: float, keep: float | timedelta | None
+    ) -> None:
         super().__init__(context)
         if "/" in check_name("the name of a set of timers", name, SET_NAME_BYTES_MAX):
             raise InvalidValue(f"the name of a set of timers cannot contain a slash: {name!r}")
         self.name, self._keys, self._ttl = name, Keys(name), check_ttl(ttl)
+        self._keep = None if keep is None else math.ceil(check_delay("keep", keep) * 1000)
         self._worker: TimerWorker | None = None
 
     # -- from any process ------------------------------------------------------------------------
@@ -66,7 +74,7 @@ class Timers(Service):
         (docs/reference/limits.md).  With ``replace=False``, an existing timer stays as it is.
         Raises ValueError or TypeError for an invalid argument.
         """
-        record = make_record(self._runtime.wall_time(), after, at, cron, every, zone, missed, data)
+        record = make_record(job_time(self._runtime), after, at, cron, every, zone, missed, data)
         change = TimerChange(_check_name(name), record, check_flag("replace", replace))
         return as_timer(name, (await self._change(change)).stored or record)
 
@@ -77,15 +85,15 @@ class Timers(Service):
         so some may be set after UringError; it is safe to call this again.
         """
         changes = []
-        for change in prepare_changes(self._runtime.wall_time(), timers, replace):
+        for change in prepare_changes(job_time(self._runtime), timers, replace):
             changes.append(change)
             if len(changes) % CHECKS_PER_TURN == 0:
                 await self._runtime.sleep(0)  # leases must be renewed meanwhile
-        await change_timers(self._context.calls, self._keys, changes)
+        await self._apply(changes)
 
     def check(self, name: str, **arguments: Any) -> None:
         """Raise what :meth:`set` would raise for invalid arguments, without a request."""
-        prepare_change(self._runtime.wall_time(), name, arguments)
+        prepare_change(job_time(self._runtime), name, arguments)
 
     async def cancel(self, name: str) -> bool:
         """Delete the timer ``name``, and return whether there was one.  A running job continues."""
@@ -111,11 +119,23 @@ class Timers(Service):
 
     async def _retry(self, names: Sequence[str]) -> int:
         retries = [TimerRetry(name, None, now=now_ms(self._runtime)) for name in names]
-        done = await change_timers(self._context.calls, self._keys, retries)
+        done = await self._apply(retries)
         return sum(each.stored != each.before for each in done)
 
     async def _change(self, change: TimerChange) -> Changed:
-        return (await change_timers(self._context.calls, self._keys, [change]))[0]
+        return (await self._apply([change]))[0]
+
+    async def _apply(self, changes: Sequence[TimerChange]) -> Sequence[Changed]:
+        await store_keep(self._context, self._keys, self._keep)
+        return await change_timers(self._context.calls, self._keys, changes)
+
+    async def history(self, name: str) -> list[PastRun]:
+        """Return the recent attempts and cancellations of the timer ``name``, the newest first.
+
+        The list is empty unless the set has ``keep``.
+        """
+        now = now_ms(self._runtime)
+        return await read_history(self._context.calls, self._keys, _check_name(name), now)
 
     async def get(self, name: str) -> Timer | None:
         """Return the timer ``name``, or None."""
@@ -182,7 +202,7 @@ class Timers(Service):
         is_last_attempt: bool = True,
     ) -> Run:
         """Return a run with which a test can call the job.  It is always held."""
-        now, after = self._runtime.wall_time(), 0 if due is None else None
+        now, after = job_time(self._runtime), 0 if due is None else None
         record = make_record(now, after, due, None, None, "UTC", "last", data)
         timer, key = as_timer(_check_name(name), record), self._keys.run + name
         token = check_number("token", token, 1)
@@ -211,9 +231,19 @@ class Timers(Service):
 
         def serve(job: Job) -> Awaitable[None]:
             self._worker = TimerWorker(self._context, self.name, self._ttl, job, concurrency)
-            return self._worker.serve()
+            return self._worker.serve(self._keep)
 
         self._start(function, options, serve, waiter)
+
+    @property
+    def _title(self) -> str:
+        return f"the timers {self.name!r}"
+
+    async def _is_idle(self, calls: KeyCalls) -> bool:
+        index = await calls.page(self._keys.due, None, 1)
+        running = await calls.page(self._keys.run, None, 1, index.revision)
+        later = self._keys.due_before(now_ms(self._runtime) + 1)
+        return not running.items and all(each.key > later for each in index.items)
 
     def _wake(self) -> None:
         if self._worker is not None:

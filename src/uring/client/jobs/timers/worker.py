@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -11,18 +11,22 @@ from msgspec.structs import replace
 
 from uring.client.context import process_name
 from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
-from uring.client.jobs.claim import Claim, JobSession, Operations
-from uring.client.jobs.job import STUCK_MAX, Job, Progress, Result, describe_error
+from uring.client.jobs.claim import Claim, JobSession, Operations, Records
+from uring.client.jobs.errors import describe_error
+from uring.client.jobs.job import STUCK_MAX, Job, Progress, Result
 from uring.client.jobs.lifecycle import LOOK_SECONDS
+from uring.client.jobs.log_filter import log_fields
 from uring.client.jobs.run import Run
 from uring.client.jobs.timers.changes import as_operations
 from uring.client.jobs.timers.due_queue import Due, DueQueue
+from uring.client.jobs.timers.history import delete_expired, store_keep
 from uring.client.leases import HeldLease
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import UringError
-from uring.recipes.retries import GIVEN_UP, INTERRUPTED
+from uring.recipes.retries import GIVEN_UP, INTERRUPTED, outcome_of
+from uring.recipes.timer_history import Event, add_event, keep_of
 from uring.recipes.timers import ClaimInfo, Entry, Keys, Record, WorkerInfo
 from uring.recipes.timetable import is_known_zone
 from uring.runtime.base import Cancellable, Condition
@@ -31,6 +35,8 @@ from uring.runtime.threads import ReusedThreads
 if TYPE_CHECKING:
     from uring.client.context import Context
 
+CLEAN_SECONDS = 1.0
+"""The shortest wait for history to expire, so that it is deleted in batches."""
 Transition: TypeAlias = Callable[[Record], Record | None]
 
 
@@ -54,11 +60,15 @@ class TimerWorker(JobSession):
         self._alarm_at = 0
         self._is_dispatching = False
         self._may_have_orphans = True
+        self._keep: int | None = None
+        """The milliseconds for which the history is kept; None until that is known."""
+        self._has_history = False
 
-    async def serve(self) -> None:
+    async def serve(self, keep: int | None) -> None:
         """Work until the job is stopping."""
         workers = FollowedKeys(self._context, self._keys.worker)
-        self.open(self._follow(workers), self._queue.follow(), self._recover_orphans())
+        tasks = self._queue.follow(), self._recover_orphans(), self._clean_history()
+        self.open(self._follow(workers), self._follow_options(keep), *tasks)
         try:
             await self._idle.until(
                 lambda: (self._job.is_stopping or self.error) and not self._unfinished
@@ -107,17 +117,17 @@ class TimerWorker(JobSession):
     async def _recover_orphans(self) -> None:
         """Record the crashes of the timers whose workers are gone."""
         while True:
-            await self._changed.until(lambda: self._may_have_orphans and self.revision)
+            await self._changed.until(
+                lambda: self._may_have_orphans and self.revision and self._keep is not None
+            )
             self._may_have_orphans = False
-            try:
-                async for item in self.calls.keys(self._keys.run):
-                    if (info := ClaimInfo.of(item)) is not None:
-                        self._recover_if_orphan(item, info)
-            except UringError as error:
-                if not is_transient(error):
-                    raise
+            if not await self._tried(self._look_for_orphans()):
                 self._may_have_orphans = True
-                await self.runtime.sleep(RETRY_SECONDS)
+
+    async def _look_for_orphans(self) -> None:
+        async for item in self.calls.keys(self._keys.run):
+            if (info := ClaimInfo.of(item)) is not None:
+                self._recover_if_orphan(item, info)
 
     def _recover_if_orphan(self, item: Item, info: ClaimInfo) -> None:
         """In a copy of the cluster, a later worker can have the lease of a claim."""
@@ -137,7 +147,7 @@ class TimerWorker(JobSession):
 
         claim = self._claim_of(name)
         try:
-            stored = await self._release(claim, info, is_orphan, None, crash, INTERRUPTED)
+            stored = await self._release(claim, info, is_orphan, {}, crash, Result(0, INTERRUPTED))
         except InvalidValue as error:  # the claim remains for a worker that can use the record
             self._log_error(name, f"cannot be retried by this worker: {error}")
             return
@@ -145,8 +155,45 @@ class TimerWorker(JobSession):
             self._log_error(name, f"is {GIVEN_UP}")
 
     def _log_error(self, name: str, text: str) -> None:
-        message = "the timer {timer!r} of {name!r} {text}"
-        self.runtime.log.error(message, timer=name, name=self._name, text=text)
+        message = "the timer {uring_timer!r} of {uring_job!r} {text}"
+        self.runtime.log.error(message, text=text, **log_fields(self._name, name, None, None))
+
+    # -- the history -----------------------------------------------------------------------------
+
+    async def _follow_options(self, keep: int | None) -> None:
+        while not await self._tried(store_keep(self._context, self._keys, keep)):
+            pass
+        async with FollowedKeys(self._context, self._keys.options) as changes:
+            async for keys, _ in changes:
+                self._keep, self._has_history = keep_of(keys.get(self._keys.options)), bool(keys)
+                self._changed.notify()
+                self._dispatch()
+
+    async def _clean_history(self) -> None:
+        """Only the first worker does this."""
+        while True:
+            await self._changed.until(
+                lambda: self._has_history and self.key == min(self.keys, default=None)
+            )
+            await self._tried(self._delete_expired(self._keep or 0))
+
+    async def _delete_expired(self, keep: int) -> None:
+        now = self.clock.now_ms()
+        oldest = await delete_expired(self.calls, self._keys, now - keep)
+        self._has_history = bool(self._keep or oldest is not None)
+        if (wait := ((now if oldest is None else oldest) + keep - now) / 1000) >= 0:
+            await self._changed.until(lambda: self._keep != keep, max(wait, CLEAN_SECONDS))
+
+    async def _tried(self, work: Awaitable[None]) -> bool:
+        """Return whether ``work`` has succeeded; pause after a transient error."""
+        try:
+            await work
+        except UringError as error:
+            if not is_transient(error):
+                raise
+            await self.runtime.sleep(RETRY_SECONDS)
+            return False
+        return True
 
     # -- waiting for a due time ------------------------------------------------------------------
 
@@ -175,7 +222,12 @@ class TimerWorker(JobSession):
     def _lease_for_claim(self) -> HeldLease | None:
         """Return the lease if another job can start."""
         busy = len(self._busy) + max(0, self._job.stuck - STUCK_MAX)
-        if busy >= self._concurrency or self._job.is_stopping or not self.registered_at:
+        if (
+            self._keep is None
+            or busy >= self._concurrency
+            or self._job.is_stopping
+            or not self.registered_at
+        ):
             return None
         return self.lease if self._job.isolation.is_open(self.wake) else None
 
@@ -225,10 +277,11 @@ class TimerWorker(JobSession):
             compare(due.key, "revision", due.revision),
             compare(own, "lease", lease.id),  # nobody looks for the claims of a former worker
         ]
-        changes = [delete_op(due.key), get_op(timer)]
+        reads = [get_op(key) for key in self._record_keys(due.name)]
+        changes = [delete_op(due.key), *reads]
         done = await claim.acquire(info.encode(), conditions, changes, lease, is_leased=False)
         if done is not None and done.revision and timer not in done.found:  # the answer was lost
-            read = await claim.retry_txn([], [get_op(timer)], lease)
+            read = await claim.retry_txn([], reads, lease)
             done = None if read is None else done._replace(found=read.found)
         elif done is not None and not done.revision and own not in done.found:
             if lease is self.lease:
@@ -239,7 +292,7 @@ class TimerWorker(JobSession):
             return
         self._queue.forget(due)
         if done.revision:
-            await self._attempt(claim, due, info, lease, done.revision, done.found.get(timer))
+            await self._attempt(claim, due, info, lease, done.revision, done.found)
         else:
             self._queue.step_back(due, info.started, self.clock.now_ms())
 
@@ -259,10 +312,11 @@ class TimerWorker(JobSession):
         info: ClaimInfo,
         lease: HeldLease,
         token: int,
-        item: Item | None,
+        found: Records,
     ) -> None:
-        is_own, record = [compare(claim.key, "created", token)], Record.of(item)
-        release = partial(self._release, claim, info, is_own, item)
+        is_own = [compare(claim.key, "created", token)]
+        record = Record.of(found.get(self._keys.timer + due.name))
+        release = partial(self._release, claim, info, is_own, found)
         if (
             record is None
             or (record.id, record.start, record.failed) != (info.id, due.time, False)
@@ -275,7 +329,9 @@ class TimerWorker(JobSession):
             time, data = begun.timetable.as_datetime(begun.due), begun.decode_data()
         except InvalidValue as error:
             self._log_error(due.name, f"cannot run: {error}")
-            await release(partial(replace, start=self._later(), error=describe_error(error)))
+            await release(
+                partial(replace, start=self._later(), error=describe_error(error), traceback=None)
+            )
             return
 
         async def mark(is_alone: bool) -> None:
@@ -285,14 +341,15 @@ class TimerWorker(JobSession):
         async def finish(result: Result | None) -> None:
             self._free(info)  # so that the next claim shares the transaction
             if result is None:
-                await release(begun.interrupt().with_options_of)
+                await release(begun.interrupt().with_options_of, Result(0, INTERRUPTED), begun)
                 return
             now = self.clock.now_ms()
             if result.is_snoozed:
                 await release(begun.snooze(now + (result.retry_in or 0)).with_options_of)
                 return
             ended = begun.end(now, result.error, result.retry_in, result.exits)
-            await release(lambda current: ended and ended.with_options_of(current), result.error)
+            ended = ended and replace(ended, traceback=result.traceback)
+            await release(lambda current: ended and ended.with_options_of(current), result, begun)
 
         context, name = self._context, self._name
         run = Run(context, lease, claim.key, name, begun.run_id, time, begun.attempts, token)
@@ -302,35 +359,55 @@ class TimerWorker(JobSession):
         progress = Progress(begun.counted_attempts, begun.failures, begun.crashes)
         await self._job.attempt(run, progress, mark, finish)
 
+    def _record_keys(self, name: str) -> list[str]:
+        timer = self._keys.timer + name
+        return [timer, self._keys.history + name] if self._keep else [timer]
+
     async def _release(
         self,
         claim: Claim,
         info: ClaimInfo,
         conditions: Operations,
-        item: Item | None,
+        found: Records,
         transition: Transition,
-        error: str | None = None,
+        result: Result | None = None,
+        begun: Record | None = None,
     ) -> Record | None:
         """Delete a claim and change its timer; return the new record if this call has stored it.
 
-        A timer that was replaced in the meantime only gets the ``error``.
+        ``begun`` is the record with which this process started the attempt.  A timer that was
+        replaced in the meantime only gets the error of ``result``.
         """
-        keys, name = self._keys, claim.name
+        keys, name, keep = self._keys, claim.name, self._keep or 0
         new: Record | None = None
 
-        def changes(item: Item | None) -> Operations:
+        def changes(records: Records) -> Operations:
             nonlocal new
+            item, attempted, outcome = records[keys.timer + name], begun, result
             old = new = Record.of(item)
             if old is None and item is not None:  # a later release may be able to run it
                 self._log_error(name, "cannot run: this release cannot read its record")
                 return [put_op(keys.due_key(name, self._later()), Entry(info.id).encode())]
             if old is not None and old.id == info.id:
                 new = transition(old)
-            elif old is not None and error is not None:
-                new = replace(old, error=error)
-            return as_operations(keys.release(name, old, new))
+                if result is not None and begun is None and new is not None:  # it has crashed
+                    attempted, outcome = old.begin(info.started), result._replace(error=new.error)
+            elif old is not None and result is not None and result.error is not None:
+                new = replace(old, error=result.error, traceback=result.traceback)
+            wanted = keys.release(name, old, new)
+            if keep and outcome is not None and attempted is not None:
+                event = self._event(attempted, info, outcome)
+                wanted |= add_event(keys, name, records[keys.history + name], event, keep)
+            return as_operations(wanted)
 
-        return new if await claim.release(conditions, keys.timer + name, item, changes) else None
+        records = {key: found.get(key) for key in self._record_keys(name)}
+        return new if await claim.release(conditions, records, changes) else None
+
+    def _event(self, begun: Record, info: ClaimInfo, result: Result) -> Event:
+        outcome, now = outcome_of(result.error), self.clock.now_ms()
+        duration = None if result.error in (INTERRUPTED, GIVEN_UP) else round(result.seconds * 1000)
+        event = Event.about(begun, outcome, info.process, info.started, now)
+        return replace(event, duration=duration, error=result.error, traceback=result.traceback)
 
     def _later(self) -> int:
         """Return the time at which a timer that cannot run is tried again."""

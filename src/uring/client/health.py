@@ -1,0 +1,50 @@
+"""The problems that a client has noticed, for readiness and liveness probes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from attrs import frozen
+
+from uring.client.jobs.claim import JobSession
+from uring.client.jobs.lifecycle import Service
+
+if TYPE_CHECKING:
+    from uring.client.context import Context, LoopState
+
+OUTAGE_SECONDS = 30
+"""A failed call is forgotten after this time, because a process that is not ready makes no more."""
+
+
+@frozen
+class Health:
+    """The result of :meth:`uring.client.Client.health`; true if there is no problem."""
+
+    problems: list[str]
+    """One sentence for each problem."""
+
+    @property
+    def ok(self) -> bool:
+        return not self.problems
+
+    def __bool__(self) -> bool:
+        return self.ok
+
+
+def check_health(context: Context) -> Health:
+    now = context.runtime.seconds()
+    return Health(list(dict.fromkeys(it for each in context.states for it in _problems(each, now))))
+
+
+def _problems(state: LoopState, now: float) -> Iterator[str]:
+    if (outage := state.transport.outage) and now < outage[0] + OUTAGE_SECONDS:
+        yield f"no node answers: {outage[1]}"
+    for title, error in list(state.failures.items()):
+        yield f"the worker for {title} has stopped: {error}"
+    for each in list(state.workers):
+        if isinstance(each, Service) and each._is_blocked:
+            yield f"the worker for {each._title} waits for jobs that ignore their time limit"
+    for session in list(state.resources):
+        if isinstance(session, JobSession) and session.error is None and session.clock.ahead:
+            yield f"this machine's clock is {session.clock.ahead} s ahead of the cluster's"

@@ -1,0 +1,96 @@
+"""Calls a job within the context managers of ``client.around_jobs``.
+
+A hook only observes: it can neither turn a failure into a success, nor a success into a failure.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Iterator
+from contextlib import AsyncExitStack, ExitStack, contextmanager
+from typing import Any
+
+from uring.client.jobs.log_filter import current_job
+from uring.client.jobs.run import RUN, Run
+
+
+def call_blocking(function: Callable[[Any], Any], run: Run, presented: Any) -> None:
+    """``presented`` is the run in the form that the blocking client shows."""
+    token = current_job.set((run.name, run.timer, run.id, run.attempt))
+    try:
+        if not run._context.job_hooks:
+            _check_result(function, function(presented))
+            return
+        outcome = _Outcome(run)
+        with outcome.enforced(), ExitStack() as hooks:
+            for hook in run._context.job_hooks:
+                hooks.enter_context(hook(presented))
+            with outcome.recorded():
+                _check_result(function, function(presented))
+    finally:
+        current_job.reset(token)
+
+
+async def call_async(function: Callable[[Run], Any], run: Run) -> None:
+    """This must run in a task of its own, whose context keeps the current job."""
+    current_job.set((run.name, run.timer, run.id, run.attempt))
+    if not run._context.job_hooks:
+        await _await_job(function, run)
+        return
+    outcome = _Outcome(run)
+    with outcome.enforced():
+        async with AsyncExitStack() as hooks:
+            for hook in run._context.job_hooks:
+                if hasattr(manager := hook(run), "__aenter__"):
+                    await hooks.enter_async_context(manager)
+                else:
+                    hooks.enter_context(manager)
+            with outcome.recorded():
+                await _await_job(function, run)
+
+
+async def _await_job(function: Callable[[Run], Any], run: Run) -> None:
+    result = function(run)
+    _check_result(function, await result if inspect.isawaitable(result) else result)
+
+
+def _check_result(function: object, result: object) -> None:
+    """Raise TypeError if the job has returned its work instead of doing it."""
+    if result is None:
+        return
+    if inspect.iscoroutine(result):
+        result.close()
+        raise TypeError(f"{function!r} must not return a coroutine that nothing awaits")
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError(f"{function!r} has not run, because it contains `yield`")
+
+
+class _Outcome:
+    def __init__(self, run: Run) -> None:
+        self._run, self._was_called = run, False
+        self._error: BaseException | None = None
+
+    @contextmanager
+    def recorded(self) -> Iterator[None]:
+        """Encloses the job."""
+        self._was_called = True
+        try:
+            yield
+        except BaseException as error:
+            self._error = error
+            raise
+
+    @contextmanager
+    def enforced(self) -> Iterator[None]:
+        """Encloses the hooks."""
+        try:
+            yield
+        except Exception as error:
+            if not self._was_called or error is self._error:
+                raise
+            text = f"a hook of around_jobs has failed after {RUN}"
+            self._run._runtime.log_error(text, error, **self._run._log_fields)
+        if self._error is not None:
+            raise self._error
+        if not self._was_called:
+            raise RuntimeError("the job was not called, because a hook of around_jobs has failed")

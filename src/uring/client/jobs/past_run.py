@@ -1,0 +1,32 @@
+"""An entry in the history of a schedule or a timer."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Any
+
+from attrs import frozen
+
+from uring.recipes.retries import Outcome
+
+
+@frozen
+class PastRun:
+    """An attempt that is over, or the cancellation of a timer."""
+
+    due: datetime
+    attempt: int
+    """0 for a cancellation."""
+    process: str
+    """The host and the ID of the process that ran the job, or cancelled the timer."""
+    started: datetime
+    """The start of the attempt, or the time of the cancellation."""
+    duration: float | None
+    """In seconds; None if the job did not return or raise."""
+    error: str | None
+    traceback: str | None = None
+    """The end of the traceback, if the job raised."""
+    outcome: Outcome = "succeeded"
+    """One of succeeded, failed, interrupted and cancelled."""
+    data: Any = None
+    """The timer's data, unless that is large."""

@@ -1,0 +1,45 @@
+"""Moves the clock of jobs, and waits for those that become due."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable, Callable
+
+from uring.client.blocks import InLoop
+from uring.client.jobs import time_travel
+from uring.client.jobs.time_travel import Worker
+from uring.client.key_calls import KeyCalls
+from uring.client.sync import Client
+from uring.runtime.base import monotonic
+from uring.runtime.threaded import run
+
+POLL_SECONDS = 0.005
+QUIET_ROUNDS = 2
+
+
+def advance(
+    endpoint: str, seconds: float, timeout: float, pause: Callable[[float], object] = time.sleep
+) -> None:
+    """``pause`` passes the time between two looks at the cluster."""
+    deadline = monotonic() + timeout
+
+    def workers() -> dict[Worker, InLoop]:
+        everyone = list(time_travel.workers.items())
+        return {it: loop for it, loop in everyone if it._uses(endpoint) and not it.is_stopping}
+
+    def wait_for(is_done: Callable[[Worker, KeyCalls], Awaitable[bool]]) -> None:
+        # A job can make another one due that was checked already, so one round is not enough.
+        quiet_rounds = 0
+        while quiet_rounds < QUIET_ROUNDS:
+            busy = [each._title for each in workers() if not run(is_done(each, client._core))]
+            quiet_rounds = 0 if busy else quiet_rounds + 1
+            if busy and monotonic() > deadline:
+                raise TimeoutError(f"after {timeout:g} s, these are still due: {', '.join(busy)}")
+            pause(POLL_SECONDS if busy else 0)
+
+    with Client(endpoint) as client:
+        wait_for(lambda worker, calls: worker._is_stored(calls))
+        time_travel.offset += seconds
+        for worker, in_loop in workers().items():
+            in_loop(worker._wake)
+        wait_for(lambda worker, calls: worker._is_idle(calls))
