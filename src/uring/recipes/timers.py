@@ -34,8 +34,8 @@ class Entry(Stored, frozen=True):
 
     id: str
     crashes: int = 0
-    zone: str = "UTC"
-    """Workers that do not know the zone leave the timer to the others."""
+    zone: str | None = None
+    """None for UTC.  Workers that do not know the zone leave the timer to the others."""
 
 
 class Failure(Stored, frozen=True):
@@ -115,7 +115,8 @@ class Record(Stored, frozen=True):
 
     @property
     def entry(self) -> Entry:
-        return Entry(self.id, self.crashes, self.timetable.zone)
+        zone = self.timetable.zone
+        return Entry(self.id, self.crashes, None if zone == "UTC" else zone)
 
     @property
     def run_id(self) -> str:

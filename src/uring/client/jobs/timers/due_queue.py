@@ -186,7 +186,7 @@ class DueQueue:
         if known is not None and known.revision >= revision:
             return
         self._remove(key)
-        if entry is None or not self._knows_zone(entry.zone):
+        if entry is None or (entry.zone and not self._knows_zone(entry.zone)):
             return
         with suppress(InvalidValue):  # somebody has stored something else
             time, name = self._keys.parse_due(key)
