@@ -38,9 +38,11 @@ set_up() { # checkout extras-or-empty
         echo "(Debian: apt install g++ python3-dev libleveldb-dev)." >&2
         return 1
     fi
-    # Otherwise each command compiles them again where PYTHONDONTWRITEBYTECODE is set.  This is faster
-    # than pip, because it uses all processors and leaves out the tests of the dependencies.
-    "$venv/bin/python" -m compileall -qq -j0 -x 'site-packages/.*/tests?/' \
-        "$venv/lib" "$root/src" "$root/contrib" "$root/tests" || true
+    # Otherwise each command compiles them again where PYTHONDONTWRITEBYTECODE is set.  bin/test unsets
+    # it, and imports only a small part of its extras.
+    if [ -z "$extras" ]; then
+        "$venv/bin/python" -m compileall -qq -j0 -x 'site-packages/.*/tests?/' \
+            "$venv/lib" "$root/src" "$root/contrib" || true
+    fi
     echo "$wanted $root" >"$stamp"
 }

@@ -24,6 +24,7 @@ from contrib import Cluster, Node, UringServer, read_config, rotate
 from contrib.acceptance import main
 from contrib.cluster import ConfigError, PortTaken, free_ports, require_free
 from contrib.coyote import FileError, Outcome, load, parse, run_entry, seconds
+from tests.selection import slow
 from tests.support.patience import WAIT_SECONDS
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -357,6 +358,7 @@ run_cluster(lambda reactor: Cluster(), formed=lambda *ignored: say("formed"))
 class ForegroundTests(TestCase):
     """A cluster in the foreground, in a process of its own."""
 
+    @slow
     def test_signals(self) -> None:
         """Ctrl-C and SIGTERM stop the nodes, and the exit code is 0."""
         for number in (signal.SIGINT, signal.SIGTERM):

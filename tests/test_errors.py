@@ -40,10 +40,10 @@ TEXTS = frozenset(("detail", "reason", "why"))
 SEARCHES = frozenset(("startswith", "endswith", "find", "index", "count", "search", "match"))
 
 
-def _errors_in(function: ast.AST) -> set[str]:
+def _errors_in(nodes: list[ast.AST]) -> set[str]:
     """Return the names of variables that hold exceptions."""
     names = set()
-    for node in ast.walk(function):
+    for node in nodes:
         if isinstance(node, ast.ExceptHandler) and node.name:
             names.add(node.name)
         elif isinstance(node, ast.arg) and node.annotation is not None:
@@ -76,12 +76,13 @@ def decisions(source: str) -> Iterator[int]:
     for function in ast.walk(ast.parse(source)):
         if not isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef):
             continue
-        errors, texts = _errors_in(function), set[str]()
-        for node in ast.walk(function):
+        nodes = list(ast.walk(function))
+        errors, texts = _errors_in(nodes), set[str]()
+        for node in nodes:
             if isinstance(node, ast.Assign) and _is_text(node.value, errors, texts):
                 for target in node.targets:
                     texts |= {each.id for each in ast.walk(target) if isinstance(each, ast.Name)}
-        for node in ast.walk(function):
+        for node in nodes:
             if isinstance(node, ast.Compare):
                 sides = [node.left, *node.comparators]
                 if not any(isinstance(each, ast.Constant) and each.value for each in sides):

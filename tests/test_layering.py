@@ -158,8 +158,10 @@ def imports(source: str, package: str, known: frozenset[str]) -> Iterator[str]:
 def logger_names(tree: ast.AST) -> Iterator[ast.AST]:
     """Yield the strings that name a logger.  They look like modules, but import nothing."""
     for node in ast.walk(tree):
-        if isinstance(node, ast.Call) and ast.unparse(node.func).endswith("Logger"):
-            yield from ast.walk(node)
+        match node:
+            case ast.Call(func=ast.Name(id=name) | ast.Attribute(attr=name)):
+                if name.endswith("Logger"):
+                    yield from ast.walk(node)
 
 
 def named_module(text: object, known: frozenset[str]) -> Iterator[str]:
@@ -216,10 +218,10 @@ def reactor_imports(source: str) -> Iterator[int]:
 def graph() -> dict[str, set[str]]:
     """Return what each module imports."""
     paths = modules()
-    found = {}
+    found, known = {}, frozenset(paths)
     for module, path in paths.items():
         package = module if path.name == "__init__.py" else module.rpartition(".")[0]
-        found[module] = set(imports(path.read_text("utf-8"), package, frozenset(paths))) - {module}
+        found[module] = set(imports(path.read_text("utf-8"), package, known)) - {module}
     return found
 
 

@@ -10,6 +10,7 @@ import sys
 from twisted.trial.unittest import TestCase
 
 from contrib import ROOT, SOURCE
+from tests.selection import slow
 
 PLUGIN = SOURCE / "twisted" / "plugins" / "uring_plugin.py"
 RUNNERS = {
@@ -65,6 +66,7 @@ class PluginTests(TestCase):
         )
         self.assertEqual(done.returncode, 0, done.stderr)
 
+    @slow
     def test_bad_option_ends_the_process(self) -> None:
         """A refused option ends either runner with a code that is not 0, and says what to write."""
         for name, code in RUNNERS.items():

@@ -19,6 +19,7 @@ texts = st.one_of(
 class FrameTests(SynchronousTestCase):
     """Parsing and building."""
 
+    @slow
     @given(st.lists(texts, max_size=5))
     def test_whole_frames(self, payloads: list[bytes]) -> None:
         """Frames that arrive together come out in order, and nothing is left."""

@@ -67,6 +67,7 @@ class RunTests(TestCase):
         for workload in ("timers-steady", "timers-burst", "timers-idle"):
             self.assertRegex(output, rf"\| {workload}( \| [0-9.,]+){{{columns}}} \|\n")
 
+    @slow
     async def test_second_snapshot(self) -> None:
         """A second round would fail after the first one has taken minutes."""
         _, errors, code = await self.bench("snapshot")

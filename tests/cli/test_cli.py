@@ -14,6 +14,7 @@ from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib import SOURCE
+from tests.selection import slow
 from uring.cli import exit_codes, output
 from uring.cli.commands import backup
 from uring.cli.commands.backup import by_progress
@@ -280,6 +281,7 @@ class ReactorTests(SynchronousTestCase):
         self.addCleanup(process.kill)
         return process
 
+    @slow
     def test_signals(self) -> None:
         """A command cleans up after each of these signals, and further ones do not disturb it."""
         for name in ("SIGINT", "SIGTERM", "SIGHUP"):

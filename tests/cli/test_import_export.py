@@ -9,6 +9,7 @@ from twisted.trial.unittest import TestCase
 
 from tests.client.partitions.test_partitions import TTL
 from tests.client.partitions.test_registration import RegistrationTestCase
+from tests.selection import slow
 from uring.cli.commands.del_ import remove_all
 from uring.cli.commands.export import Export
 from uring.cli.exit_codes import Stop
@@ -153,6 +154,7 @@ class LeaseTests(TestCase):
         self.assertEqual(await self.exported(), records)
         self.assertLess(len(requests), 20)
 
+    @slow
     async def test_keys_that_are_not_utf8(self):
         """Clients of etcd can store such keys.  They stay the same, also with large values."""
         lines = [

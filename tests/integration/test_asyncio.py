@@ -159,6 +159,7 @@ class AsyncioTests(ProcessTestCase):
         self.assertEqual((code, problems), (0, []), out.decode())
         return str(out.decode())
 
+    @slow
     async def test_everything(self) -> None:
         """Requests, watches, locks and elections in tasks, in one loop after the other.
 

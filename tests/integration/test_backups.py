@@ -84,6 +84,7 @@ class CommandTests(CommandTestCase):
 class BackupTests(ProcessTestCase):
     """--backup-dir, --backup-interval-s, --backup-keep."""
 
+    @slow
     async def test_restored(self) -> None:
         """The newest backup has all that was written before it; older ones go; it restores."""
         place = self.directory / "backups"

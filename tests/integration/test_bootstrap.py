@@ -35,6 +35,7 @@ class BootstrapTests(ProcessTestCase):
         self.assertEqual(len(lines), 1)
         self.assertIn("without --bootstrap", lines[0])
 
+    @slow
     async def test_peer_that_does_not_answer(self) -> None:
         """The node waits, serves its health meanwhile, and founds a cluster once it may."""
         silent = socket.create_server(("127.0.0.1", 0))

@@ -49,6 +49,7 @@ class CommandTests(CommandTestCase):
         await self.uring("members", "add", "7", code=3)
         await self.uring("members", "remove", "7", code=1)
 
+    @slow
     async def test_services(self) -> None:
         """Conditions, lists, transactions, and leases."""
         cluster = await self.formed(1)
@@ -64,9 +65,8 @@ class CommandTests(CommandTestCase):
         self.assertEqual(await self.uring("lease", "show", lease), "a/2\n")
         self.assertEqual(await self.uring("lease", "keep-alive", lease), "60\n")
         self.assertEqual(await self.uring("list", "--keys", "a/"), "a/1\na/2\n")
-        self.assertEqual(
-            (await self.uring("list", "a/")).splitlines()[1], "a/1         3         -  y"
-        )
+        row = (await self.uring("list", "a/")).splitlines()[1]
+        self.assertEqual(row, f"a/1         3  {'-':>{max(5, len(lease))}}  y")
         await self.uring("lease", "revoke", lease)
         await self.uring("get", "a/2", code=1)
         await self.uring("lease", "keep-alive", lease, code=1)
@@ -100,6 +100,7 @@ class CommandTests(CommandTestCase):
         await self.uring("lease", "show", str(lease + 1), code=1)
         await self.uring("put", "a", "2", "--ttl", "60", "--lease", str(lease), code=2)
 
+    @slow
     async def test_transfer(self) -> None:
         """Keys go through a file unchanged, whatever their bytes, and however many there are."""
         cluster = await self.shared(1)
@@ -193,6 +194,7 @@ class CommandTests(CommandTestCase):
         await running.ended
         self.assertEqual((await client.page("uring-bench/")).items, ())
 
+    @slow
     async def test_tokens(self) -> None:
         """A cluster is closed, used by those who have a token, on any node, and opened again."""
         cluster = await self.formed(2)
@@ -249,6 +251,7 @@ class CommandTests(CommandTestCase):
         await self.until(served)
         await client.close()
 
+    @slow
     async def test_backup(self) -> None:
         """A backup of a running cluster becomes a new cluster with the same keys."""
         cluster = await self.shared(1)

@@ -64,6 +64,7 @@ class SmallDiskTestCase(ProcessTestCase):
 class SmallDiskTests(SmallDiskTestCase):
     """ENOSPC, EROFS."""
 
+    @slow
     async def test_reserve(self) -> None:
         """Below the reserve writes get 507, reads and deletes go on, and it clears by itself."""
         _, client = await self.node(16)
@@ -139,6 +140,7 @@ class SmallDiskTests(SmallDiskTestCase):
 
 
 class FailedSyncTests(ProcessTestCase):
+    @slow
     async def test_fails_once(self) -> None:
         """The node ends without an acknowledgement, although the next sync would succeed."""
         (self.directory / "sitecustomize.py").write_text(FAILING_SYNC)

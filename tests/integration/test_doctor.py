@@ -277,6 +277,7 @@ class DoctorTests(CommandTestCase):
         told = await self.json(*words, code=exit_codes.FINDINGS)
         self.assertEqual([each["name"] for each in told["findings"]], ["not-running"])
 
+    @slow
     async def test_node_of_this_machine(self) -> None:
         """A node that runs as it should is well, by its own options alone."""
         cluster = await self.formed(1)

@@ -9,6 +9,7 @@ from twisted.trial.unittest import SkipTest
 
 from contrib.cluster import free_ports
 from tests.integration.base import START_SECONDS, ProcessTestCase
+from tests.selection import slow
 
 ETCDCTL = shutil.which("etcdctl")
 TXN = b'value("greeting") = "hello"\n\nput greeting goodbye\n\n\n'
@@ -27,6 +28,7 @@ class EtcdctlTests(ProcessTestCase):
         self.assertEqual((code, err), (0, b""), command)
         return str(out.decode())
 
+    @slow
     async def test_commands(self) -> None:
         """Keys, transactions, leases and locks work, and print what they print with etcd."""
         if ETCDCTL is None:

@@ -48,6 +48,7 @@ class EtcdEngineTests(WorkerTestCase):
 
         await self.check_example(*self.addresses, disturb=restart)
 
+    @slow
     async def test_seed(self) -> None:
         """The ring and a WebSocket work as with our own nodes."""
         await self.start_daemons(1)
@@ -82,6 +83,7 @@ class EtcdEngineTests(WorkerTestCase):
             async with client.lock("jobs") as lock:
                 self.assertGreater(lock.token, first)
 
+    @slow
     async def test_steering(self) -> None:
         """The commands steer workers that use etcd directly, but need a process for that."""
         await self.start_daemons(1)
@@ -101,6 +103,7 @@ class EtcdEngineTests(WorkerTestCase):
         self.assertNotIn("no leader", said)
         await self.uring("-e", self.etcd, "partitions", code=2, warns="--engine")
 
+    @slow
     async def test_timers_without_a_process(self) -> None:
         self.endpoints = self.etcd
         await self.uring("timers", "set", "mail", "a", "--after=1h", "--data=17")

@@ -47,6 +47,7 @@ class LockCommandTests(CommandTestCase):
         self.assertEqual(await stopped.ended, 128 + 15)
         self.assertEqual((await client.page("jobs/")).items, ())
 
+    @slow
     async def test_elect(self) -> None:
         """Candidates lead one after the other; who asks is told who it is."""
         cluster = await self.shared(1)
@@ -87,6 +88,7 @@ class LockCommandTests(CommandTestCase):
         self.assertEqual(await running.line(), "ended")
         self.assertEqual(await running.ended, 128 + 15)
 
+    @slow
     async def test_ctrl_c(self) -> None:
         """The command decides what Ctrl-C means."""
         cluster = await self.shared(1)

@@ -149,6 +149,7 @@ class SnapshotTests(ProcessTestCase):
         for number in range(150):
             self.assertEqual(await late_client.get(f"k{number}"), str(number))
 
+    @slow
     async def test_newcomer_after_a_compaction(self) -> None:
         """A new member gets the state as it is, and survives a kill right after."""
         cluster = self.cluster(3, "--snapshot-entries=40", "--trailing-entries=10")

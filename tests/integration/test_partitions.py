@@ -167,6 +167,7 @@ class WorkerTests(WorkerTestCase):
         await self.until_owners(other=8)
         self.assertIsNone(await stuck.ended)  # by a signal
 
+    @slow
     async def test_asyncio(self) -> None:
         await self.check_restart(ASYNCIO)
         self.endpoints = self.client.address

@@ -57,6 +57,7 @@ class RefusalTests(ProcessTestCase):
             "belongs to node 1", "-e", f"127.0.0.1:{port}", "-i", "2", "-d", self.data()
         )
 
+    @slow
     async def test_directory_in_use(self) -> None:
         """Two processes do not share a directory."""
         (port,) = free_ports(1)
@@ -148,6 +149,7 @@ class StopTests(ProcessTestCase):
 class DoorTests(ProcessTestCase):
     """Every node is a door to the same cluster."""
 
+    @slow
     async def test_subscription_on_another_node(self) -> None:
         """A write through one follower is seen by a subscriber at another."""
         cluster = await self.shared(3)

@@ -114,6 +114,7 @@ class CertificateTests(ProtectionTestCase):
         await self.said(stranger, "the other side does not believe this node's certificate")
         self.assertEqual((await client.status())["connected"], [2])
 
+    @slow
     async def test_clients_by_tls_and_new_certificates(self) -> None:
         """Clients come by TLS at the same port; SIGHUP makes the node show a new certificate."""
         ports = free_ports(2)

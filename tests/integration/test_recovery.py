@@ -9,12 +9,14 @@ from twisted.internet.utils import getProcessOutputAndValue
 from contrib import RaftClient
 from contrib.cluster import free_ports
 from tests.integration.base import ProcessTestCase
+from tests.selection import slow
 from uring.errors import PreconditionFailed
 
 
 class RecoveryTests(ProcessTestCase):
     """``python -m uring.recover``."""
 
+    @slow
     async def test_new_members(self) -> None:
         """The new cluster survives the loss of one member, and old revisions match nothing."""
         cluster = await self.formed(3)

@@ -92,6 +92,7 @@ class UpTests(TestCase):
                 timer.cancel()
                 os.killpg(process.pid, signal.SIGTERM)
 
+    @slow
     def test_copied_commands(self) -> None:
         """The printed commands work as they are; the data is there again after a restart."""
         port = free_ports(3)[0]

@@ -109,6 +109,7 @@ class WitnessTests(ProcessTestCase):
         self.assertFalse(is_running(closed.witness))
         self.assertTrue(is_running(closed.pid))
 
+    @slow
     async def test_parent(self) -> None:
         """The process of ``uring run`` passes signals on, and releases the lock at the end."""
         self.client = (await self.formed(1)).clients[0].rest

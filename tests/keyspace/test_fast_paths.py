@@ -9,6 +9,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from tests.keyspace.base import KeyspaceTestCase
+from tests.selection import slow
 from uring.keyspace import idempotency, leases, single_key, state_machine
 from uring.keyspace.commands import (
     CAS,
@@ -91,6 +92,7 @@ class FastPathTests(KeyspaceTestCase):
         answers = [self.query(Range(name)) for name in NAMES]
         self.assertEqual(self.machine.get_keys(self.state, NAMES), answers)
 
+    @slow
     @settings(deadline=None)
     @given(st.lists(st.tuples(st.sampled_from(b"abcdefghij"), LEASES)), st.lists(ENDINGS))
     @example(list(zip(b"abcdefg", (1, 2, 2, 2, 2, 3, 3), strict=True)), [Revoke(1), Revoke(3)])
@@ -107,6 +109,7 @@ class FastPathTests(KeyspaceTestCase):
                 expected = outcome()
             self.assertEqual(outcome(), expected)
 
+    @slow
     @settings(deadline=None)
     @given(st.lists(ONCE | st.just(DeleteRange(b"kb")), max_size=12))
     def test_idempotency_keys(self, commands: list[Command]) -> None:
@@ -116,6 +119,7 @@ class FastPathTests(KeyspaceTestCase):
                 expected = self.outcome(commands)
             self.assertEqual(self.outcome(commands), expected)
 
+    @slow
     @settings(deadline=None, max_examples=400)
     @given(st.lists(single_key_txns(), min_size=1, max_size=4), st.integers(1, 2))
     def test_single_key(self, commands, lease_keys_max):

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from tests.keyspace.base import KeyspaceTestCase
 from tests.keyspace.etcd import Uring, commands, random_range
+from tests.selection import slow
 from tests.support.fake_engine import copy_of
 from tests.support.memory_state import MemoryState
 from uring.auth.permissions import ADMIN, needed
@@ -48,6 +49,7 @@ class LargeRecordTests(HistoryTestCase):
 
 
 class OldRevisionTests(HistoryTestCase):
+    @slow
     @given(seed=st.integers(0, 2**32), record_bytes=st.sampled_from((1, 200, 256 << 10)))
     @settings(max_examples=40, deadline=None)
     def test_copies(self, seed: int, record_bytes: int) -> None:

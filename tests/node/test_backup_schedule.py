@@ -11,6 +11,7 @@ from attrs import evolve
 from twisted.logger import Logger, LogLevel, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.commands import put
 from tests.support.disk import ManualDisk
 from tests.support.node import Bench, make_bench
@@ -195,6 +196,7 @@ class KeepingTests(PeriodicTestCase):
         self.assertEqual(self.status()["last_bytes"], path.stat().st_size)
         self.assertEqual(self.bench.node.engine.measures.backups, 1)
 
+    @slow
     def test_oldest_go(self) -> None:
         """The newest are kept, as many as was said; what others put there is not touched."""
         others = ["mine.backup", "uring-63636363-node2-20200101T000000Z-1.backup"]

@@ -14,6 +14,7 @@ from contrib.disks import Ext4, best
 from contrib.sandbox import works
 from tests.node import scripted_peers
 from tests.node.scripted_peers import candidate, entries
+from tests.selection import slow
 from tests.store.base import DirectoryTestCase
 from uring.keyspace.records import CLIENT
 from uring.store.directory import DataDirectory
@@ -72,18 +73,21 @@ class PowerCutTests(DirectoryTestCase):
             self.assertEqual(is_stored, index <= state.applied_index, index)
         return directory
 
+    @slow
     def test_vote(self) -> None:
         """The power fails at the moment when a vote is granted."""
         with running(*self.node, "vote", TERM):
             self.disk.shut_down()
         self.check(TERM - 1)
 
+    @slow
     def test_entries(self) -> None:
         """The power fails at the moment when entries are acknowledged."""
         with running(*self.node, "append", TERM):
             self.disk.shut_down()
         self.check(TERM)
 
+    @slow
     def test_killed_opened_and_cut(self) -> None:
         """The power fails as soon as the directory of a killed node has been opened."""
         with running(*self.node, "append", TERM):

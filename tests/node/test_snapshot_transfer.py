@@ -9,6 +9,7 @@ from msgspec.structs import force_setattr
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.commands import get, put, values
 from tests.support.node import Bench, make_bench
 from uring.auth import tokens
@@ -157,6 +158,7 @@ class TransferTests(TransferTestCase):
         self.pass_time(5)
         self.complete()
 
+    @slow
     def test_lost_chunks_and_acknowledgements(self) -> None:
         """Lost chunks are sent again, and none is stored twice."""
         count = 0
@@ -363,6 +365,7 @@ class SlowLinkTests(TransferTestCase):
         self.patch(snapshot_transfer, "PART_BYTES_MIN", 10)
         return super().bench(node_id, **options)
 
+    @slow
     def test_snapshot_arrives_with_few_duplicates(self):
         link, clock, sizes = deque(), self.leader.clock, []
         reader = self.leader.directory.state.snapshot_reader()

@@ -13,6 +13,7 @@ from msgspec.structs import fields as fields_of
 from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from uring.peers.codec import decode_messages, encode_messages
 from uring.peers.messages import AdminRequest, Envelope
 from uring.raft.encoding import DecodeError, decode_entry, seal
@@ -101,6 +102,7 @@ class EntryTests(SynchronousTestCase):
 class MessageTests(SynchronousTestCase):
     """Frames of messages."""
 
+    @slow
     @given(st.lists(messages, max_size=4))
     def test_round_trip(self, sent: list[Any]) -> None:
         """Every kind of message comes back as it was, several in one frame, in order."""

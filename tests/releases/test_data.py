@@ -110,6 +110,7 @@ class DirectoryTests(DataTestCase):
         self.assertWhole()
         self.assertUsable()
 
+    @slow
     async def test_format_1_after_power_cut(self):
         await self.check(FORMAT_1, "power-cut")
 

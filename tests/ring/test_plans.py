@@ -8,6 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.ring.base import RingTestCase
+from tests.selection import slow
 from uring.errors import BadRequest, Conflict, NotFound, PreconditionFailed, UringError
 from uring.ring import plans, views
 from uring.ring.model import NODES_MAX, SIZE_MAX
@@ -172,6 +173,7 @@ class PlanTests(RingTestCase):
             self.commit(plans.commit(found))
         self.assertEqual(moves, 121)
 
+    @slow
     def test_largest_ring(self) -> None:
         """A change of the largest ring fits into one transaction, and moves the fewest vnodes."""
         super().setUp()

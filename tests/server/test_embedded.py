@@ -159,6 +159,7 @@ class EmbeddedNodeTests(TestCase):
         self.assertIn("a peer was refused", texts)
         self.assertNotIn("card 1234 was refused", texts)
 
+    @slow
     def test_example(self):
         """The example in the manual runs, and leaves the process as it was."""
         text = (ROOT / "docs/reference/plugin.md").read_text()

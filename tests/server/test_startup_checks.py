@@ -10,6 +10,7 @@ from unittest.mock import patch
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.certificates import Authority
+from tests.selection import slow
 from tests.support.disk import JOURNAL_BYTES
 from tests.test_plugin import run
 from uring.diagnosis.procfs import Machine, Process
@@ -124,6 +125,7 @@ class CommandTests(SynchronousTestCase):
         code = "from twisted.application.twist._twist import Twist; Twist.main()"
         return run(code, "uring", "--check-config", "-d", str(Path(self.mktemp())), *words)
 
+    @slow
     def test_exit_code(self) -> None:
         """The settings are shown; the exit code is 0 if the node would start, and else 1."""
         with socket.socket() as taken:

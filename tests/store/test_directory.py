@@ -14,6 +14,7 @@ from unittest import mock
 
 from attrs import evolve
 
+from tests.selection import slow
 from tests.store.base import DirectoryTestCase, commit, merge, run, write
 from uring.store import directory as directory_module
 from uring.store.binding import plyvel
@@ -146,6 +147,7 @@ class RefusalTests(DirectoryTestCase):
         self.assertIn("in use by another process", self.refused(self.path))
         write(directory.log, run(1, 1))
 
+    @slow
     def test_in_use_elsewhere(self) -> None:
         """A directory that another process has open is refused there, with one clear line."""
         directory = self.open()
@@ -309,6 +311,7 @@ class DamageTests(DirectoryTestCase):
         """LevelDB's write-ahead log is never read."""
         self.assertEqual(self.flip("db/*.log", 19), {"whole"})
 
+    @slow
     def test_flipped_in_table(self) -> None:
         """A flipped bit in a table is refused, noticed, or lies where nothing is stored."""
         found = self.flip("db/*.ldb", 31)

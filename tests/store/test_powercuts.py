@@ -80,6 +80,7 @@ class StateTests(DirectoryTestCase):
 
 
 class ManifestTests(DirectoryTestCase):
+    @slow
     def test_last_record(self) -> None:
         """A record of the MANIFEST that was not synced is cut off: LevelDB needs no table of it."""
         directory = self.open()

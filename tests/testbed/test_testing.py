@@ -63,6 +63,7 @@ class NodeTests(TestCase):
         )
         self.assertEqual((done.stdout, done.stderr), ("good\n", ""))
 
+    @slow
     def test_thread(self) -> None:
         """A program without Twisted can start nodes one after the other, and ends by itself."""
         done = subprocess.run(

@@ -10,6 +10,7 @@ from attrs import evolve
 from twisted.internet import reactor
 
 from tests.api.etcd.base import EtcdTestCase, GrpcClient, b64
+from tests.selection import slow
 from uring.api.client_limits import Limits
 from uring.api.etcd import grpc, http2
 from uring.api.etcd.calls import ELECTION_SECONDS
@@ -323,6 +324,7 @@ class FlowTests(EtcdTestCase):
         client.write(frame(Kind.SETTINGS, 0, 0, SETTING.pack(INITIAL_WINDOW, 1000)))
         self.assertEqual((await client.ended(stream))[0], 0)
 
+    @slow
     async def test_windows_of_the_node(self) -> None:
         """The node opens its windows again, so that a long stream of requests never stops."""
         client = await self.grpc()

@@ -8,6 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.api.etcd.base import EtcdTestCase, b64
+from tests.selection import slow
 from tests.support.commands import put
 from tests.support.fake_engine import FakeEngine
 from uring.api.etcd import grpc, ranges
@@ -25,6 +26,7 @@ NUMBERS = st.integers(0, 62).flatmap(lambda bits: st.integers(1 << bits, (2 << b
 
 
 class EncodingTests(SynchronousTestCase):
+    @slow
     @given(
         st.binary(min_size=1, max_size=200),
         st.tuples(NUMBERS, NUMBERS, st.integers(1, 2**32 - 1)),

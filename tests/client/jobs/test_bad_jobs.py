@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.fleet import ExactClock, Process
 from tests.support.nearby import Nearby
 from uring.client import Run, put_op
@@ -32,6 +33,8 @@ class Start(NamedTuple):
 
 class FleetTestCase(SynchronousTestCase):
     def setUp(self):
+        gc.freeze()  # so that tearDown examines only the objects of this test
+        self.addCleanup(gc.unfreeze)
         self._attributes = set(vars(self))
         self.clock = ExactClock()
         self.cluster = Nearby(self.clock)
@@ -163,6 +166,7 @@ class CrashTests(FleetTestCase):
         found = [(each.name, each.failed, each.error) for each in self.done(timers.list())]
         self.assertEqual(found, [("bad", True, GIVEN_UP)])
 
+    @slow
     def test_many_at_once(self):
         """Not every process writes for every schedule of one that has died."""
         start = self.schedules(**{f"job-{it}": {"every": 5, "seconds": 3} for it in range(150)})

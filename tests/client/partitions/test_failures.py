@@ -11,6 +11,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 
 from tests.client.partitions.test_partitions import TTL, PartitionsTestCase
+from tests.selection import slow
 from uring.client import Partition, TxnResult
 from uring.client.key_calls import KeyCalls
 from uring.client.partitions.partitions import HURRY_SECONDS
@@ -239,6 +240,7 @@ class FailureTests(PartitionsTestCase):
         self.assertGreater(self.loads()["d"], 5)
         self.flushLoggedErrors(KeyError)
 
+    @slow
     def test_temporary_failure(self) -> None:
         """A worker on which all work has failed gets its share again after ten minutes."""
         is_broken = True

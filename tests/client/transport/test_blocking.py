@@ -7,6 +7,7 @@ import socket
 import ssl
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -51,6 +52,7 @@ class Server:
         self.requests: list[bytes] = []
         self.connections = 0
         self._answer, self._tls = answer, tls
+        self._connection: socket.socket | None = None
         self._port = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self._port.getsockname()[1]}"
         self._thread = threading.Thread(target=self._serve, daemon=True)
@@ -63,6 +65,7 @@ class Server:
             except OSError:
                 return
             self.connections += 1
+            self._connection = connection
             connection.settimeout(SECONDS)
             try:
                 if self._tls is not None:
@@ -81,6 +84,9 @@ class Server:
         """Stop listening."""
         self._port.shutdown(socket.SHUT_RDWR)
         self._port.close()
+        if self._connection is not None:
+            with suppress(OSError):  # it is closed, unless the client has kept it
+                self._connection.shutdown(socket.SHUT_RDWR)
         self._thread.join(SECONDS)
 
 

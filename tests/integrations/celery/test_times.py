@@ -112,6 +112,7 @@ class TimesTests(BeatTestCase):
     def test_spring_without_utc(self):
         self.compare("2030-03-09", timezone="America/New_York", enable_utc=False)
 
+    @slow
     def test_autumn_without_utc(self):
         self.compare("2030-11-02", timezone="America/New_York", enable_utc=False)
 

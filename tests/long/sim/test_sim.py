@@ -76,10 +76,14 @@ class BugTests(SynchronousTestCase):
         self.assertGreaterEqual(len(BUGS), 24)
 
     def test_bugs_fit(self) -> None:
-        """Every bug still has its place in the code: each can be planted, and goes away again."""
+        """Every bug still has its place in the code: each can be planted."""
         for name in BUGS:
             with planted(name):
                 pass
+
+    @slow
+    def test_planted_bugs_leave_no_trace(self) -> None:
+        self.test_bugs_fit()
         self.assertEqual(simulate(1).problem, "")
 
     @slow

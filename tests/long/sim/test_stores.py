@@ -287,6 +287,7 @@ def evolved(hard: HardState) -> tuple[int, int]:
 
 
 class StoreTests(SynchronousTestCase):
+    @slow
     def test_power_cuts(self) -> None:
         """See :class:`PowerMachine`."""
         run_state_machine_as_test(  # type: ignore[no-untyped-call]

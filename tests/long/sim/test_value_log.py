@@ -10,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.long.sim.bugs import planted
 from tests.long.sim.stores import Files, open_files, simulated_files
+from tests.selection import slow
 from tests.store.base import merge, run, sync, write
 from uring.store import value_log
 from uring.store.failures import DirectoryError, StoreDamaged
@@ -83,6 +84,7 @@ def check(state: StateStore, deleted: int) -> None:
 
 
 class ValueLogTests(SynchronousTestCase):
+    @slow
     def test_power_cuts(self) -> None:
         """No value is lost after it was flushed, and none that was undone comes back."""
         for seed in range(300):
