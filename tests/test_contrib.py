@@ -234,6 +234,7 @@ scripts.test_cluster("one.json")
 class ScriptTests(SynchronousTestCase):
     """The scripts that start a test cluster with empty data directories."""
 
+    @slow
     def test_cluster_that_is_running(self) -> None:
         """If a port is in use, the script ends before it deletes any data."""
         base = Path(self.mktemp())

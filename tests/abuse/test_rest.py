@@ -13,6 +13,7 @@ from typing import Any
 from attrs import evolve
 from twisted.logger import formatEvent, globalLogPublisher
 
+from tests.selection import slow
 from tests.support.http import SiteTestCase, complete, has_code, parse
 from uring.api.client_limits import Limits
 from uring.api.site import SWEEP_SECONDS
@@ -384,6 +385,7 @@ class SlowTests(SiteTestCase):
         for _ in range(int(seconds / SWEEP_SECONDS) + 1):
             self.clock.advance(SWEEP_SECONDS)
 
+    @slow
     async def test_five_hundred_slow_clients(self) -> None:
         """R20, R14: five hundred that send byte by byte are all closed in time; one is served."""
         lines: list[Any] = []

@@ -44,6 +44,7 @@ class TurnTests(SiteTestCase):
         self.hasty = Hasty(self.reactor)
         self.site.turns._clock = self.hasty
 
+    @slow
     async def test_pipelined(self) -> None:
         """Requests of every kind in pieces of every length are answered in their order."""
         kinds = [

@@ -9,6 +9,7 @@ from typing import Any
 
 from twisted.logger import globalLogPublisher
 
+from tests.selection import slow
 from tests.support.http import SiteTestCase, WebSocketClient, has_code, has_head, masked, parse
 from tests.support.patience import WAIT_SECONDS
 from uring.api.site import SWEEP_SECONDS
@@ -204,6 +205,7 @@ class FrameTests(SiteTestCase):
         self.assertEqual((await socket.receive(2))[1]["code"], 400)
         self.assertEqual((await socket.ask({"Version": {"rid": 2}}))["rid"], 2)
 
+    @slow
     async def test_flood(self) -> None:
         """W20: pings and messages in great numbers are all answered; others wait no longer."""
         socket = await self.websocket()

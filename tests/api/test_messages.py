@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.auth.permissions import COMMANDS
+from tests.selection import slow
 from tests.support.fake_engine import FakeEngine
 from uring.api.client_limits import Limits
 from uring.api.websocket.session import Session
@@ -83,6 +84,7 @@ class MessageTests(SynchronousTestCase):
                 self.assertEqual(said["rid"], 7, (name, reply))
                 self.assertNotIn(reply.get("code"), (400, 500), (name, reply))
 
+    @slow
     @given(
         st.sampled_from(COMMANDS),
         st.integers(0, 20),

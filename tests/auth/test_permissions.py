@@ -107,6 +107,7 @@ class RouteTests(AccessTestCase):
 
     timeout = 120
 
+    @slow
     async def test_every_cell(self) -> None:
         """Each route, for each who might ask: served, or refused with nothing done."""
         for method, path, body, role, tenant in ROUTES:

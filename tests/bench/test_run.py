@@ -74,6 +74,7 @@ class RunTests(TestCase):
         self.assertEqual(code, 2)
         self.assertIn("needs --rounds 1", errors)
 
+    @slow
     async def test_unknown(self) -> None:
         """An unknown workload is refused, and the known ones are named."""
         _, errors, code = await self.bench("put-2")

@@ -247,6 +247,7 @@ class ImportTests(SynchronousTestCase):
         words = {"COMP_WORDS": "uring l", "COMP_CWORD": "1", "_URING_COMPLETE": "bash_complete"}
         self.assertEqual(self.imported(**words) & heavy, set())
 
+    @slow
     def test_requests(self) -> None:
         """Commands that send a request and print the answer do without Twisted."""
         heavy = {"twisted", "treq", "autobahn", "OpenSSL", "klein", "plyvel", "asyncio"}
@@ -298,6 +299,7 @@ class ReactorTests(SynchronousTestCase):
             self.assertEqual(process.communicate(timeout=60), (b"clean\n", b""), name)
             self.assertEqual(process.returncode, exit_codes.INTERRUPTED)
 
+    @slow
     def test_closed_pipe(self) -> None:
         """A command ends without a message when nobody reads its output any more."""
         process = self.start("while True: click.echo('x')")

@@ -285,6 +285,7 @@ class InterruptionTests(ConversionTestCase):
             self.assertOriginalKept(copy, before)
             self.assertEqual(records(copy), expected)
 
+    @slow
     def test_some_steps(self):
         self.check_every_step(8)
 

@@ -177,6 +177,7 @@ class CommandTests(CommandTestCase):
         self.endpoints = f"127.0.0.1:{dead}"
         await self.uring("bench", "--seconds", "5", code=4)
 
+    @slow
     async def test_interrupted_bench(self) -> None:
         """Ctrl-C ends a load, and its keys are removed even so."""
         cluster = await self.shared(1)

@@ -113,6 +113,7 @@ class EtcdEngineTests(WorkerTestCase):
         await self.uring("timers", "cancel", "mail", "a")
         await self.uring("schedules", "pause", "a", code=1, warns="no schedule")
 
+    @slow
     async def test_copy(self) -> None:
         """Keys and rings are copied from a node to etcd while they change, and back."""
         self.endpoints = ""

@@ -68,6 +68,7 @@ class FaultTestCase(ProcessTestCase):
 class UnhandledTests(FaultTestCase):
     """A timer that ends."""
 
+    @slow
     async def test_sweep_that_raises(self) -> None:
         """A node whose timer died ends with a non-zero code and the reason, not half dead."""
         (port,) = free_ports(1)

@@ -157,6 +157,7 @@ class ConsoleTests(ProcessTestCase):
         self.assertEqual(await console.ended, 0, console.output)
         self.assertEqual(processes(str(self.data)), [])
 
+    @slow
     async def test_data_is_not_used_twice(self) -> None:
         """A directory with anything in it is left alone."""
         (self.directory / "fruit").mkdir()

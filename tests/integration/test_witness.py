@@ -90,6 +90,7 @@ class WitnessTests(ProcessTestCase):
 
         await self.until(has_ended)
 
+    @slow
     async def test_end(self) -> None:
         """The lock is free as soon as the process and its forked children have ended."""
         self.client = (await self.formed(1)).clients[0].rest

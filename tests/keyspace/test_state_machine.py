@@ -115,6 +115,7 @@ class ReplicaTests(SynchronousTestCase):
         """Random bytes do not raise an exception."""
         self.replicate(entries)
 
+    @slow
     @settings(deadline=None, max_examples=100)
     @given(st.lists(PROPOSALS, max_size=6))
     def test_random_batches(self, proposals: list[Proposal]) -> None:

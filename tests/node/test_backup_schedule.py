@@ -158,6 +158,7 @@ class TurnTests(PeriodicTestCase):
         (left,) = self.names()
         self.assertNotEqual([left], before)
 
+    @slow
     def test_clock_that_is_set_back_while_the_node_runs(self) -> None:
         """The next backup is made at once, and backups from the future are removed first."""
         self.pass_time(30)

@@ -16,6 +16,7 @@ from hypothesis.stateful import (
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.support.commands import cas, get, put, value, values
 from tests.support.memory_state import MemoryState
 from uring.errors import (
@@ -561,6 +562,7 @@ class Journey(RuleBasedStateMachine):
 
 
 class JourneyTests(SynchronousTestCase):
+    @slow
     def test_any_journey(self) -> None:
         """However batches are lost, repeated and delayed, each applies at most once and no client
         is told what is not so.

@@ -230,6 +230,7 @@ class TransferTests(TransferTestCase):
         self.pass_time(20)
         self.complete()
 
+    @slow
     def test_state_that_was_changed_on_the_way(self) -> None:
         """An altered chunk is noticed at the end; the old state stands, and all is sent anew."""
         altered = 0

@@ -64,6 +64,7 @@ class BalancingTests(SynchronousTestCase):
             self.assertApproximates(load, rate, rate / 5)
         self.assertLess(fleet.imbalance(), 1.25)
 
+    @slow
     def test_join(self):
         """A new worker gets its share at once, also if nobody is much too full without it."""
         fleet = balanced(count=128, workers=10, skew=0.4)

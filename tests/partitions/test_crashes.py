@@ -138,6 +138,7 @@ class CrashingWorkerTests(SynchronousTestCase):
         self.assertEqual(len(fleet.served()), 32)
         return fleet
 
+    @slow
     def test_named(self):
         """After its repair, it gets partitions when it has stayed up."""
         fleet = self.check(name="crashing")

@@ -124,6 +124,7 @@ class MessageTests(SynchronousTestCase):
             return
         self.assertEqual(msgspec.msgpack.decode(data), [1, []])
 
+    @slow
     @given(st.lists(messages, min_size=1, max_size=2), st.data())
     def test_mutations(self, sent: list[Any], data: st.DataObject) -> None:
         """A frame with a changed or missing byte is either valid or raises DecodeError."""

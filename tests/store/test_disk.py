@@ -16,6 +16,7 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
+from tests.selection import slow
 from tests.store.base import DirectoryTestCase, run
 from tests.support.disk import ManualDisk
 from uring.store.disk import DiskThread
@@ -145,6 +146,7 @@ class ManualDiskTests(SynchronousTestCase):
 
 
 class FullDiskTests(DirectoryTestCase):
+    @slow
     def test_nothing_acknowledged_is_lost(self) -> None:
         """When the disk is full the store ends, and what it acknowledged is there afterwards."""
         environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}

@@ -10,6 +10,7 @@ from unittest.mock import Mock
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.store.base import DirectoryTestCase, gather, run, sync, write
 from uring.store import gaps, overlay
 from uring.store.database import Database, iterate_state
@@ -249,6 +250,7 @@ class TombstoneWorkTests(SynchronousTestCase):
     def first(self, start):
         return next(iterate_state(self.database.reading, start, b"zz", with_values=False))[0]
 
+    @slow
     def test_deleted_one_by_one(self):
         for name, order in ORDERS.items():
             self.fill()

@@ -19,6 +19,7 @@ from hypothesis.stateful import (
 )
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.selection import slow
 from tests.store.base import DirectoryTestCase, commit, entry, gather, run, sync, write
 from uring.raft.storage import Compacted, SnapshotTemporarilyUnavailable
 from uring.raft.types import Entry, HardState, Snapshot
@@ -365,6 +366,7 @@ class LogMachine(RuleBasedStateMachine):
 
 
 class ModelTests(DirectoryTestCase):
+    @slow
     def test_like_a_list(self) -> None:
         """The log is like a list through any appends, conflicts, compactions and restarts."""
         LogMachine.base = self.base

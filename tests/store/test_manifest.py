@@ -96,7 +96,6 @@ class TornTests(SynchronousTestCase):
             self.assertIsNone(self.find(bytes(data)))
             list(read_records(bytes(data)))
 
-    @slow
     def test_short_fragment(self) -> None:
         """A later record counts, even if little of it lies in the block of the incomplete one."""
         for left in range(13):

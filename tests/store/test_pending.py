@@ -9,6 +9,7 @@ from unittest import mock
 import hypothesis.strategies as st
 from hypothesis import given, settings
 
+from tests.selection import slow
 from tests.store.base import DirectoryTestCase, commit, gather, run, sync, write
 from uring.store.cache import RECORD_OVERHEAD, RecordCache
 from uring.store.directory import DataDirectory
@@ -205,6 +206,7 @@ STEPS = st.lists(
 
 
 class ModelTests(DirectoryTestCase):
+    @slow
     @settings(deadline=None, max_examples=40)
     @given(STEPS)
     def test_like_a_dictionary(self, steps: list[Any]) -> None:

@@ -204,6 +204,7 @@ class FailureTests(PartitionsTestCase):
         self.assertEqual([round(pause) for pause in pauses], [1, 1, 2, 4, 8])
         self.assertEqual(len(self.flushLoggedErrors(KeyError)), len(calls) - 2)
 
+    @slow
     def test_offered_once(self) -> None:
         """After five failures, one other worker gets the partition, and it stays there."""
         owners: list[str] = []

@@ -9,6 +9,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import deferLater
 
 from tests.client.locks.test_locks import NearbyTestCase
+from tests.selection import slow
 from uring.client import LockLost, Partition, Partitions, TxnResult
 from uring.client.key_calls import KeyCalls
 from uring.errors import BadRequest, NotFound
@@ -135,6 +136,7 @@ class SharingTests(PartitionsTestCase):
         self.assertEqual(self.loads(), {"a": 4, "b": 4})
         self.assertEqual(len(self.began), 12)
 
+    @slow
     def test_many(self) -> None:
         """A worker releases many partitions in few transactions."""
         self.begin("a", count=400)

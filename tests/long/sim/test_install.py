@@ -9,6 +9,7 @@ from random import Random
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.long.sim.stores import Crashed, Files, open_files, simulated_files
+from tests.selection import slow
 from tests.store.base import commit, run, write
 from uring.raft.types import HardState
 from uring.store.directory import DataDirectory
@@ -59,6 +60,7 @@ class InstallTests(SynchronousTestCase):
         self.assertEqual(found, (20, 20, NEW), where)
         return "finished" if is_finished else "new"
 
+    @slow
     def test_every_step(self) -> None:
         """The state and the log are completely old or completely new, and the vote is kept."""
         self.enterContext(simulated_files(Random(1)))
