@@ -147,7 +147,7 @@ class WorkerTests(ProjectTestCase):
         self.manage("migrate")
         worker = self.start("uring_worker")
         self.assertIn(
-            self.settings["URING"]["ENDPOINTS"][0], read_until(worker, "wait for the cluster")
+            self.settings["URING"]["ENDPOINTS"][0], read_until(worker, "waits for the cluster")
         )
         worker.terminate()
         self.assertNotIn("Traceback", self.finish(worker))

@@ -14,7 +14,7 @@ from uring.testbed.node import fresh_node
 @slow
 class ProjectTests(ProjectTestCase):
     def run_cases(self):
-        for cases in ("locks", "jobs", "settings"):
+        for cases in ("locks", "jobs", "outbox", "settings"):
             self.manage("test", f"{PROJECT}.cases_{cases}")
 
     def test_cases_pass_on_sqlite(self):

@@ -1,56 +1,112 @@
-"""Changes in the cluster that wait for the commit of the transactions in which they were made."""
+"""The hooks by which changes of timers wait for the commit."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from itertools import count
-from typing import TypeVar
+from typing import TYPE_CHECKING
 
 from attrs import define, field
-from django.db import connections
+from django.db import DEFAULT_DB_ALIAS, connections
 
-T = TypeVar("T")
+from uring.integrations.django.backend import DjangoBackend
+from uring.integrations.sql.outbox import Outbox
+
+if TYPE_CHECKING:
+    from django.db.backends.base.base import BaseDatabaseWrapper
 
 
 @define(eq=False)
-class Change:
-    """The hook that each of the open transactions calls after its commit."""
+class Hook:
+    number: int = field(factory=count().__next__, kw_only=True)
 
-    apply: Callable[[], object]
-    open_transactions: int
-    number: int = field(factory=count().__next__)
+    def apply(self) -> None:
+        """Make the change now, for a test whose transaction is never committed."""
+        raise NotImplementedError
+
+
+@define(eq=False)
+class RelayHook(Hook):
+    """Relays rows of the outbox.  The first hook of a transaction does so for all of them."""
+
+    using: str
+    digests: list[str]
+    of_transaction: set[str]
 
     def __call__(self) -> None:
+        if connections[self.using].in_atomic_block:  # a test has captured the hook
+            self.apply()
+        elif self.of_transaction:
+            digests = sorted(self.of_transaction)
+            self.of_transaction.clear()
+            Outbox(DjangoBackend(self.using)).after_commit(digests)
+
+    def apply(self) -> None:
+        Outbox(DjangoBackend(self.using)).flush(self.digests)
+
+
+@define(eq=False)
+class DirectHook(Hook):
+    """Makes a change without the outbox, when the last of the open transactions is committed."""
+
+    change: Callable[[], object]
+    open_transactions: int
+
+    def __call__(self) -> None:
+        if self in waiting_hooks():  # a test has captured the hook, perhaps in one database only
+            self.open_transactions = 1
         self.open_transactions -= 1
         if not self.open_transactions:
             self.apply()
 
+    def apply(self) -> None:
+        self.change()
 
-def after_commit(apply: Callable[[], T]) -> T | None:
-    """Call ``apply`` when the transactions of this thread are committed, in all databases.
 
-    Return its result if there is no transaction.
+def open_transactions() -> list[BaseDatabaseWrapper]:
+    """Return this thread's connections that have a transaction.
+
+    TestCase wraps all its databases in transactions.  These count as one, and only if the code
+    under test has none of its own.
     """
-    waiting = [
+    found = [
         each
         for each in connections.all(initialized_only=True)
         if each.in_atomic_block or (each.connection is not None and not each.autocommit)
     ]
-    if not waiting:
-        return apply()
-    change = Change(apply, len(waiting))
+    own = [each for each in found if not each.atomic_blocks or not _is_in_test_case(each, -1)]
+    return own or sorted(found, key=lambda each: each.alias != DEFAULT_DB_ALIAS)[:1]
+
+
+def _is_in_test_case(connection: BaseDatabaseWrapper, depth: int) -> bool:
+    blocks = connection.atomic_blocks
+    return bool(blocks) and getattr(blocks[depth], "_from_testcase", False)
+
+
+def relay_on_commit(connection: BaseDatabaseWrapper, digests: Iterable[str]) -> None:
+    earlier = (hook for _, hook, _ in reversed(connection.run_on_commit))
+    shared = next((each.of_transaction for each in earlier if isinstance(each, RelayHook)), set())
+    hook = RelayHook(connection.alias, list(digests), shared)
+    shared.update(hook.digests)
+    # An atomic job has not failed if its process dies before a robust hook.  Tests need the errors.
+    connection.on_commit(hook, robust=not _is_in_test_case(connection, 0))
+
+
+def change_on_commit(waiting: Sequence[BaseDatabaseWrapper], change: Callable[[], object]) -> None:
+    hook = DirectHook(change, len(waiting))
     for each in waiting:
-        each.on_commit(change)
-    return None
+        each.on_commit(hook)
 
 
-def waiting_changes() -> list[Change]:
-    """Return the changes that wait in this thread, and that no rollback has dropped, in order."""
-    hooks = [
-        hook
-        for each in connections.all(initialized_only=True)
-        for _, hook, _ in each.run_on_commit
-        if isinstance(hook, Change)
+def waiting_hooks() -> list[Hook]:
+    """Return the hooks that wait in this thread, and that no rollback has dropped, in order."""
+    callbacks: list[object] = [
+        hook for each in connections.all(initialized_only=True) for _, hook, _ in each.run_on_commit
     ]
-    whole = {hook for hook in hooks if 0 < hook.open_transactions <= hooks.count(hook)}
-    return sorted(whole, key=lambda change: change.number)
+    hooks = [each for each in callbacks if isinstance(each, Hook)]
+    whole = {
+        hook
+        for hook in hooks
+        if not isinstance(hook, DirectHook) or 0 < hook.open_transactions <= hooks.count(hook)
+    }
+    return sorted(whole, key=lambda hook: hook.number)

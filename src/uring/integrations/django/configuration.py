@@ -11,8 +11,8 @@ from django.core.exceptions import ImproperlyConfigured
 
 from uring.client.arguments import check_number
 from uring.client.configuration import Configuration, configure
+from uring.integrations.sql.backend import KEEP_DAYS
 
-KEEP_DAYS = 7
 _TYPES: dict[str, tuple[tuple[type, ...], str]] = {
     "ENDPOINTS": ((str, list, tuple), 'a list such as ["10.0.0.1:8080"]'),
     "TOKEN": ((str,), "a string"),

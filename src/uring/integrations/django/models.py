@@ -1,4 +1,4 @@
-"""The table of tokens and runs; ``fences.py`` has its rules."""
+"""The application's tables; ``uring.integrations.sql`` has their rules and statements."""
 
 from __future__ import annotations
 
@@ -7,10 +7,6 @@ from django.db import models
 
 class Fence(models.Model):
     """The last holder of a lock, or a run whose effect is committed."""
-
-    LOCK, RUN = "lock", "run"
-    HOOKS = "hook"
-    """The kind of a run's row until its ``on_commit`` hooks have returned; the digest stays."""
 
     kind = models.CharField(max_length=4)
     key = models.TextField()
@@ -29,3 +25,27 @@ class Fence(models.Model):
 
     def __str__(self) -> str:
         return f"{self.kind} {self.key}"
+
+
+class Outbox(models.Model):
+    """The latest change of a timer, until it has reached the cluster."""
+
+    digest = models.CharField(max_length=64, primary_key=True)
+    change_id = models.CharField(max_length=32)
+    prefix = models.TextField()
+    timers = models.TextField()
+    name = models.TextField()
+    record = models.TextField(null=True)
+    replaces = models.BooleanField()
+    keep = models.BigIntegerField(null=True)
+    called = models.BigIntegerField()
+    committed = models.BigIntegerField(null=True)
+    created = models.BigIntegerField()
+    claimed_until = models.BigIntegerField()
+
+    class Meta:
+        default_permissions = ()
+        indexes = [models.Index(fields=["claimed_until"], name="uring_outbox_claim")]
+
+    def __str__(self) -> str:
+        return f"{self.timers}/{self.name}"

@@ -4,13 +4,20 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable
+from functools import partial
+from threading import Event
 from typing import TYPE_CHECKING, Any
 
 from attrs import frozen
+from django.db import transaction
+from django.db.transaction import TransactionManagementError
 
 from uring.client.arguments import check_flag
-from uring.integrations.django.row_locks import check_database
+from uring.client.jobs.errors import describe_error
+from uring.client.jobs.retry_options import GiveUp
+from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_database
 from uring.integrations.django.values import aware_times_in_queries
+from uring.integrations.sql.atomic_jobs import AtomicJob
 
 if TYPE_CHECKING:
     from uring.client.sync import Run, Schedule, Timers
@@ -46,21 +53,33 @@ class Job:
         """Offer to run the job in this process."""
         raise NotImplementedError
 
-    def key_of(self, run: Run) -> str:
-        """Return the key that exists as long as ``run`` can be repeated."""
-        raise NotImplementedError
-
     def call(self, run: Run, is_local: bool = False) -> Any:
         """Call the function; with ``atomic``, only if no other attempt has committed its effect.
 
         No cluster knows of a run that ``is_local``.
         """
-        from uring.integrations.django.atomic_jobs import call_once  # models need loaded apps
-
         with aware_times_in_queries():
-            if self.atomic:
-                return call_once(self.function, run, self.key_of(run), self.using, is_local)
-            return self.function(run)
+            return self._call_once(run, is_local) if self.atomic else self.function(run)
+
+    def _call_once(self, run: Run, is_local: bool) -> object:
+        job = AtomicJob(DjangoBackend(self.using), DjangoConnection(self.using), run, is_local)
+        is_committed = Event()
+        try:
+            return job.call_once(partial(self._call_in_transaction, run, is_committed))
+        except Exception as error:
+            if is_committed.is_set() and not is_local:  # a retry would call no hook again
+                raise GiveUp(f"an on_commit hook has raised {describe_error(error)}") from error
+            raise
+
+    def _call_in_transaction(self, run: Run, is_committed: Event) -> object:
+        transaction.on_commit(is_committed.set, self.using, robust=True)
+        result = self.function(run)
+        if transaction.get_rollback(self.using):
+            raise TransactionManagementError(
+                "the job has returned, but its transaction is marked for rollback; to catch a "
+                "database error, put the query in a transaction.atomic() block of its own"
+            )
+        return result
 
 
 jobs: list[Job] = []

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from unittest import TestCase, TestResult
 
 from uring.errors import NotFound
-from uring.integrations.django.commits import Change, waiting_changes
+from uring.integrations.django.commits import Hook, waiting_hooks
 from uring.integrations.django.registry import jobs
 from uring.integrations.django.schedules import ScheduledJob
 from uring.integrations.django.timer_sets import Handler
@@ -48,13 +48,13 @@ class UringMixin(_Base):
         super().setUpClass()
 
     def run(self, result: TestResult | None = None) -> TestResult | None:
-        self._applied_changes: set[Change] = set()
+        self._applied_changes: set[Hook] = set()
         with _fresh_node() as self.uring_node:
             return super().run(result)
 
     def apply_timer_changes(self) -> None:
         """Carry out the calls of ``set`` and ``cancel`` that wait for a commit, in their order."""
-        for change in waiting_changes():
+        for change in waiting_hooks():
             if change not in self._applied_changes:
                 self._applied_changes.add(change)
                 change.apply()

@@ -2,51 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from datetime import datetime, timedelta
+from collections.abc import Callable, Mapping
+from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar, Unpack
-from zoneinfo import ZoneInfo
+from typing import TYPE_CHECKING, TypeVar, Unpack
 
 from attrs import frozen
 from django.conf import settings
 from django.db import DEFAULT_DB_ALIAS
 
-from uring.client.arguments import TTL_SECONDS, check_number
-from uring.integrations.django.commits import after_commit
+from uring.client.arguments import TTL_SECONDS
+from uring.client.jobs.timers.records import TimerArguments
 from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.lazy_client import client
+from uring.integrations.django.outbox import change_timers
 from uring.integrations.django.registry import Job, jobs
 from uring.integrations.django.values import as_aware, as_json
-from uring.recipes.timers import Keys
+from uring.integrations.sql.changes import rows_to_cancel, rows_to_set, rows_to_set_many
+from uring.integrations.sql.options import HandlerOptions, check_handler_options
 
 if TYPE_CHECKING:
-    from uring.client.sync import Run, Timer, Timers
+    from uring.client.sync import PastRun, Run, Timer, Timers
     from uring.client.sync.facade import JobResult
 
 F = TypeVar("F", bound="Callable[[Run], JobResult]")
-
-
-class TimerOptions(TypedDict, total=False):
-    """The arguments of :meth:`uring.client.sync.Timers.set`."""
-
-    after: float | timedelta
-    at: datetime
-    cron: str
-    every: float | timedelta
-    zone: str | ZoneInfo
-    missed: Literal["all", "last"]
-    data: Any
-
-
-class HandlerOptions(TypedDict, total=False):
-    """The arguments of :meth:`uring.client.sync.Timers.start`."""
-
-    concurrency: int
-    retries: int
-    max_attempts: int | None
-    time_limit: float | None
-    on_stuck: Literal["kill"] | None
 
 
 @frozen
@@ -55,30 +34,51 @@ class TimerSet:
 
     name: str
     ttl: float
+    using: str | None = None
+    keep: float | timedelta | None = None
 
     @property
     def _timers(self) -> Timers:
-        return client.timers(prefixed(self.name), ttl=self.ttl)
+        return client.timers(prefixed(self.name), ttl=self.ttl, keep=self.keep)
 
-    def set(self, name: str, **options: Unpack[TimerOptions]) -> Timer | None:
+    def set(self, name: str, **options: Unpack[TimerArguments]) -> Timer | None:
         """Set or replace the timer ``name``; ``zone`` is by default ``TIME_ZONE``.
 
         UUIDs, decimals, dates and times in ``data`` become strings.
-        In a transaction, this checks the arguments, returns None, and acts after the commit.
+        In a transaction, this returns None, and the change is committed with the transaction.
         """
-        timers, options = self._timers, {"zone": settings.TIME_ZONE or "UTC", **options}
-        options["at"], options["data"] = as_aware(options.get("at")), as_json(options.get("data"))
-        timers.check(name, **options)
-        return after_commit(partial(timers.set, name, **options))
+        timers, given = self._timers, _for_client(options)
+        rows = rows_to_set(timers, name, given)
+        return change_timers(timers.name, self.using, rows, partial(timers.set, name, **given))
+
+    def set_many(self, timers: Mapping[str, TimerArguments], *, replace: bool = True) -> None:
+        """Set any number of timers, each with the arguments of :meth:`set`."""
+        own = self._timers
+        if isinstance(timers, Mapping):
+            timers = {name: _for_client(options) for name, options in timers.items()}
+        rows = rows_to_set_many(own, timers, replace)
+        change_timers(own.name, self.using, rows, partial(own.set_many, timers, replace=replace))
 
     def cancel(self, name: str) -> bool | None:
         """Delete the timer ``name``, and return whether there was one.
 
-        In a transaction, this returns None, and acts after the commit.
+        In a transaction, this returns None, and the change is committed with the transaction.
         """
         timers = self._timers
-        timers.check(name, after=0)
-        return after_commit(partial(timers.cancel, name))
+        rows = rows_to_cancel(timers, name)
+        return change_timers(timers.name, self.using, rows, partial(timers.cancel, name))
+
+    def retry(self, name: str) -> bool:
+        """Make a failed timer due now, even in a transaction; return whether there was one."""
+        return self._timers.retry(name)
+
+    def retry_failed(self, prefix: str = "") -> int:
+        """Retry the failed timers whose names begin with ``prefix``, and return their number."""
+        return self._timers.retry_failed(prefix)
+
+    def history(self, name: str) -> list[PastRun]:
+        """Return the recent attempts and cancellations of a timer, if the set has ``keep``."""
+        return self._timers.history(name)
 
     def get(self, name: str) -> Timer | None:
         """Return the timer ``name``, without the changes that wait for a commit."""
@@ -92,12 +92,12 @@ class TimerSet:
         self,
         *,
         atomic: bool = False,
-        using: str = DEFAULT_DB_ALIAS,
+        using: str | None = None,
         **options: Unpack[HandlerOptions],
     ) -> Callable[[F], F]:
         """Let ``manage.py uring_worker`` call the decorated function for each timer that is due.
 
-        ``atomic`` and ``using`` are those of :func:`schedule`.
+        ``atomic`` and ``using`` are as for :func:`schedule`; ``using`` is by default the set's.
         """
 
         def register(function: F) -> F:
@@ -106,7 +106,7 @@ class TimerSet:
                     name=self.name,
                     function=function,
                     atomic=atomic,
-                    using=using,
+                    using=using or self.using or DEFAULT_DB_ALIAS,
                     timer_set=self,
                     options=options,
                 )
@@ -116,9 +116,25 @@ class TimerSet:
         return register
 
 
-def timers(name: str, *, ttl: float = TTL_SECONDS) -> TimerSet:
-    """Return the set of timers ``name``; see :meth:`uring.client.sync.Client.timers`."""
-    return TimerSet(name, ttl)
+def timers(
+    name: str,
+    *,
+    ttl: float = TTL_SECONDS,
+    using: str | None = None,
+    keep: float | timedelta | None = None,
+) -> TimerSet:
+    """Return the set of timers ``name``; see :meth:`uring.client.sync.Client.timers`.
+
+    Changes commit with the database ``using``, by default with the one that has a transaction.
+    """
+    return TimerSet(name, ttl, using, keep)
+
+
+def _for_client(options: TimerArguments) -> TimerArguments:
+    if not isinstance(options, Mapping):
+        return options  # the client refuses it
+    at, data = as_aware(options.get("at")), as_json(options.get("data"))
+    return {"zone": settings.TIME_ZONE or "UTC", **options, "at": at, "data": data}
 
 
 @frozen(kw_only=True)
@@ -131,22 +147,11 @@ class Handler(Job):
         return f"the handler of the timers {self.name!r}"
 
     def check(self) -> None:
-        from uring.client.jobs.retry_options import Options
-        from uring.client.jobs.timers.timers import CONCURRENCY_MAX
-
         super().check()
         self.timer_set._timers.check("name", after=0)
-        given = self.options
-        if unknown := given.keys() - HandlerOptions.__annotations__.keys():
-            raise TypeError(f"handler() got an unexpected keyword argument {min(unknown)!r}")
-        check_number("concurrency", given.get("concurrency", 1), 1, CONCURRENCY_MAX)
-        limits = given.get("max_attempts"), given.get("time_limit"), given.get("on_stuck")
-        Options.check(given.get("retries", 0), *limits)
+        check_handler_options(self.options)
 
     def start(self) -> Timers:
         started = self.timer_set._timers
         started.start(self.call, **self.options)
         return started
-
-    def key_of(self, run: Run) -> str:
-        return Keys(run.name).timer + str(run.timer)

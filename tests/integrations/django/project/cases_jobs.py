@@ -12,27 +12,19 @@ from django.db import DatabaseError, IntegrityError, connection, connections, tr
 
 from tests.integrations.django.project.jobs import nightly, remind, reminders
 from tests.integrations.django.project.models import Effect, effects
-from tests.integrations.django.project.support import ThreadsTestCase, age_rows
+from tests.integrations.django.project.support import ThreadsTestCase, age_rows, refuse, start
 from tests.support.patience import WAIT_SECONDS
 from tests.support.waiting import wait_until
 from uring.client.sync import Run
 from uring.integrations.django import client, schedule
-from uring.integrations.django.atomic_jobs import UnfinishedHooks
 from uring.integrations.django.models import Fence
 from uring.integrations.django.registry import jobs
 from uring.integrations.django.testing import run_job
+from uring.integrations.sql.atomic_jobs import UnfinishedHooks
 from uring.testbed.node import fresh_node
 
 DUE = datetime(2030, 1, 1, 2, tzinfo=UTC)
 NEVER = "0 0 29 2 *"
-
-
-def start(function):
-    return next(job for job in jobs if job.function is function).start()
-
-
-def refuse():
-    raise ConnectionRefusedError
 
 
 class JobTestCase(ThreadsTestCase):
@@ -162,17 +154,19 @@ class RunTests(JobTestCase):
 
 
 class UnfinishedWorkTests(JobTestCase):
-    def test_retry_after_a_failed_hook_fails_without_a_second_effect(self):
+    def test_failed_hook_is_a_final_failure_with_its_own_error(self):
         def job(run):
             Effect.objects.create(text="once")
             transaction.on_commit(refuse)
 
+        reminders.handler(atomic=True, retries=1)(job)
+        self.addCleanup(jobs.pop)
+        reminders.set("a", after=0)
         with self.assertLogs("uring.client", "ERROR"):
-            started = self.trigger(job, retries=1)
-            wait_until(lambda: len(started.history()) == 2)
-        errors = [each.error.partition(":")[0] for each in started.history()]
-        self.assertEqual(errors, ["UnfinishedHooks", "ConnectionRefusedError"])
-        self.assertEqual(effects(), ["once"])
+            start(job)
+            wait_until(lambda: reminders.get("a").failed)
+        self.assertIn("hook has raised ConnectionRefusedError", reminders.get("a").error)
+        self.assertEqual((effects(), reminders.get("a").attempts), (["once"], 1))
 
     def test_run_is_unfinished_until_its_hooks_have_returned(self):
         """This is what the next worker finds if the process dies in a hook."""
@@ -215,7 +209,7 @@ class UnfinishedWorkTests(JobTestCase):
         self.assertRaises(ConnectionRefusedError, run_job, job)
         age_rows()
         run_job(nightly)
-        self.assertEqual(Fence.objects.get().kind, Fence.RUN)
+        self.assertEqual(Fence.objects.get().kind, "run")
 
     def assert_fails(self, work, error, text):
         def job(run):

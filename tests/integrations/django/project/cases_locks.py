@@ -11,8 +11,10 @@ from tests.integrations.django.project.models import Effect, effects
 from tests.integrations.django.project.support import ThreadsTestCase, age_rows
 from tests.support.waiting import wait_until
 from uring.client.sync import Lock, LockLost, LockTimeout
-from uring.integrations.django import atomic_lock, client, fences
+from uring.integrations.django import atomic_lock, client
+from uring.integrations.django.backend import DjangoBackend, DjangoConnection
 from uring.integrations.django.models import Fence
+from uring.integrations.sql import fences
 from uring.testbed.node import fresh_node
 
 IS_SQLITE = connection.vendor == "sqlite"
@@ -169,7 +171,7 @@ class TokenTests(ThreadsTestCase):
             transaction.atomic(),
         ):
             self.assertEqual(stale.token, token)
-            fences.check_token(stale, "default")
+            fences.Fences(DjangoBackend("default"), DjangoConnection("default")).check_token(stale)
         self.assertEqual(list(Fence.objects.values()), before)
 
     def test_stale_holder_is_refused(self):

@@ -65,6 +65,31 @@ class MixinTests(UringMixin, TestCase):
             type("Wrong", (TestCase, UringMixin), {})
 
 
+class SeveralDatabasesTests(UringMixin, TestCase):
+    databases = {"default", "other"}
+
+    def test_capture_in_the_default_database_sets_the_timer(self):
+        with self.captureOnCommitCallbacks(execute=True):
+            reminders.set("a", after=60)
+        self.assertIsNotNone(reminders.get("a"))
+
+    def test_capture_sets_the_timer_of_two_transactions(self):
+        with (
+            self.assertLogs("uring.django"),
+            self.captureOnCommitCallbacks(execute=True),
+            transaction.atomic(),
+            transaction.atomic("other"),
+        ):
+            reminders.set("a", after=60)
+        self.assertIsNotNone(reminders.get("a"))
+
+    def test_changes_in_another_database_are_applied(self):
+        with transaction.atomic("other"):
+            reminders.set("a", after=60)
+        self.apply_timer_changes()
+        self.assertIsNotNone(reminders.get("a"))
+
+
 class WithoutNodeTests(TestCase):
     def test_cluster_is_refused(self):
         for call in (lambda: client.put("a", ""), lambda: flags["a"], atomic_lock("a").__enter__):

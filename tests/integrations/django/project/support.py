@@ -10,6 +10,7 @@ from tests.support.patience import WAIT_SECONDS
 from tests.support.waiting import wait_until
 from uring.integrations.django import client
 from uring.integrations.django.models import Fence
+from uring.integrations.django.registry import jobs
 from uring.integrations.django.testing import UringMixin
 
 
@@ -48,6 +49,14 @@ class ThreadsTestCase(UringMixin, TransactionTestCase):
         finally:
             leave.set()
             staying.result()
+
+
+def start(function):
+    return next(job for job in jobs if job.function is function).start()
+
+
+def refuse():
+    raise ConnectionRefusedError
 
 
 def age_rows():

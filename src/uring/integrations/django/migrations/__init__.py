@@ -1,1 +1,1 @@
-"""The migrations of the table of tokens and runs.  Start with ``0001_initial.py``."""
+"""The migrations of the application's tables.  Start with ``0001_initial.py``."""

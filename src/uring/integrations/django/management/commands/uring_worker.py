@@ -12,6 +12,7 @@ from uring.client.sync import Schedule, Timers
 from uring.errors import UringError
 from uring.integrations.django.lazy_client import client, context
 from uring.integrations.django.models import Fence
+from uring.integrations.django.outbox import start_relay
 from uring.integrations.django.registry import jobs
 
 INTERRUPTED = 130
@@ -21,8 +22,8 @@ _LOOK_SECONDS = 1.0
 
 class Command(BaseCommand):
     help = (
-        "Runs the schedules and the handlers of timers that the modules jobs.py declare. "
-        "SIGTERM ends it after the jobs that are running."
+        "Runs the schedules and the handlers of timers that the modules jobs.py declare, and "
+        "relays the outbox. On SIGTERM, it finishes the running jobs and exits."
     )
 
     def handle(self, *arguments: Any, **options: Any) -> None:
@@ -77,6 +78,7 @@ class Command(BaseCommand):
                 if verbosity:
                     self.stdout.write(f"Running {job.title}")
             self.stdout.flush()
+            start_relay()
             if is_stopping.is_set():
                 stop()
             Thread(target=stop_after_error, daemon=True).start()

@@ -1,0 +1,104 @@
+"""Django's connections and transactions, for the rules in ``uring.integrations.sql``."""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
+from typing import Any
+
+from attrs import frozen
+from django.core.exceptions import ImproperlyConfigured
+from django.db import IntegrityError, connections, reset_queries, transaction
+from django.db.transaction import TransactionManagementError
+
+from uring.integrations.django.configuration import keep_days, name_prefix
+from uring.integrations.django.lazy_client import context
+from uring.integrations.sql.backend import VENDORS, Backend, Connection
+
+log = logging.getLogger("uring.django")
+_PARAMETER = re.compile(r":(\w+)")
+
+
+def check_database(using: str) -> None:
+    """Raise ImproperlyConfigured unless ``using`` names a supported database."""
+    check_alias(using)
+    if connections[using].vendor not in VENDORS:
+        raise ImproperlyConfigured(
+            f"the database {using!r} is {connections[using].display_name}, but atomic_lock() and "
+            "atomic=True need PostgreSQL or SQLite"
+        )
+
+
+def check_alias(using: str) -> None:
+    if using not in connections:
+        raise ImproperlyConfigured(f"using={using!r} is not a key of settings.DATABASES")
+
+
+class DjangoConnection(Connection):
+    """This thread's connection to the database ``using``."""
+
+    fence_table, outbox_table = "uring_fence", "uring_outbox"
+    IntegrityError = IntegrityError
+    TransactionError = TransactionManagementError
+
+    def __init__(self, using: str) -> None:
+        self._using, self._connection = using, connections[using]
+        self._commits = not self._connection.in_atomic_block  # that of a TestCase never does
+        self.vendor = self._connection.vendor
+        self.sequence_advice = (
+            f"run the output of manage.py sqlsequencereset uring --database {using}"
+        )
+        self.immediate_advice = (
+            f'add "transaction_mode": "IMMEDIATE" to DATABASES[{using!r}]["OPTIONS"]'
+        )
+
+    def execute(self, statement: str, **parameters: Any) -> list[Any]:
+        with self._connection.cursor() as cursor:
+            cursor.execute(_PARAMETER.sub(r"%(\1)s", statement), parameters or None)
+            return list(cursor.fetchall()) if cursor.description else []
+
+    def update(self, statement: str, **parameters: Any) -> int:
+        with self._connection.cursor() as cursor:
+            cursor.execute(_PARAMETER.sub(r"%(\1)s", statement), parameters or None)
+            return int(cursor.rowcount)
+
+    def atomic(self) -> AbstractContextManager[object]:
+        return transaction.atomic(self._using)
+
+    def on_commit(self, hook: Callable[[], object]) -> None:
+        def call() -> None:  # Django logs the name of a failed hook, which a partial lacks
+            hook()
+
+        transaction.on_commit(call, self._using, robust=True)
+
+    def driver(self) -> Any:
+        self._connection.ensure_connection()
+        return self._connection.connection
+
+    def has_required_hooks(self) -> bool:
+        return self._commits and not all(robust for _, _, robust in self._connection.run_on_commit)
+
+
+@frozen
+class DjangoBackend(Backend):
+    using: str
+    context = context
+    log = log
+
+    @property
+    def prefix(self) -> str:
+        return name_prefix()
+
+    @property
+    def keep_days(self) -> int:
+        return keep_days()
+
+    def connect(self) -> AbstractContextManager[Connection]:
+        return nullcontext(DjangoConnection(self.using))
+
+    def release_connection(self, *, close: bool) -> None:
+        reset_queries()
+        if close or getattr(connections[self.using], "pool", None):
+            connections[self.using].close()

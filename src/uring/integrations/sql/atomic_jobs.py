@@ -1,0 +1,147 @@
+"""Calls a job in a transaction that also records its run.
+
+The call returns only if the job's work is done, by this attempt or by an earlier one, or if it is
+not wanted any more.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from typing import Any, Protocol
+
+from attrs import frozen
+
+from uring.client.jobs.retry_options import GiveUp
+from uring.integrations.sql.backend import Backend, Connection
+from uring.integrations.sql.fences import HOOKS, RUN, Fences, Holder, confirm, require_held
+from uring.integrations.sql.outbox import Outbox
+from uring.integrations.sql.outbox_table import has_table, timer_digest
+from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
+from uring.integrations.sql.running_timer import RunningTimer, Superseded, running_timer
+from uring.recipes.schedules.keys import STATE
+from uring.recipes.timers import Keys
+
+ROW_SECONDS = 2.0
+"""How often a run that waits for its row checks that it is still held."""
+
+
+class UnfinishedHooks(GiveUp):
+    """An earlier attempt has committed, but not all of its ``on_commit`` hooks have returned."""
+
+
+class Run(Holder, Protocol):
+    @property
+    def id(self) -> str: ...
+    @property
+    def timer(self) -> str | None: ...
+
+
+@frozen
+class AtomicJob:
+    """One attempt.  No cluster knows of a run that ``is_local``."""
+
+    backend: Backend
+    connection: Connection
+    run: Run
+    is_local: bool
+
+    @property
+    def _key(self) -> str:
+        """The key that exists as long as the run can be retried."""
+        run = self.run
+        return STATE + run.name if run.timer is None else Keys(run.name).timer + run.timer
+
+    @property
+    def _fences(self) -> Fences:
+        return Fences(self.backend, self.connection)
+
+    def call_once(self, job: Callable[[], object]) -> Any:
+        """Call ``job``, unless another attempt has committed the run or its timer is superseded."""
+        try:
+            return self._call_once(job)
+        except Superseded:
+            self.backend.log.info("%s is skipped: it is cancelled or replaced", self.run.title)
+            # Relay the change first, so that the run is not recorded as finished.
+            Outbox(self.backend).after_commit([timer_digest(self.run.name, str(self.run.timer))])
+            return None
+
+    def _call_once(self, job: Callable[[], object]) -> Any:
+        backend, connection, run = self.backend, self.connection, self.run
+        record = partial(self._fences.record_run, self._key, run.id, run.token)
+        while True:
+            require_held(run)
+            with ExitStack() as block:
+                try:
+                    block.enter_context(atomic_with_row(backend, connection, ROW_SECONDS, record))
+                except RowBusy:
+                    backend.log.warning("%s waits for another transaction", run.title)
+                    continue
+                except connection.IntegrityError as error:
+                    self._skip(error)
+                    return None
+                require_held(run)
+                with self._unless_superseded():
+                    result = _call(job)
+                    self._record_hooks()
+                if not self.is_local:
+                    confirm(backend, run)
+                return result
+
+    @contextmanager
+    def _unless_superseded(self) -> Iterator[None]:
+        run, connection = self.run, self.connection
+        if run.timer is None or self.is_local or not has_table(connection, connection.outbox_table):
+            yield
+            return
+        timer = RunningTimer(self.backend, connection, timer_digest(run.name, run.timer))
+        timer.check_before_job(run, run.id, self._key)
+        previous = running_timer.set(timer)
+        try:
+            yield
+        finally:
+            running_timer.reset(previous)
+        timer.check_before_commit()
+
+    def _skip(self, error: Exception) -> None:
+        """Raise unless a row proves that an earlier attempt has done all the work."""
+        # After the rollback, every isolation level sees the row of the other attempt.
+        kind = self._fences.kind_of_run(self._key, self.run.id)
+        if kind is None:
+            error.args = (
+                f"cannot record the run in {self.connection.fence_table}; if the table was copied "
+                f"without its sequence, {self.connection.sequence_advice}: {error}",
+            )
+            raise error
+        if kind == HOOKS:
+            raise UnfinishedHooks(
+                "an earlier attempt has committed its transaction, but an on_commit hook has "
+                "failed or was interrupted, and cannot be retried; see the log of that attempt"
+            ) from None
+        self.backend.log.warning("%s is skipped: its effect is committed already", self.run.title)
+
+    def _record_hooks(self) -> None:
+        """Mark the row until the job's hooks have returned."""
+        mark = partial(self._fences.mark_run, self._key, self.run.id)
+        has_hooks = self.connection.has_required_hooks()
+        # Also without hooks: after an error in raw SQL, PostgreSQL's COMMIT silently rolls back.
+        if not mark(HOOKS if has_hooks else RUN):
+            raise self.connection.TransactionError("the job has rolled back its own transaction")
+        if has_hooks:
+            self.connection.on_commit(partial(mark, RUN))  # dropped if an earlier hook fails
+
+
+def _call(job: Callable[[], object]) -> object:
+    """Raise in the cases that would otherwise look like a success, but commit none of the work."""
+    try:
+        result = job()
+    except SystemExit as error:
+        if error.code:
+            raise
+        raise SystemExit("the job has exited, so its transaction is rolled back") from error
+    if inspect.iscoroutine(result) or inspect.isgenerator(result):  # as from a decorator
+        result.close()
+        raise TypeError("a job must be an ordinary function, without `async def` or `yield`")
+    return result

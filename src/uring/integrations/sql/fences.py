@@ -1,0 +1,179 @@
+"""The rules of the table of tokens and runs.
+
+A row proves only that a token is not older than the last committed one.  If there is no such
+proof, because the row was deleted or has the token of an earlier cluster, the cluster is asked
+while the row is locked.  So no deletion lets a stale holder in, and a new cluster needs no reset.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from typing import Any, Protocol
+
+from attrs import frozen
+
+from uring.client.errors import RETRY_SECONDS, is_transient
+from uring.client.fencing import LockLost
+from uring.client.results import Item
+from uring.errors import UringError
+from uring.integrations.sql.backend import (
+    Backend,
+    Connection,
+    digest_of,
+    quoted,
+    sql_list,
+    unquoted,
+)
+from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
+
+LOCK, RUN = "lock", "run"
+HOOKS = "hook"
+"""The kind of a run's row until its ``on_commit`` hooks have returned; the digest stays."""
+DELETED_AT_ONCE = 100
+"""Each new row deletes up to so many old ones of its kind, so no process has to clean up."""
+CLEAN_UP_SECONDS = 0.05
+"""The longest wait for an old row that is in use again."""
+_IS_RUN = "WHERE digest = :digest AND run = :run"
+
+
+class Holder(Protocol):
+    """A lock or a run, of the blocking client or of the one for asyncio."""
+
+    @property
+    def name(self) -> str: ...
+    @property
+    def title(self) -> str: ...
+    @property
+    def token(self) -> int: ...
+    @property
+    def is_held(self) -> bool: ...
+    def txn(self) -> Any: ...
+    def wait_lost(self, timeout: float, /) -> Any: ...
+
+
+def require_held(holder: Holder) -> None:
+    """Raise LockLost if this process knows that ``holder`` may have a successor."""
+    if not holder.is_held:
+        raise LockLost(f"{holder.title} is lost, and its transaction is rolled back")
+
+
+def confirm(backend: Backend, holder: Holder) -> None:
+    """Raise LockLost unless the cluster confirms ``holder`` before its lease expires."""
+    while_held(backend, holder, holder.txn)
+
+
+def while_held(backend: Backend, holder: Holder, call: Callable[[], Any]) -> Any:
+    """Retry a call of the client until it succeeds.  Raises LockLost."""
+    while True:
+        require_held(holder)
+        try:
+            return backend.wait(call())
+        except LockLost:
+            raise
+        except UringError as error:
+            if not is_transient(error):
+                raise
+            backend.wait(holder.wait_lost(RETRY_SECONDS))
+
+
+async def look(backend: Backend, key: str) -> Item | None:
+    return await backend.context.calls.look(key)
+
+
+@frozen
+class Fences:
+    """The table, within the transaction of ``connection``."""
+
+    backend: Backend
+    connection: Connection
+
+    def check_token(self, lock: Holder) -> None:
+        """Lock the row of ``lock``, and store its token.  Raises LockLost for a stale holder."""
+        is_proven = self.connection.update(
+            f"UPDATE {self.connection.fence_table} SET token = :token, used = {_day()} "
+            "WHERE digest = :digest AND run = '' AND token <= :token",
+            digest=digest_of(f"{LOCK} {lock.name}"),
+            token=lock.token,
+        )
+        if not is_proven:
+            update = "DO UPDATE SET token = excluded.token, used = excluded.used"
+            self._insert(LOCK, lock.name, "", lock.token, f"ON CONFLICT (digest, run) {update}")
+            confirm(self.backend, lock)
+            self._clean_up_later(f"'{LOCK}'")
+        require_held(lock)
+
+    def record_run(self, key: str, run_id: str, token: int) -> None:
+        """Insert the row of a run.  Raises IntegrityError if an earlier attempt has committed it.
+
+        This waits for an attempt whose transaction is still open.
+        """
+        self._insert(RUN, key, run_id, token)
+        self._clean_up_later(f"'{RUN}', '{HOOKS}'")
+
+    def kind_of_run(self, key: str, run_id: str) -> str | None:
+        """Return RUN or HOOKS, or None if the run has no row."""
+        select = f"SELECT kind FROM {self.connection.fence_table} {_IS_RUN}"
+        rows = self.connection.execute(select, digest=digest_of(f"{RUN} {key}"), run=run_id)
+        return rows[0][0] if rows else None
+
+    def mark_run(self, key: str, run_id: str, kind: str) -> bool:
+        """Change the kind of a run's row, and return whether there is one."""
+        update = f"UPDATE {self.connection.fence_table} SET kind = '{kind}' {_IS_RUN}"
+        return self.connection.update(update, digest=digest_of(f"{RUN} {key}"), run=run_id) > 0
+
+    def _insert(self, kind: str, key: str, run_id: str, token: int, ending: str = "") -> None:
+        self.connection.execute(
+            f'INSERT INTO {self.connection.fence_table} (kind, "key", digest, run, token, used) '
+            f"VALUES (:kind, :key, :digest, :run, :token, {_day()}) {ending}",
+            kind=kind,
+            key=quoted(key),
+            digest=digest_of(f"{kind} {key}"),
+            run=run_id,
+            token=token,
+        )
+
+    def _clean_up_later(self, kinds: str) -> None:
+        """Delete old rows after the commit, so the transaction locks no rows of other names."""
+        is_old = f"kind IN ({kinds}) AND used < {_day(self.backend.keep_days)}"
+        table = self.connection.fence_table
+        if self.connection.execute(f"SELECT 1 FROM {table} WHERE {is_old} LIMIT 1"):
+            self.connection.on_commit(partial(_clean_up, self.backend, table, is_old))
+
+
+def _day(days_ago: int = 0) -> str:
+    """Return a date as a literal, because the drivers disagree about the type of a parameter."""
+    return f"'{datetime.now(UTC).date() - timedelta(days_ago)}'"
+
+
+def _clean_up(backend: Backend, table: str, is_old: str) -> None:
+    with suppress(RowBusy, UringError):  # the next new row tries again
+        with backend.connect() as connection:
+            found = connection.execute(
+                f'SELECT id, run, "key", EXISTS (SELECT 1 FROM {table} AS newer '
+                "WHERE newer.digest = aged.digest AND newer.id > aged.id) "
+                f"FROM {table} AS aged WHERE {is_old} LIMIT {DELETED_AT_ONCE}"
+            )
+        # The last run of a schedule or timer may have been interrupted, and wait for its retry.
+        needed = {
+            number
+            for number, run_id, key, has_newer in found
+            if run_id and not has_newer and backend.wait(look(backend, unquoted(key)))
+        }
+        changes = {
+            f"UPDATE {table} SET used = {_day()}": needed,
+            f"DELETE FROM {table}": {number for number, *_ in found} - needed,
+        }
+
+        def change() -> None:
+            for statement, numbers in changes.items():
+                listed, parameters = sql_list("id", numbers)
+                connection.execute(f"{statement} WHERE {is_old} AND id IN {listed}", **parameters)
+
+        with (
+            backend.connect() as connection,
+            atomic_with_row(backend, connection, CLEAN_UP_SECONDS, change),
+        ):
+            pass

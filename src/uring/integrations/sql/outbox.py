@@ -1,0 +1,154 @@
+"""The transactional outbox for timers, as a framework uses it."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection, Iterable
+from typing import TypeVar
+
+from attrs import frozen
+
+from uring.client import redirection
+from uring.client.errors import is_transient
+from uring.client.jobs.timetable import now_ms
+from uring.client.key_calls import KeyCalls
+from uring.errors import Unavailable, UringError
+from uring.integrations.sql.backend import Backend, Connection
+from uring.integrations.sql.outbox_table import (
+    Backlog,
+    OutboxTable,
+    Row,
+    in_batches,
+    write_rows,
+)
+from uring.integrations.sql.relay import Relay, by_set, refuse_older_relays
+from uring.integrations.sql.row_locks import RowBusy
+from uring.integrations.sql.running_timer import running_timer
+from uring.integrations.sql.sweeper import Sweeper
+from uring.recipes.timers import Keys
+from uring.runtime.base import monotonic
+
+T = TypeVar("T")
+ANSWER_SECONDS = 0.3
+"""How long a commit waits for an answer of the cluster, before it leaves the rest to a sweeper."""
+BUSY_SECONDS = 0.1
+"""How long a commit waits for SQLite's writer, which may be the job of the timer it has set."""
+_POLL_SECONDS = 0.05
+
+
+@frozen
+class Outbox:
+    backend: Backend
+
+    # -- in a transaction ------------------------------------------------------------------------
+
+    def add(self, connection: Connection, rows: Collection[Row]) -> bool:
+        """Write ``rows`` in the transaction of ``connection``; return False without the table."""
+        if (running := running_timer.get()) is not None:
+            running.before_own_changes(rows)
+        return write_rows(connection, self.backend.prefix, rows)
+
+    def after_commit(self, digests: Collection[str]) -> None:
+        """Relay the rows of a transaction.  This neither raises, nor waits long."""
+        backend, sweeper = self.backend, None
+        try:
+            sweeper = backend.wait(Sweeper.of(backend))
+            if self._relay_quickly(sweeper, list(digests)):
+                return
+        except RowBusy:
+            pass
+        except Exception:
+            backend.log.exception("cannot relay timers after a commit; they wait in the outbox")
+        if sweeper is not None:
+            backend.wait(sweeper.start())
+
+    def _relay_quickly(self, sweeper: Sweeper, digests: list[str]) -> bool:
+        """Return whether the rows are gone."""
+        patience = self.backend.context.timeout if redirection.is_active() else ANSWER_SECONDS
+        table, now = OutboxTable(self.backend, BUSY_SECONDS), self._now_ms()
+        relay, is_done = Relay(table, self._ask_briefly, patience), True
+        for batch in in_batches(digests):
+            deleted = 0
+            for timers, claims in by_set(table.claim(batch, now)).items():
+                try:
+                    deleted += 0 if sweeper.unreachable else relay.relay(timers, claims)
+                except (UringError, TimeoutError) as error:
+                    if isinstance(error, UringError) and not is_transient(error):
+                        raise
+                    sweeper.unreachable = timers
+                    self.backend.log.warning("timers wait in the outbox for the cluster: %s", error)
+            is_done = is_done and (deleted == len(batch) or not table.read(batch))
+        return is_done
+
+    def _ask_briefly(self, request: Callable[[KeyCalls], Awaitable[T]]) -> T:
+        context = self.backend.context
+
+        async def ask() -> T:
+            transport = context.transport
+            calls = KeyCalls(transport, transport.limits._replace(wait_for_ready=False))
+            if redirection.is_active():  # a test must not depend on the speed of its machine
+                return await request(calls)
+            return await context.runtime.timeout(ANSWER_SECONDS, request(calls))
+
+        return self.backend.wait(ask())
+
+    # -- outside a transaction -------------------------------------------------------------------
+
+    def flush(self, digests: Iterable[str]) -> None:
+        """Relay the rows of these timers, and return when they are gone.  Raises UringError."""
+        backend, timeout = self.backend, self.backend.context.timeout
+        table = OutboxTable(backend, timeout)
+        relay = Relay(table, self._ask, timeout)
+        for batch in in_batches(list(digests)):
+            deadline = monotonic() + timeout
+            waiting = {row.digest: row.change_id for row in table.read(batch)}
+            while waiting:
+                try:
+                    claimed = table.claim(waiting, self._now_ms(), force=True)
+                    for timers, claims in by_set(claimed).items():
+                        relay.relay(timers, claims)
+                except RowBusy:
+                    pass
+                left = {row.digest: row.change_id for row in table.read(waiting)}
+                waiting = dict(waiting.items() & left.items())
+                if waiting and monotonic() > deadline:
+                    raise Unavailable(
+                        f"an earlier change of the timer has not left the outbox in {timeout:g} s; "
+                        "an open transaction may have locked its row"
+                    )
+                if waiting:
+                    backend.wait(backend.context.runtime.sleep(_POLL_SECONDS))
+
+    def flush_all(self) -> None:
+        self.flush(self._table.digests())
+
+    def supersede(self, timers: str, digests: Collection[str]) -> None:
+        """Make sure that no older row can undo the direct change that follows this call."""
+        self.flush(digests)
+        if digests:
+            self._ask(lambda calls: refuse_older_relays(Keys(timers), digests, calls))
+
+    def exists(self) -> bool:
+        return self._table.exists()
+
+    def backlog(self) -> Backlog:
+        return self._table.backlog()
+
+    async def start_relay(self) -> None:
+        """Relay leftover rows in the background, until :meth:`stop_relay` or ``client.close()``."""
+        await (await Sweeper.of(self.backend)).start(permanent=True)
+
+    async def stop_relay(self) -> None:
+        await (await Sweeper.of(self.backend)).stop()
+
+    @property
+    def _table(self) -> OutboxTable:
+        return OutboxTable(self.backend, self.backend.context.timeout)
+
+    def _ask(self, request: Callable[[KeyCalls], Awaitable[T]]) -> T:
+        async def ask() -> T:
+            return await request(self.backend.context.calls)
+
+        return self.backend.wait(ask())
+
+    def _now_ms(self) -> int:
+        return now_ms(self.backend.context.runtime)

@@ -1,0 +1,237 @@
+"""The statements for the outbox, which has one row for each timer with a waiting change.
+
+A later change overwrites the row, so the row lock puts the changes of a timer in commit order.
+``created`` and ``claimed_until`` are milliseconds on the database's clock, and ``called`` and
+``committed`` on the clock of the process that made the change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import nullcontext
+from typing import Any, NamedTuple, TypeVar
+
+from attrs import frozen
+from msgspec.structs import replace
+
+from uring.client.jobs.timers.changes import TimerChange
+from uring.integrations.sql.backend import (
+    Backend,
+    Connection,
+    digest_of,
+    sql_list,
+    unquoted,
+)
+from uring.integrations.sql.row_locks import busy_timeout
+from uring.recipes.timers import Record
+from uring.recipes.timetable import TIME_MAX
+
+T = TypeVar("T")
+BATCH_ROWS = 500
+CLAIM_SECONDS = 3
+"""How long other relays leave a row alone.  This only avoids duplicate runs; fences keep order."""
+GRACE_SECONDS = 1
+"""How long sweeps leave a new row to the process that commits it."""
+_INSERTED_ROWS = 100
+_NOW = {
+    "postgresql": "CAST(EXTRACT(EPOCH FROM statement_timestamp()) * 1000 AS BIGINT)",
+    "sqlite": "CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)",
+}
+_SKIP_LOCKED = {"postgresql": "FOR UPDATE SKIP LOCKED", "sqlite": ""}
+_OVERWRITTEN = (
+    "change_id",
+    "record",
+    "keep",
+    "called",
+    "committed",
+    "prefix",
+    "created",
+    "claimed_until",
+)
+
+
+class Backlog(NamedTuple):
+    """The committed changes of timers that have not reached the cluster yet."""
+
+    size: int
+    age: float
+    """The seconds since the oldest change was made; 0 if there is none."""
+
+
+class Row(NamedTuple):
+    digest: str
+    change_id: str
+    timers: str
+    name: str
+    record: str | None
+    """None for a cancellation."""
+    replaces: bool
+    keep: int | None
+    """The option of the set, which a relay in another program would not know."""
+    called: int
+    committed: int | None
+    """Set once, before the first relay: ``after=`` counts from it, and ``run.id`` depends on it."""
+
+    def as_change(self) -> TimerChange | None:
+        """Return None if this release cannot read the record."""
+        if self.record is None:
+            return TimerChange(unquoted(self.name), None)
+        if (record := Record.decode(self.record)) is None:
+            return None
+        due = min(record.due + max(0, (self.committed or 0) - self.called), TIME_MAX)
+        record = replace(record, due=due, start=due)
+        return TimerChange(unquoted(self.name), record, bool(self.replaces))
+
+
+class Claim(NamedTuple):
+    """A version of a row that a relay has taken on."""
+
+    digest: str
+    change_id: str
+    timers: str
+
+
+def timer_digest(timers: str, name: str) -> str:
+    return digest_of(f"{timers}/{name}")
+
+
+def in_batches(items: Sequence[T], size: int = BATCH_ROWS) -> Iterator[Sequence[T]]:
+    return (items[start : start + size] for start in range(0, len(items), size))
+
+
+def has_table(connection: Connection, table: str) -> bool:
+    """Return whether ``connection`` can write to ``table``, without aborting its transaction."""
+    if connection.vendor == "postgresql":
+        [(can_write,)] = connection.execute(
+            "SELECT has_table_privilege(to_regclass(:name), 'INSERT') "
+            "AND current_setting('transaction_read_only') = 'off'",
+            name=table,
+        )
+        return bool(can_write)
+    return _sqlite_finds_table(connection, f"SELECT 1 FROM {table} LIMIT 0", {})
+
+
+def _sqlite_finds_table(connection: Connection, statement: str, parameters: dict[str, Any]) -> bool:
+    try:
+        connection.execute(statement, **parameters)
+    except Exception as error:
+        if not str(error.__cause__).startswith("no such table"):
+            raise
+        return False
+    return True
+
+
+def write_rows(connection: Connection, prefix: str, rows: Collection[Row]) -> bool:
+    """Write changes in the caller's transaction.  Return False if there is no table."""
+    table, is_sqlite = connection.outbox_table, connection.vendor == "sqlite"
+    # SQLite is not asked first, because a transaction that has read cannot wait for a writer.
+    if not is_sqlite and not has_table(connection, table):
+        return False
+    for batch in in_batches(sorted(rows), _INSERTED_ROWS):  # one order, against deadlocks
+        values, parameters = [], {"prefix": prefix}
+        for index, row in enumerate(batch):
+            listed, own = sql_list(f"row{index}_", row)
+            values.append(f"{listed.removesuffix(')')}, :prefix, {_NOW[connection.vendor]}, 0)")
+            parameters |= own
+        # With replace=False, a waiting set stays, and a waiting cancel becomes a plain set.
+        statement = (
+            f"INSERT INTO {table} AS waiting ({', '.join(Row._fields)}, prefix, created, "
+            f"claimed_until) VALUES {', '.join(values)} ON CONFLICT (digest) DO UPDATE SET "
+            f"replaces = TRUE, {', '.join(f'{each} = excluded.{each}' for each in _OVERWRITTEN)} "
+            "WHERE excluded.replaces OR waiting.record IS NULL"
+        )
+        if not is_sqlite:
+            connection.execute(statement, **parameters)
+        elif not _sqlite_finds_table(connection, statement, parameters):
+            return False
+    return True
+
+
+def read_rows(connection: Connection, prefix: str, digests: Collection[str]) -> list[Row]:
+    listed, parameters = sql_list("digest", digests)
+    found = connection.execute(
+        f"SELECT {', '.join(Row._fields)} FROM {connection.outbox_table} "
+        f"WHERE prefix = :prefix AND digest IN {listed}",
+        prefix=prefix,
+        **parameters,
+    )
+    return [Row(*each) for each in found]
+
+
+@frozen
+class OutboxTable:
+    """The statements of relays.  Each is a transaction of its own, and waits for no row.
+
+    Rows with another prefix are ignored: they came with a copy of another environment's database.
+    """
+
+    backend: Backend
+    busy_seconds: float
+    """The longest wait for SQLite's writer, after which a method raises RowBusy."""
+
+    def exists(self) -> bool:
+        with self.backend.connect() as connection:
+            return has_table(connection, connection.outbox_table)
+
+    def read(self, digests: Collection[str]) -> list[Row]:
+        with self.backend.connect() as connection:
+            return read_rows(connection, self.backend.prefix, digests)
+
+    def digests(self) -> list[str]:
+        return [
+            row[0] for row in self._execute("SELECT digest FROM {table} WHERE prefix = :prefix")
+        ]
+
+    def backlog(self) -> Backlog:
+        [(size, age)] = self._execute(
+            "SELECT COUNT(*), {now} - MIN(created) FROM {table} WHERE prefix = :prefix"
+        )
+        return Backlog(size, max(0, age or 0) / 1000)
+
+    def claim(self, digests: Collection[str], now: int, *, force: bool = False) -> list[Claim]:
+        """Claim rows that were committed by ``now``; with ``force``, even if they are claimed."""
+        listed, parameters = sql_list("digest", digests)
+        condition = f"digest IN {listed}" + ("" if force else " AND claimed_until <= {now}")
+        return self._claim(condition, ":now", now=now, **parameters)
+
+    def claim_leftovers(self) -> list[Claim]:
+        condition = (
+            f"claimed_until <= {{now}} AND created <= {{now}} - {GRACE_SECONDS * 1000} "
+            f"ORDER BY claimed_until LIMIT {BATCH_ROWS}"
+        )
+        # An idle worker must not take SQLite's write lock.
+        if not self._execute(f"SELECT 1 FROM {{table}} WHERE prefix = :prefix AND {condition}"):
+            return []
+        return self._claim(condition, "called + {now} - created")  # this clock may be wrong
+
+    def delete(self, rows: Collection[Row]) -> int:
+        """Delete those of ``rows`` that are neither overwritten nor locked; return their number."""
+        digests, parameters = sql_list("digest", [row.digest for row in rows])
+        changes, more = sql_list("change", [row.change_id for row in rows])
+        condition = f"digest IN {digests} AND change_id IN {changes}"
+        return len(self._write("DELETE FROM {table}", condition, **parameters, **more))
+
+    def _claim(self, condition: str, committed: str, **parameters: object) -> list[Claim]:
+        update = (
+            f"UPDATE {{table}} SET committed = COALESCE(committed, {committed}), "
+            f"claimed_until = {{now}} + {CLAIM_SECONDS * 1000}"
+        )
+        return self._write(update, condition, **parameters)
+
+    def _write(self, statement: str, condition: str, **parameters: object) -> list[Claim]:
+        found = self._execute(
+            f"{statement} WHERE digest IN (SELECT digest FROM {{table}} WHERE prefix = :prefix "
+            f"AND {condition} {{skip_locked}}) RETURNING digest, change_id, timers",
+            **parameters,
+        )
+        return [Claim(digest, change_id, unquoted(timers)) for digest, change_id, timers in found]
+
+    def _execute(self, template: str, **parameters: object) -> list[Any]:
+        with self.backend.connect() as connection:
+            vendor = connection.vendor
+            statement = template.format(
+                table=connection.outbox_table, now=_NOW[vendor], skip_locked=_SKIP_LOCKED[vendor]
+            )
+            limit = busy_timeout(self.backend, connection, self.busy_seconds)
+            with limit if vendor == "sqlite" else nullcontext():
+                return connection.execute(statement, prefix=self.backend.prefix, **parameters)

@@ -1,0 +1,86 @@
+"""A transaction that begins by locking a row, and waits for it only for a limited time."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from typing import TypeVar
+
+from uring.client.locks.errors import LockTimeout
+from uring.integrations.sql.backend import Backend, Connection, driver_codes
+from uring.runtime.base import monotonic
+
+T = TypeVar("T")
+_LOCK_NOT_AVAILABLE = "55P03"
+_MEMORY_SECONDS = 0.02
+
+
+class RowBusy(Exception):
+    """Another transaction has kept the row locked, or in SQLite the whole database."""
+
+
+@contextmanager
+def atomic_with_row(
+    backend: Backend, connection: Connection, seconds: float, lock_row: Callable[[], T]
+) -> Iterator[T]:
+    """Enter an atomic block, and yield the result of ``lock_row()``, which must write.
+
+    Raises RowBusy after ``seconds``; a surrounding transaction is then still usable.
+    """
+    with ExitStack() as block:
+        if connection.vendor == "sqlite":
+            with busy_timeout(backend, connection, seconds):  # BEGIN IMMEDIATE waits, too
+                block.enter_context(connection.atomic())
+                result = lock_row()
+        else:
+            block.enter_context(connection.atomic())
+            with _lock_timeout(connection, seconds):
+                result = lock_row()
+        yield result
+
+
+def _milliseconds(seconds: float) -> int:
+    return max(1, round(seconds * 1000))  # 0 would mean no limit to PostgreSQL
+
+
+@contextmanager
+def _lock_timeout(connection: Connection, seconds: float) -> Iterator[None]:
+    """Limit the waits of PostgreSQL.  After an error, the rollback restores the previous limit."""
+    change = "set_config('lock_timeout', :limit, true)"
+    [(previous, _)] = connection.execute(
+        f"SELECT current_setting('lock_timeout'), {change}", limit=f"{_milliseconds(seconds)}ms"
+    )
+    try:
+        yield
+    except Exception as error:
+        if _LOCK_NOT_AVAILABLE in driver_codes(error):
+            raise RowBusy from error
+        raise
+    connection.execute(f"SELECT {change}", limit=previous)
+
+
+@contextmanager
+def busy_timeout(backend: Backend, connection: Connection, seconds: float) -> Iterator[None]:
+    """Limit the waits of SQLite.  Raises RowBusy."""
+    began, previous, was_in_transaction = monotonic(), None, False
+    try:
+        was_in_transaction = connection.driver().in_transaction
+        [(previous,)] = connection.execute("PRAGMA busy_timeout")
+        connection.execute(f"PRAGMA busy_timeout = {_milliseconds(seconds)}")
+        yield
+    except Exception as error:
+        code = "".join(driver_codes(error)[:1])
+        if not code.startswith(("SQLITE_BUSY", "SQLITE_LOCKED")):
+            raise
+        # SQLite does not wait if the transaction has read, because the writer would wait for it.
+        if was_in_transaction and "BUSY" in code and monotonic() - began < seconds / 2:
+            raise LockTimeout(
+                "SQLite cannot wait for a writer in a transaction that has already read; "
+                + connection.immediate_advice
+            ) from error
+        if "LOCKED" in code:  # a database in memory never waits, and the caller will retry
+            backend.wait(backend.context.runtime.sleep(min(seconds, _MEMORY_SECONDS)))
+        raise RowBusy from error
+    finally:
+        if previous is not None:
+            connection.execute(f"PRAGMA busy_timeout = {previous}")
