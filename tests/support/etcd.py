@@ -91,6 +91,10 @@ class Member(Server, Program):
         Program.__init__(self, [*command, *options], directory / f"etcd-{number}.log")
 
 
+def wait_until_healthy(servers, what="healthy servers"):
+    wait_until(lambda: all(each.is_healthy() for each in servers), what)
+
+
 @contextmanager
 def running_etcd(directory, count, *options, tls=None):
     """Yield the members of a healthy cluster.  Raises SkipTest if etcd is not installed."""
@@ -100,7 +104,7 @@ def running_etcd(directory, count, *options, tls=None):
     with ExitStack() as stack:
         for member in members:
             stack.enter_context(member)
-        wait_until(lambda: all(each.is_healthy() for each in members), f"see {directory}")
+        wait_until_healthy(members, f"see {directory}")
         yield members
 
 

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager, contextmanager
 from contrib import Cluster
 from contrib.blocking_cluster import BlockingCluster
 from contrib.cluster import free_ports
-from tests.support.etcd import HOST, Server
+from tests.support.etcd import HOST, Server, wait_until_healthy
 from tests.support.patience import WAIT_SECONDS
 from tests.support.waiting import wait_until
 
@@ -42,7 +42,7 @@ def running_nodes(directory, count, *options, tls=None, logs=None):
     for node in nodes if logs else ():
         node.server.log_file = logs / node.server.log_file.name
     with cluster:
-        wait_until(lambda: all(each.is_healthy() for each in nodes), f"see {directory}")
+        wait_until_healthy(nodes, f"see {directory}")
         yield nodes
 
 

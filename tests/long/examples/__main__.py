@@ -16,6 +16,7 @@ from pathlib import Path
 
 from tests.long.examples.checks import problems_of_ledger
 from tests.long.examples.programs import COMMANDS, running
+from tests.support.etcd import wait_until_healthy
 from tests.support.nodes import leader_of, running_nodes
 from tests.support.waiting import wait_until
 
@@ -38,6 +39,7 @@ def load(program, nodes, requests):
     parts = 1 + len(VICTIMS)
     with ThreadPoolExecutor(program.callers) as callers:
         for part, victim in enumerate((None, *VICTIMS)):
+            wait_until_healthy(nodes)
             leader = leader_of(nodes)
             node = leader if victim == "leader" else nodes[nodes.index(leader) - 1]
             calls = [callers.submit(deposit, number) for number in range(part, requests, parts)]

@@ -11,6 +11,7 @@ from itertools import cycle
 from pathlib import Path
 
 from tests.long.shop import REPORT_SECONDS
+from tests.support.etcd import wait_until_healthy
 from tests.support.nodes import leader_of
 from tests.support.waiting import TimedOut, wait_until
 from uring.recipes.schedules.keys import STATE
@@ -39,13 +40,13 @@ class Faults:
             self.counts[fault.__name__.replace("_", " ")] += 1
 
     def kill_leader(self):
-        node = leader_of(self._nodes)
+        node = self._leader()
         node.kill()
         time.sleep(1)
         node.start()
 
     def pause_leader(self):
-        _pause(leader_of(self._nodes).pid, PAUSE_SECONDS)
+        _pause(self._leader().pid, PAUSE_SECONDS)
 
     def kill_worker(self):
         worker = self._busy_worker()
@@ -61,6 +62,11 @@ class Faults:
 
     def pause_web_worker(self):
         _pause(self._web_worker(), LONG_PAUSE_SECONDS)
+
+    def _leader(self):
+        """Return the leader as soon as the cluster can lose it."""
+        wait_until_healthy(self._nodes)
+        return leader_of(self._nodes)
 
     def _busy_worker(self):
         """Return the worker that has just begun a report, at a random point of this run."""
