@@ -166,7 +166,7 @@ _FINDINGS = {
     ),
     Kind.CERTIFICATE: (
         f"A certificate of a member expires within {EXPIRY_WARNING_DAYS} days, or has expired.",
-        "[Renew it](../operations/renew-certificates.md).",
+        "[Renew it](../operations/tls.md#renewing-certificates).",
     ),
     Kind.EXPOSED: (
         "Other users of the machine can read the data directory of a node.",
