@@ -7,6 +7,7 @@ from random import Random
 from msgspec.structs import replace
 
 from tests.keyspace.base import KeyspaceTestCase
+from uring.keyspace import paging
 from uring.keyspace.answers import answer, answer_within
 from uring.keyspace.commands import Compact, DeleteRange, Put, Range
 from uring.keyspace.metering import Budget
@@ -19,6 +20,7 @@ class CursorTests(KeyspaceTestCase):
     def setUp(self):
         super().setUp()
         self.cursors = Cursors()
+        self.patch(paging, "KEPT_COUNT_MIN", 10)
         for number in range(100):
             self.one(Put(b"ka%03d" % number, b""))
 
@@ -38,6 +40,31 @@ class CursorTests(KeyspaceTestCase):
                     self.state, [query], Budget(10, 10**6), cursors=self.cursors
                 )
                 self.assertEqual(page.count, (50 if revision else 100) - len(names))
+
+    def test_later_counts_visit_only_the_changes_and_the_added_range(self):
+        def counts(end):
+            return [Range(b"ka", each, count_only=True) for each in (b"ka%03d" % end, b"kb")]
+
+        answer(self.state, counts(50), self.cursors)
+        for step in range(1, 20):
+            self.one(DeleteRange(b"ka%03d" % step))
+            found = answer_within(
+                self.state, counts(50 + 2 * step), Budget(10, 10**6), cursors=self.cursors
+            )
+            self.assertEqual([each.count for each in found], [50 + step, 100 - step])
+
+    def test_counts_stay_exact_while_keys_change(self):
+        random = Random(1)
+        for _ in range(500):
+            name = b"ka%03d" % random.randrange(120)
+            self.one(
+                random.choice((Put(name, name), DeleteRange(name), DeleteRange(name, name + b"1")))
+            )
+            if random.random() < 0.05:
+                self.one(Compact(self.machine.revision(self.state)))
+            end = random.choice((b"k", b"kb", b"ka%03d" % random.randrange(120)))
+            query = random.choice((FIRST, Range(b"ka", end, count_only=True)))
+            self.assertEqual(answer(self.state, [query], self.cursors), [self.query(query)])
 
     def test_same_answers(self):
         """Clients read pages while keys change, some at the revision of their first page."""

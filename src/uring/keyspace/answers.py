@@ -25,7 +25,7 @@ from uring.keyspace.limits import (
     TXN_PARTS_MAX,
 )
 from uring.keyspace.metering import Budget, Metered, OverBudget
-from uring.keyspace.paging import Cursors, is_page
+from uring.keyspace.paging import Cursors, is_count, is_page
 from uring.keyspace.state import Readable
 
 
@@ -35,7 +35,8 @@ def answer(state: Readable, queries: Sequence[Query], cursors: Cursors | None = 
         if len(queries) == 1 and type(queries[0]) is Range:
             # It reads each key at most once, and limits its result by itself.
             return [_Request(state, cursors).read(queries[0])]
-        return answer_within(state, queries, Budget(QUERY_KEYS_MAX, QUERY_BYTES_MAX))
+        budget = Budget(QUERY_KEYS_MAX, QUERY_BYTES_MAX)
+        return answer_within(state, queries, budget, cursors=cursors)
     except OverBudget as excess:
         return [Refused("too_large", str(excess))] * len(queries)
 
@@ -80,6 +81,8 @@ class _Request:
             return refusal
         if self.cursors is not None and is_page(query):
             return self.cursors.read(self.state, query, revision)
+        if self.cursors is not None and is_present and is_count(query):
+            return self.cursors.count(self.state, query, revision)
         if is_present:
             return keys.read(self.state, query, revision)
         old = history.OldState(self.state, history.undo(self.state, query))

@@ -1,7 +1,8 @@
-"""Cursors: what the next page of a range need not compute again.
+"""Cursors: what the next page or the next count of a range need not compute again.
 
 Each page for etcd's clients has the number of all remaining keys, and a page at an old revision
-needs all later changes undone.  Computing both for each page would take quadratic time.
+needs all later changes undone.  Computing both for each page would take quadratic time.  Likewise,
+metrics count the same large ranges again and again, although few of their keys have changed.
 """
 
 from __future__ import annotations
@@ -19,6 +20,8 @@ from uring.keyspace.state import Readable
 CURSORS_MAX = 256
 CURSORS_BYTES = 32 << 20
 """The limit for the undone changes of all cursors.  The newest cursor can have twice as much."""
+KEPT_COUNT_MIN = 1000
+"""Smaller counts are cheap, and would only displace other cursors."""
 
 
 @frozen
@@ -33,6 +36,10 @@ def is_page(query: Range) -> bool:
     """Tell whether another query may continue after the last key of this one."""
     is_plain = not (query.sort or query.delimiter or any(query.create) or any(query.mod))
     return is_plain and bool(query.end) and not query.count_only
+
+
+def is_count(query: Range) -> bool:
+    return query.count_only and bool(query.end) and not query.delimiter
 
 
 @define(eq=False)
@@ -65,6 +72,18 @@ class Cursors:
             rest = page.items[-1].name + b"\0", query.end, revision
             self._keep(rest, _Cursor(revision, remaining, undone))
         return page
+
+    def count(self, state: Readable, query: Range, present: int) -> RangeResult:
+        """Count the keys of a range, visiting only those that its last count has not covered."""
+        with self._lock:
+            ends = [end for start, end, _ in self._cursors if start == query.key < end <= query.end]
+        covered = replace(query, end=max(ends, default=query.key))
+        known = _count(state, covered, present, self._find(covered, present))
+        rest = query if known is None else replace(query, key=covered.end)
+        count = (known or 0) + keys.read(state, rest, present).count
+        if count >= KEPT_COUNT_MIN:
+            self._keep((query.key, query.end, present), _Cursor(present, count, None))
+        return RangeResult(present, (), count)
 
     def _find(self, query: Range, revision: int) -> _Cursor | None:
         """Return the newest cursor at the beginning of a range that is not after ``revision``."""

@@ -5,8 +5,7 @@ import { $, clipped, element, empty, having, icon, update } from "./page.js";
 import { Panel } from "./panels.js";
 import { readSets } from "./requests.js";
 
-const EVERY_MS = 5000, EVERY_MS_MAX = 60_000;
-const MS_PER_TIMER = 0.25; // the node visits each timer to count it
+const EVERY_MS = 5000;
 const SHOWN_MAX = 50;
 const EXAMPLES = 2;
 const ERROR_CHARACTERS = 200;
@@ -37,8 +36,6 @@ function row(set) {
 function draw(data) {
   const isFine = (set) => !problemsOf(set).length;
   const sets = (data ?? []).toSorted((one, other) => isFine(one) - isFine(other) || byName(one.name, other.name));
-  const waiting = sets.reduce((sum, set) => sum + set.waiting, 0);
-  panel.everyMs = Math.min(EVERY_MS_MAX, Math.max(EVERY_MS, waiting * MS_PER_TIMER));
   panel.problems = sets.flatMap(problemsOf).length;
   panel.root.hidden = data ? !data.length : !panel.error;
   update($("timer-list"), ...sets.slice(0, SHOWN_MAX).map(row));

@@ -1,6 +1,8 @@
 """The tasks that count the timers of each set, and name those with problems.
 
-The counts come from the indexes of a set, so that the timers and their data are not read.
+The counts come from the indexes of a set, so that the timers and their data are not read.  The
+node updates its last count of a range from the history (keyspace/paging.py) if the range has the
+same start, so no counted range may start at the current time.
 """
 
 from __future__ import annotations
@@ -62,14 +64,15 @@ async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
     keys, now = Keys(name), int(time.time() * 1000)
     late_end = CLIENT + keys.due_before(now - OVERDUE_SECONDS * 1000).encode()
     due = _range(keys.due, count_only=True)
-    first, late, later, workers, runs, failed = await read(
+    first, late, indexed, workers, runs, failed, all_failed = await read(
         engine,
         _range(keys.due, limit=EXAMPLES_MAX, keys_only=True),
         replace(due, end=late_end),
-        replace(due, key=late_end),
+        due,
         _range(keys.worker),
         _range(keys.run, limit=EXAMINED_MAX, count_all=True),
-        _range(keys.failed, limit=EXAMINED_MAX, count_all=True),
+        _range(keys.failed, limit=EXAMINED_MAX),
+        _range(keys.failed, count_only=True),
         stale=is_stale,
     )
     is_large = len(runs.items) + len(failed.items) > FEW_KEYS
@@ -87,13 +90,13 @@ async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
     return {
         "name": name,
         "workers": workers.count,
-        "waiting": late.count + later.count + len(interrupted),
+        "waiting": indexed.count + len(interrupted),
         "next": waiting[0][0] / 1000 if waiting else None,
         "late": late.count + sum(_is_late(start, now) for start, _ in interrupted),
         "overdue": (now - waiting[0][0]) // 1000 if problems["late"] else 0,
         "running": runs.count - len(interrupted),
         "longest_run": max(0, now - running[0][0].started) // 1000 if running else 0,
-        "failed": failed.count - harmless,
+        "failed": all_failed.count - harmless,
         "crashing": len(problems["crashing"]),
         "hanging": len(problems["hanging"]),
         "clocks_ahead": _clocks_ahead(workers),
