@@ -1,4 +1,4 @@
-"""Compare uring with etcd, ZooKeeper, APScheduler and another checkout, on this machine.
+"""Compare uring with etcd, ZooKeeper, job queues and another checkout, on this machine.
 
     bench/run                                          all measurements but "snapshot"
     bench/run put-1 put-64 put-1024 --baseline DIR     puts, also with the uring of another checkout
@@ -19,6 +19,8 @@ import tempfile
 import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack, closing
+from functools import partial
+from importlib.metadata import version
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -29,7 +31,8 @@ from bench.etcd import Etcd, program
 from bench.fleet import FLEET_WORKLOADS
 from bench.go_workloads import GO_WORKLOADS, has_go
 from bench.report import Results, number, report
-from bench.timers.stores import Store, UringStore
+from bench.timers.queues import QUEUE_PEERS, QUEUE_WORKLOAD, Queue, store_and_run
+from bench.timers.stores import Store, UringStore, postgres_cpu_seconds
 from bench.timers.workloads import TIMER_WORKLOADS, prepare
 from bench.uring import Uring
 from bench.workloads import LARGE, WORKLOADS, Figures, Settings, fill, number_of_keys
@@ -39,7 +42,7 @@ from tests.support.postgres import find_programs, running_postgres
 
 System = Uring | Etcd | ZooKeeper
 NODE_WORKLOADS = WORKLOADS | GO_WORKLOADS | FLEET_WORKLOADS
-NAMES = (*NODE_WORKLOADS, *CLIENT_WORKLOADS, *TIMER_WORKLOADS)
+NAMES = (*NODE_WORKLOADS, *CLIENT_WORKLOADS, *TIMER_WORKLOADS, QUEUE_WORKLOAD)
 
 
 def note(text: str) -> None:
@@ -93,14 +96,23 @@ def parse_options() -> argparse.Namespace:
     options.of_nodes = [name for name in names if name in NODE_WORKLOADS]
     options.of_clients = [name for name in CLIENT_WORKLOADS if {name, "clients"} & set(names)]
     options.of_timers = [name for name in TIMER_WORKLOADS if {name, "timers"} & set(names)]
+    options.of_queues = bool({QUEUE_WORKLOAD, "timers"} & set(names))
     options.uses_go = bool(with_go & set(names))
     options.no_etcd |= not (options.of_nodes or options.of_clients)
     options.no_zookeeper |= not options.of_clients
     options.no_apscheduler |= not options.of_timers
+    check_installed(options)
+    return options
+
+
+def check_installed(options: argparse.Namespace) -> None:
+    """Exit with an explanation if a system or a library is missing."""
     if not options.no_apscheduler and not find_spec("apscheduler"):
         parser().error("APScheduler is not installed (the extra bench); or use --no-apscheduler")
     if not options.no_apscheduler and find_programs() is None:
         parser().error("PostgreSQL is not installed (Debian: postgresql); or use --no-apscheduler")
+    if options.of_queues and not (find_programs() and all(map(find_spec, QUEUE_PEERS))):
+        parser().error(f"{QUEUE_WORKLOAD} needs the extra bench, and Debian's package postgresql")
     if not options.no_etcd and options.etcd is None:
         parser().error("etcd is not installed (Debian: apt install etcd-server); or use --no-etcd")
     if not options.no_zookeeper and class_path() is None:
@@ -110,7 +122,6 @@ def parse_options() -> argparse.Namespace:
     for library, system in PEERS.items():
         if options.of_clients and not getattr(options, f"no_{system}") and not find_spec(library):
             parser().error(f"{library} is not installed (the extra bench); or use --no-{system}")
-    return options
 
 
 def clusters(options: argparse.Namespace, disk: type[disks.Folder]) -> list[System]:
@@ -207,18 +218,49 @@ def measure_timers(systems: list[System], options: argparse.Namespace, results: 
         in_rounds(options.rounds, options.of_timers, stores, measure, results)
 
 
+def measure_queues(
+    three: Uring, options: argparse.Namespace, disk: type[disks.Folder], results: Results
+) -> None:
+    one = Uring(options.directory.absolute() / "one-node", disk, nodes=1)
+    one.directory.mkdir()
+    with ExitStack() as stack:
+        stack.callback(one.stop)
+        one.start()
+        queues = [
+            Queue(it.name, "uring", ",".join(it.endpoints), it.cpu_seconds) for it in (three, one)
+        ]
+        server = stack.enter_context(running_postgres("fsync=on"))
+        for peer in QUEUE_PEERS:
+            note(f"{peer} {version(peer)} with PostgreSQL {server.psql('SHOW server_version')}")
+            queues.append(Queue(peer, peer, server.url, partial(postgres_cpu_seconds, server)))
+
+        def measure(workload: str, ordered: Sequence[Queue], seed: int) -> Iterable[Figures]:
+            return (store_and_run(queue, options.keys) for queue in ordered)
+
+        in_rounds(options.rounds, [QUEUE_WORKLOAD], queues, measure, results)
+
+
+def report_queues(results: Results) -> str:
+    """Return the tables that compare each of our clusters with each peer."""
+    peers = {name: rounds for name, rounds in results.items() if name in QUEUE_PEERS}
+    return "\n".join(report({name: results[name]} | peers) for name in results if name not in peers)
+
+
 def run(options: argparse.Namespace, disk: type[disks.Folder]) -> None:
     """Measure, and print what was measured, also after an error or Ctrl-C."""
     systems = clusters(options, disk)
     of_nodes: Results = {}
     of_clients: Results = {}
     of_timers: Results = {}
+    of_queues: Results = {}
     try:
         for cluster in systems:
             cluster.directory.mkdir()
             cluster.start()
         if options.of_clients:  # first, while the clusters are empty
             measure_clients(systems, options, of_clients)
+        if options.of_queues:
+            measure_queues(systems[0], options, disk, of_queues)
         if options.of_nodes:
             measure_nodes(systems, options, of_nodes)
         if options.of_timers:
@@ -237,6 +279,7 @@ def run(options: argparse.Namespace, disk: type[disks.Folder]) -> None:
             f"{platform.release()}, Python {platform.python_version()}\n"
         )
         print(report(of_nodes), report(of_clients, PEERS), report(of_timers), sep="\n")
+        print(report_queues(of_queues))
 
 
 def main() -> None:

@@ -31,11 +31,16 @@ METRICS = {
     "client_mb": "Peak memory of a client in MB",
     "delay_p50_ms": "Median delay of a timer in ms",
     "delay_p99_ms": "99th percentile of the delay of a timer in ms",
+    "job_rate": "Jobs per second",
+    "store_rate": "Jobs stored per second, in bulk",
+    "store_cpu_us": "CPU time of servers and client for storing a job, in microseconds",
+    "count_cpu_us": "CPU time of the nodes for counting a set of timers, in microseconds",
+    "count_cpu_growth": "CPU time for counting a set, compared with 1,000 timers",
     "timer_cpu_us": "Processor time of servers and workers for each timer, in microseconds",
     "worker_cpu_us": "Processor time of the workers for each timer, in microseconds",
     "idle_cpu_us": "Processor time of an idle worker, in microseconds per second",
-    "idle_cpu_growth": "Processor time of an idle worker, compared with a hundredth of the timers",
-    "memory_growth": "Peak memory of a worker, compared with a hundredth of the timers",
+    "idle_cpu_growth": "Processor time of an idle worker, compared with 1,000 timers",
+    "memory_growth": "Peak memory of a worker, compared with 1,000 timers",
 }
 
 

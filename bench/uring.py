@@ -27,11 +27,14 @@ class Uring(Cluster):
     serves_etcd = False
     """Whether the nodes get a port for etcd's clients, which the first release does not have."""
 
-    def __init__(self, directory: Path, disk: type[Folder], root: Path = ROOT) -> None:
+    def __init__(
+        self, directory: Path, disk: type[Folder], root: Path = ROOT, nodes: int = NODES
+    ) -> None:
         super().__init__(directory, disk)
-        self._root = root
-        self.name = "uring" if root == ROOT else "baseline"
-        self._cluster = BlockingCluster(directory, self.ports[:NODES])
+        self._root, self._nodes = root, nodes
+        self.name = "baseline" if root != ROOT else "uring" if nodes == NODES else "one node"
+        self._cluster = BlockingCluster(directory, self.ports[:nodes])
+        self.endpoints = self._cluster.endpoints
 
     def version(self) -> str:
         """Return the commit of the checkout."""
@@ -40,7 +43,7 @@ class Uring(Cluster):
 
     def start(self) -> None:
         """See Cluster."""
-        self.processes.update({node: self._prepared(node) for node in range(NODES)})
+        self.processes.update({node: self._prepared(node) for node in range(self._nodes)})
         try:
             self._cluster.start()
         except (NodeStopped, TimeoutError) as problem:

@@ -1,4 +1,5 @@
-"""uring's timers, beside APScheduler 3 with its job store in PostgreSQL.
+"""uring's timers, beside APScheduler 3, pgqueuer and procrastinate, all on PostgreSQL.
 
 ``workloads`` stores timers through one of the ``stores``, and starts ``worker`` to run them.
+``queues`` measures the throughput of ``queue_program``.
 """

@@ -5,9 +5,7 @@ from __future__ import annotations
 import os
 import pickle
 from collections.abc import Sequence
-from contextlib import suppress
 from datetime import UTC, datetime
-from pathlib import Path
 
 from apscheduler import __version__
 from apscheduler.jobstores.sqlalchemy import SQLAlchemyJobStore
@@ -15,7 +13,7 @@ from apscheduler.schedulers.background import BackgroundScheduler
 from apscheduler.triggers.date import DateTrigger
 from sqlalchemy import Table, create_engine, func, select
 
-from bench.cluster import cpu_seconds_of
+from bench.timers.stores import postgres_cpu_seconds
 from bench.timers.worker import JOB, note_delay
 from tests.support.postgres import Postgres
 
@@ -69,10 +67,4 @@ class ApschedulerStore:
         return first is None or first > time
 
     def cpu_seconds(self) -> float:
-        main = int((self._server.directory / "data" / "postmaster.pid").read_text().split()[0])
-        children = Path(f"/proc/{main}/task/{main}/children").read_text().split()
-        total = 0.0
-        for process in map(int, children):
-            with suppress(FileNotFoundError, ProcessLookupError):  # a worker of autovacuum
-                total += cpu_seconds_of(process)
-        return total + cpu_seconds_of(main)
+        return postgres_cpu_seconds(self._server)

@@ -2,17 +2,29 @@
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
 from typing import Protocol
 
-from bench.cluster import NODES
+from bench.cluster import cpu_seconds_of, fetch
 from bench.uring import Uring
-from uring.client.jobs.batching import OPERATIONS_MAX
-from uring.client.jobs.timers.changes import as_operations
+from tests.support.postgres import Postgres
 from uring.client.sync import Client
-from uring.recipes.timers import Keys, Record
-from uring.recipes.timetable import Timetable
+from uring.recipes.timers import Keys
+
+
+def postgres_cpu_seconds(server: Postgres) -> float:
+    main = int((server.directory / "data" / "postmaster.pid").read_text().split()[0])
+    children = Path(f"/proc/{main}/task/{main}/children").read_text().split()
+    total = 0.0
+    for process in map(int, children):
+        with suppress(FileNotFoundError, ProcessLookupError):  # a worker of autovacuum
+            total += cpu_seconds_of(process)
+    return total + cpu_seconds_of(main)
 
 
 class Store(Protocol):
@@ -45,26 +57,25 @@ class UringStore:
 
     library = "uring"
     workers = 3
-    _BATCH = OPERATIONS_MAX // 2  # a timer has two keys
+    _BATCH = 50_000
 
     def __init__(self, cluster: Uring) -> None:
         self.name, self.environment = cluster.name, cluster.environment
         self.cpu_seconds = cluster.cpu_seconds
-        endpoints = [f"127.0.0.1:{port}" for port in cluster.ports[:NODES]]
-        self.address = ",".join(endpoints)
-        self._client = Client(*endpoints, timeout=60)
+        self.address, self._port = ",".join(cluster.endpoints), cluster.ports[0]
+        self._client = Client(*cluster.endpoints, timeout=60)
 
     def close(self) -> None:
         self._client.close()
 
     def add(self, timers: str, times: Sequence[float]) -> None:
-        keys, once = Keys(timers), Timetable(None, None, "UTC")
         for first in range(0, len(times), self._BATCH):
-            changes: dict[str, str | None] = {}
-            for time in times[first : first + self._BATCH]:
-                name, due = os.urandom(12).hex(), round(time * 1000)
-                changes |= keys.changes(name, None, Record(name, due, due, once))
-            self._client.txn(then=as_operations(changes))
+            dues = (datetime.fromtimestamp(it, UTC) for it in times[first : first + self._BATCH])
+            self._client.timers(timers).set_many({os.urandom(12).hex(): {"at": it} for it in dues})
+
+    def count(self, timers: str) -> int:
+        """Return the number of waiting timers, as the dashboard and the metrics get it."""
+        return int(json.loads(fetch(self._port, "GET", f"/timers/{timers}", timeout=60))["waiting"])
 
     def has_joined(self, timers: str, process: int) -> bool:
         return any(f' {process}"' in each.value for each in self._client.keys(Keys(timers).worker))

@@ -13,12 +13,14 @@ from typing import NamedTuple
 from attrs import frozen
 
 from bench.cluster import ClusterFailed
-from bench.timers.stores import Store
+from bench.timers.stores import Store, UringStore
 from bench.workloads import Figures, Settings
 from contrib import ROOT
 
 MANY, FEW, BURST = "many", "few", "burst"
 """The sets of timers.  The first two have timers for the next day."""
+FEW_TIMERS = 1000
+COUNTS = 100
 RATE = 200
 """The timers that are due each second in timers-steady."""
 LOADS = 4
@@ -82,7 +84,7 @@ def _running(store: Store, timers: str) -> Iterator[_Workers]:
 def prepare(store: Store, keys: int) -> None:
     """Create the sets of timers."""
     tomorrow = time.time() + DAY_SECONDS
-    for timers, count in {MANY: keys, FEW: keys // 100, BURST: 0}.items():
+    for timers, count in {MANY: keys, FEW: FEW_TIMERS, BURST: 0}.items():
         store.add(timers, [tomorrow + number for number in range(count)])
 
 
@@ -118,6 +120,7 @@ def _run(workers: _Workers, offsets: Sequence[float], lead: float) -> Figures:
         "delay_p99_ms": delays[len(delays) * 99 // 100] * 1000,
         "timer_cpu_us": (after.cpu_seconds - before.cpu_seconds + servers) / len(times) * 1e6,
         "worker_cpu_us": (after.cpu_seconds - before.cpu_seconds) / len(times) * 1e6,
+        "client_mb": after.megabytes,
     }
 
 
@@ -129,9 +132,10 @@ def _measure(store: Store, timers: str, offsets: Sequence[float]) -> Figures:
 def steady(store: Store, settings: Settings) -> Figures:
     """Measure the delays of timers that are due one after the other, before many later ones."""
     count = max(1, round(RATE * LOADS * settings.seconds))
-    figures = _measure(store, MANY, [number / RATE for number in range(count)])
-    del figures["seconds"]
-    return figures
+    offsets = [number / RATE for number in range(count)]
+    many, few = _measure(store, MANY, offsets), _measure(store, FEW, offsets)
+    del many["seconds"]
+    return many | {"memory_growth": many["client_mb"] / few["client_mb"]}
 
 
 def burst(store: Store, settings: Settings) -> Figures:
@@ -156,8 +160,23 @@ def idle(store: Store, settings: Settings) -> Figures:
     }
 
 
+def counting(store: Store, settings: Settings) -> Figures:
+    """Compare the cost of the dashboard and the metrics for many timers with that for few."""
+    if not isinstance(store, UringStore):
+        return {}
+    used = {}
+    for timers in MANY, FEW:
+        store.count(timers)  # a node visits all timers for its first count
+        before = store.cpu_seconds()
+        for _ in range(COUNTS):
+            store.count(timers)
+        used[timers] = (store.cpu_seconds() - before) / COUNTS * 1e6
+    return {"count_cpu_us": used[MANY], "count_cpu_growth": used[MANY] / used[FEW]}
+
+
 TIMER_WORKLOADS: dict[str, Callable[[Store, Settings], Figures]] = {
     "timers-steady": steady,
     "timers-burst": burst,
     "timers-idle": idle,
+    "timers-count": counting,
 }

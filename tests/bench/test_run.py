@@ -8,7 +8,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from twisted.internet.utils import getProcessOutputAndValue
-from twisted.trial.unittest import TestCase
+from twisted.trial.unittest import SkipTest, TestCase
 
 from contrib import ROOT, SOURCE
 from tests.selection import slow
@@ -58,14 +58,24 @@ class RunTests(TestCase):
     async def test_timers(self) -> None:
         """Each workload of timers is measured, also with APScheduler if it is installed."""
         has_peer = find_spec("apscheduler") and find_programs()
+        workloads = ("timers-steady", "timers-burst", "timers-idle")
         peer = () if has_peer else ("--no-apscheduler",)
         output, errors, code = await self.bench(
-            "timers", *peer, "--rounds=1", "--seconds=0.1", "--keys=500"
+            *workloads, "timers-count", *peer, "--rounds=1", "--seconds=0.1", "--keys=500"
         )
         self.assertEqual(code, 0, errors)
         columns = 3 if has_peer else 1
-        for workload in ("timers-steady", "timers-burst", "timers-idle"):
+        for workload in workloads:
             self.assertRegex(output, rf"\| {workload}( \| [0-9.,]+){{{columns}}} \|\n")
+
+    @slow
+    async def test_timers_are_compared_with_job_queues(self) -> None:
+        if not (find_spec("pgqueuer") and find_spec("procrastinate") and find_programs()):
+            raise SkipTest("the extra bench or PostgreSQL is not installed")
+        output, errors, code = await self.bench("timers-queue", "--rounds=1", "--keys=500")
+        self.assertEqual(code, 0, errors)
+        for cluster in ("uring", "one node"):
+            self.assertIn(f"| {cluster} / pgqueuer | {cluster} / procrastinate |", output)
 
     @slow
     async def test_second_snapshot(self) -> None:
