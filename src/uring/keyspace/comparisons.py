@@ -37,6 +37,9 @@ def _outcomes(state: Readable, txn: Txn) -> Iterator[bool]:
 
 
 def _holds(state: Readable, compare: Compare) -> bool:
+    if not compare.end:
+        record = state.get(compare.key)
+        return holds_for(None if record is None else KeyValue(compare.key, record), compare)
     is_missing = True
     for item in keys.iterate(state, compare.key, compare.end):
         if not holds_for(KeyValue(*item), compare):

@@ -135,12 +135,13 @@ def delete_all(
     transaction: Transaction, items: Sequence[KeyValue], batch: Batch, label: str = ""
 ) -> DeleteResult:
     """Delete keys that were just read; see :func:`put` for the revision."""
-    revision, detached = batch.revision + 1, dict[int, list[bytes]]()
+    revision = batch.revision + 1
+    detached: dict[int, list[bytes]] = {}
     for item in items:
+        transaction.delete(item.name)
+        batch.events.append(Change(revision, item.name, b"", item.record, label))
         if item.record[0] >= LEASED:
             detached.setdefault(lease_of(item.record), []).append(item.name)
-    transaction.put_all({item.name: None for item in items})
-    batch.events += [Change(revision, item.name, b"", item.record, label) for item in items]
     for lease, names in detached.items():
         leases.detach_all(transaction, lease, names)
     return DeleteResult(batch.revision + bool(items), tuple(items))

@@ -65,6 +65,12 @@ def lease_of(record: bytes) -> int:
     return int.from_bytes(record[20:28]) if record[0] & LEASED else 0
 
 
+def unpack(record: bytes) -> tuple[int, int, int, bytes]:
+    """Return the create revision, the mod revision, the version and the value, in one step."""
+    created, revision, version = _HEAD.unpack_from(record)
+    return created & _REVISION_MAX, revision, version, record[value_start(record) :]
+
+
 def value_start(record: bytes) -> int:
     """Return where the value begins."""
     return _HEAD_BYTES + _LEASE.size if record[0] & LEASED else _HEAD_BYTES

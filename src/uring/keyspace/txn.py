@@ -43,6 +43,8 @@ from uring.keyspace.state import Transaction
 NOTHING_TO_KEEP = "the key does not exist, so that it has no value or lease to keep"
 PREFETCHED_OPERATIONS = 16
 """The old values of a longer list are read together first, which the store does faster."""
+PREFETCHED_COMPARISONS = 64
+"""The same for comparisons, most of whose keys are usually in the cache."""
 
 
 class Conflict(Exception):
@@ -82,6 +84,8 @@ def attempt(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult |
     budget = Budget(TXN_KEYS_MAX, RANGE_BYTES_MAX)
     state = Metered(transaction, budget, batch.work, charges_values=True)
     run, before = Run(transaction, state, batch, command.label), len(batch.events)
+    if len(command.compares) > PREFETCHED_COMPARISONS:
+        transaction.get_all([each.key for each in command.compares if not each.end])
     try:
         result = run.operations(command, iter(comparisons.outcomes(state, command)))
         run.check_leases()

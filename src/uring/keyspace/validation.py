@@ -54,7 +54,7 @@ def problem(txn: Txn, version: int = 1, is_query: bool = False) -> str:
         return wrong
     try:
         for ops in (txn.then, txn.otherwise):
-            if len(ops) > 1 or (ops and type(ops[0]) is Txn):
+            if not _has_distinct_keys(ops):
                 _changed(ops)
     except _DuplicateKey:
         return DUPLICATE_KEY
@@ -114,6 +114,14 @@ class _Ranges:
 
     def __contains__(self, name: bytes) -> bool:
         return bisect_right(self.bounds, name) % 2 == 1
+
+
+def _has_distinct_keys(ops: tuple[Op, ...]) -> bool:
+    """Tell whether each operation is about another single key, which is quicker to check."""
+    names = {
+        op.key for op in ops if not isinstance(op, Txn) and (isinstance(op, Put) or not op.end)
+    }
+    return len(names) == len(ops)
 
 
 def _changed(ops: tuple[Op, ...]) -> tuple[set[bytes], _Ranges]:

@@ -241,6 +241,9 @@ def _decode_cursor(cursor: str) -> bytes:
     return key
 
 
+_TARGETS: dict[str, Any] = {"revision": "mod", "created": "create"}
+
+
 class Comparison(Arguments, frozen=True):
     key: Key | Base64
     target: Literal["revision", "created", "version", "lease", "value"]
@@ -248,7 +251,7 @@ class Comparison(Arguments, frozen=True):
     op: commands.Operator = "="
 
     def request(self) -> Compare:
-        target: Any = {"revision": "mod", "created": "create"}.get(self.target, self.target)
+        target = _TARGETS.get(self.target, self.target)
         operand = self.to if isinstance(self.to, int) else value_bytes(self.to)
         return Compare(key_name(value_bytes(self.key)), target, self.op, operand)
 

@@ -8,7 +8,7 @@ import msgspec
 
 from uring.errors import BadRequest
 from uring.keyspace.limits import KEY_BYTES_MAX
-from uring.keyspace.records import CLIENT, KeyValue
+from uring.keyspace.records import CLIENT, KeyValue, lease_of, unpack
 
 dumps = msgspec.json.Encoder().encode
 """Returns a value as JSON.  Keys and values of clients go through :func:`text_or_base64` first."""
@@ -34,13 +34,14 @@ def key_to_json(item: KeyValue | None) -> dict[str, Any] | None:
     """Return a key with its value, revisions and lease."""
     if item is None:
         return None
+    created, revision, version, value = unpack(item.record)
     found: dict[str, Any] = {
         "key": text_or_base64(item.key),
-        "value": text_or_base64(item.value),
-        "created": item.create_revision,
-        "revision": item.mod_revision,
-        "version": item.version,
+        "value": text_or_base64(value),
+        "created": created,
+        "revision": revision,
+        "version": version,
     }
-    if item.lease:
-        found["lease"] = item.lease
+    if lease := lease_of(item.record):
+        found["lease"] = lease
     return found
