@@ -91,6 +91,11 @@ class RateLimitTests(RateLimitTestCase):
         for arguments in (("", 1), ("a", 0), ("a", "1"), ("a", float("nan")), ("a", 1, 0)):
             self.assertRaises((ValueError, TypeError), rate_limit, *arguments)
         self.assertRaises(ValueError, self.done, rate_limit("a", 1, burst=2).acquire(3))
+        self.assertRaises(ValueError, rate_limit, "a", 1e-320)
+
+    def test_refusal_that_a_worker_could_not_snooze_cannot_be_created(self):
+        for arguments in (("a", "30"), ("a", float("nan")), ("a", float("inf")), (None, 1)):
+            self.assertRaises((ValueError, TypeError), RateLimited, *arguments)
 
 
 class RateLimitedJobTests(RateLimitTestCase):

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
 LATE_SECONDS = 0.5
 """A caller that misses its time by more, as during a failover, reserves another one."""
+REFILL_SECONDS_MAX = 100 * 366 * 24 * 3600
 
 
 class RateLimited(Exception):
@@ -34,9 +35,9 @@ class RateLimited(Exception):
 
     def __init__(self, name: str, retry_after: float, interval: float = 0.0) -> None:
         super().__init__(name, retry_after, interval)
-        self.name = name
+        self.name = check_text("the name of a rate limit", name)
         """The name of the rate limit."""
-        self.retry_after = retry_after
+        self.retry_after = check_seconds("retry_after", retry_after, 0, 2 * REFILL_SECONDS_MAX)
         """The seconds after which there is room, unless another call takes it first."""
         self._interval = interval
 
@@ -63,6 +64,8 @@ class RateLimit:
         self._context, self._runtime, self.name = context, context.runtime, name
         self._interval = _check_duration("per", per, 0.001) / rate
         self._burst = check_number("burst", burst, 1)
+        if self._burst * self._interval > REFILL_SECONDS_MAX:
+            raise InvalidValue(f"rate={rate!r} is too low: a burst would take more than 100 years")
 
     async def acquire(self, cost: int = 1, *, wait: float | timedelta | None = None) -> None:
         """Wait until the limit has room for ``cost`` calls, and use it.
