@@ -65,7 +65,7 @@ class Server:
     def is_leader(self):
         with suppress(OSError):
             status = self.call("maintenance/status")
-            return status["leader"] == status["header"]["member_id"]
+            return status.get("leader") == status["header"]["member_id"]
         return False
 
 

@@ -13,6 +13,7 @@ from collections import Counter
 from contextlib import closing
 from itertools import cycle, pairwise
 
+from tests.long.recipes import rate_limits
 from tests.long.recipes.cluster import Site, spread
 from tests.long.recipes.timers import timers
 from tests.support.waiting import wait_until
@@ -212,7 +213,7 @@ def election(site, given):
 
 def main():
     scenarios = faults, locks, restore, many, many_asyncio, election, timers
-    runs = {each.__name__: each for each in scenarios}
+    runs = {each.__name__: each for each in (*scenarios, *rate_limits.SCENARIOS)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("runs", nargs="*", default=list(runs), help=", ".join(runs))
     parser.add_argument("--kills", type=int, default=200, help="signals, at least 20")
@@ -220,12 +221,13 @@ def main():
         "--beside",
         metavar="PYTHON",
         default=sys.executable,
-        help="faults: an interpreter with another release, for every second process",
+        help="faults, postponed: an interpreter with another release, for every second process",
     )
     parser.add_argument("--every", type=int, default=60, help="many: a divisor of 60 seconds")
     parser.add_argument("--times", type=int, default=2, help="many: the number of due times")
     parser.add_argument("--timers", type=int, default=20_000, help="timers: their number")
     parser.add_argument("--rate", type=int, default=200, help="timers: how many are due a second")
+    parser.add_argument("--seconds", type=int, default=40, help="the duration of calls at a limit")
     given, has_failed = parser.parse_args(), False
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     for name in given.runs:

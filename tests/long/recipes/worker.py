@@ -122,5 +122,50 @@ def leader():
     client.election("boss").run(lead)
 
 
-roles = schedule, many, many_asyncio, timers, holder, leader
+def caller(rate, burst, wait, demand):
+    from uring.client import RateLimited
+
+    limit = client.rate_limit("api", float(rate), burst=int(burst))
+    log("ready")
+    while True:
+        began = time.time()
+        try:
+            limit.acquire(wait=None if wait == "None" else float(wait))
+            log("granted", began)
+        except RateLimited:
+            pass
+        except UringError:
+            log("failed")
+        time.sleep(max(0, began + random.expovariate(float(demand)) - time.time()))
+
+
+def limited():
+    limit = client.rate_limit("api", 100, burst=100)
+
+    def job(run):
+        log("began", run.attempt)
+        limit.acquire(wait=0)
+        log("granted", run.timer)
+
+    client.timers("limited").run(job)
+
+
+def postponing(turn):
+    def job(run):
+        name = run.timer or run.name.replace("-", "/")
+        if turn == "successor":
+            log("finished", name, run.id)
+            return
+        from uring.client import Snooze  # the successor may be a release without it
+
+        log("postponed", name, run.id)
+        raise Snooze(8) if name.startswith("snoozed") else OSError("try again later")
+
+    options = {"retries": 3} if turn == "successor" else {"retries": 3, "backoff": lambda _: 8}
+    for way in ("snoozed", "retried"):
+        client.schedule(f"{way}-schedule", every=2, **options).start(job)
+    client.timers("postponed").run(job, **options)
+
+
+roles = schedule, many, many_asyncio, timers, holder, leader, caller, limited, postponing
 {each.__name__: each for each in roles}[role](*arguments)
