@@ -14,6 +14,7 @@ from uring.client.errors import InvalidValue, field, parsing
 from uring.client.transactions import as_list
 from uring.client.transport.commands import Command
 from uring.client.transport.failover import Limits, Transport
+from uring.client.transport.json_text import Encode, encode
 from uring.client.transport.requests import Answer
 from uring.client.values import Value, from_json, key_from_json, to_json
 from uring.errors import NotFound, NotSupported, Unavailable
@@ -185,18 +186,26 @@ class KeyCalls:
         A transaction is ``repeatable`` if it does no harm when it is carried out twice.  This
         matters only if the data is in etcd, which has no room for a marker beside large ones.
         """
-        from uring.client.results import TxnResult, parse_item
+        from uring.client.results import parse_txn
 
+        is_repeatable = check_flag("repeatable", repeatable)
+        return parse_txn(await self._txn(compare, then, otherwise, is_repeatable))
+
+    async def _txn(
+        self,
+        compare: Sequence[Mapping[str, Any]],
+        then: Sequence[Mapping[str, Any]],
+        otherwise: Sequence[Mapping[str, Any]],
+        repeatable: bool = False,
+        encode: Encode = encode,
+    ) -> Any:
+        """Return the result as JSON, for callers that need only a part of it."""
         fields = {
             "compare": as_list("compare", compare),
             "then": as_list("then", then),
             "else": as_list("otherwise", otherwise),
         }
-        answer = await self._write("Txn", fields, check_flag("repeatable", repeatable))
-        found = answer.expect(200).data
-        with parsing(found, "the result of a transaction"):
-            results = tuple(None if each is None else parse_item(each) for each in found["results"])
-            return TxnResult(bool(found["succeeded"]), int(found["revision"]), results)
+        return (await self._write("Txn", fields, repeatable, encode)).expect(200).data
 
     async def grant(self, ttl: float) -> int:
         """Create a lease of ``ttl`` seconds (from 1) and return its ID."""
@@ -259,13 +268,15 @@ class KeyCalls:
         answer = await self._transport.ask_once(command, self._limits, _READ_STAMP)
         return command.from_http(answer) if answer.rid is None else answer
 
-    async def _write(self, name: str, fields: dict[str, Any], repeatable: bool = False) -> Answer:
+    async def _write(
+        self, name: str, fields: dict[str, Any], repeatable: bool = False, encode: Encode = encode
+    ) -> Answer:
         """Run a command that changes keys."""
         transport = self._transport
         if self._limits.retry:
             fields["idempotency_key"] = transport.idempotency_key()
-            answer = await self._run_once(Command(name, fields, True))
+            answer = await self._run_once(Command(name, fields, True, encode=encode))
             if answer.code != NotSupported.status:
                 return answer
             del fields["idempotency_key"]  # etcd has no room for its marker
-        return await self._run(Command(name, fields, repeatable))
+        return await self._run(Command(name, fields, repeatable, encode=encode))

@@ -64,6 +64,13 @@ def parse_item(found: Any) -> Item:
         )
 
 
+def parse_txn(found: Any) -> TxnResult:
+    """Return the result of a transaction that is given as JSON.  Raises ProtocolError."""
+    with parsing(found, "the result of a transaction"):
+        results = tuple(None if each is None else parse_item(each) for each in found["results"])
+        return TxnResult(bool(found["succeeded"]), int(found["revision"]), results)
+
+
 @define(unsafe_hash=True)  # one is made for each command, and a frozen class would be slower
 class Reply(Status):
     """One reply: ``code`` is the status as in HTTP, ``error`` the problem if it was refused."""

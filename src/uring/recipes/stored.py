@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import Protocol, Self, TypeVar
 
 import msgspec
@@ -17,9 +16,10 @@ class HasValue(Protocol):
 
 def decode(kind: type[T], value: str | bytes) -> T | None:
     """Ignore unknown fields, and return None for a value that is not of this ``kind``."""
-    with suppress(msgspec.DecodeError, UnicodeError, RecursionError):
+    try:
         return msgspec.json.decode(value, type=kind)
-    return None
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
+        return None
 
 
 class Stored(msgspec.Struct, frozen=True, omit_defaults=True):

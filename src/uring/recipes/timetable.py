@@ -55,6 +55,8 @@ class Timetable:
         if not 0 <= time <= TIME_MAX:
             raise InvalidValue(f"{time} ms is not a time in the years from 1970 to 9998")
         exact = EPOCH + timedelta(milliseconds=time)
+        if self.zone == "UTC":
+            return exact
         return exact.astimezone(_offset(find_zone(self.zone), time // 1000))
 
     def for_display(self, time: int) -> datetime:

@@ -92,8 +92,9 @@ class Condition:
         """Wait for the next :meth:`notify`, but for at most ``timeout`` seconds."""
         waiter: Future[None] = self._runtime.future()
         self._waiters[waiter] = None
-        wake = partial(resolve, waiter, None)
-        timer = None if timeout is None else self._runtime.call_later(timeout, wake)
+        timer = None
+        if timeout is not None:
+            timer = self._runtime.call_later(timeout, partial(resolve, waiter, None))
         try:
             await waiter
         finally:

@@ -44,6 +44,23 @@ class TimerTests:
         self.assertEqual(len({each[0] for each in runs}), 1)
         self.flushLoggedErrors(OSError, GiveUp)
 
+    def test_set_many_stores_new_timers_and_replaces_existing_ones(self):
+        timers = self.client.timers("imported")
+        timers.set_many({str(it): {"after": 3600, "data": "old"} for it in range(0, 700, 100)})
+        timers.set_many({str(it): {"after": 7200, "data": it} for it in range(700)})
+        self.assertEqual({each.data for each in timers.list()}, set(range(700)))
+        self.assertEqual(self.client.all_timers()[0]["waiting"], 700)
+
+    def test_clients_share_a_rate_limit_and_its_pause(self):
+        one, other = (
+            client.rate_limit("api", 1, 3600, burst=5)
+            for client in (self.client, self.new_client())
+        )
+        one.acquire(2), other.acquire(2), one.acquire()
+        self.assertRaises(RateLimited, other.acquire, wait=0)
+        other.pause(86_400)
+        self.assertGreater(self.assertRaises(RateLimited, one.acquire, wait=0).retry_after, 80_000)
+
     def test_timers_of_the_largest_size_are_claimed_together(self):
         """Many timers of the greatest size are claimed together."""
         timers, data, names = self.client.timers("large"), "ü" * (32 * 1024 - 1), set()

@@ -2,9 +2,12 @@
 
 from datetime import timedelta
 
+from twisted.internet.defer import Deferred
+
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
 from uring.client import GiveUp, Snooze
 from uring.client.jobs.retry_options import Options
+from uring.errors import UringError
 from uring.recipes.timers import Record
 
 
@@ -147,6 +150,19 @@ class SetManyTests(RetriesTestCase):
         self.assertLess(len(self.cluster.asked), 10)
         self.assertEqual({each.data for each in self.done(self.timers.list())}, set(range(300)))
         self.assertEqual(len(self.keys(KEYS.due)), 300)
+
+    def test_outage_during_set_many_raises_and_a_second_call_completes_it(self):
+        process, timers = self.process(), {str(it): {"after": 99} for it in range(1000)}
+        set_many = process.client.timers("set").set_many
+        setting = Deferred.fromCoroutine(set_many(timers))
+        while not self.cluster.asked.count("Txn"):
+            self.clock.run_for(0.001)
+        process.cut_off(30)
+        self.clock.run_for(40)
+        self.failureResultOf(setting, UringError)
+        self.assertLess(len(self.keys(KEYS.due)), 1000)
+        self.done(set_many(timers))
+        self.assertEqual(len(self.keys(KEYS.due)), 1000)
 
     def test_nothing_is_stored_if_one_timer_is_invalid(self):
         timers = {str(it): {"after": 1} for it in range(100)} | {"bad": {"after": -1}}

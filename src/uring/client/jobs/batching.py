@@ -8,14 +8,15 @@ from typing import Any, NamedTuple
 
 from attrs import define
 
-from uring.client.errors import is_transient
+from uring.client.errors import is_transient, parsing
 from uring.client.key_calls import KeyCalls
-from uring.client.results import Item
+from uring.client.results import Item, parse_item
 from uring.client.transactions import get_op, holds
 from uring.client.transport.commands import Command
+from uring.client.transport.json_text import Encode, encode, encode_trusted
 from uring.client.transport.requests import Answer
 from uring.errors import Unavailable, UringError
-from uring.runtime.base import Condition, Runtime, Task
+from uring.runtime.base import Condition, Future, Runtime, Task, resolve
 
 OPERATIONS_MAX = 128
 """The comparisons, and the changes, that a transaction can have at our nodes and in etcd."""
@@ -43,15 +44,16 @@ class _Write:
     comparisons: Sequence[dict[str, Any]]
     changes: Sequence[dict[str, Any]]
     once: bool
-    ended: Condition
-    result: Outcome | BaseException | None = None
+    result: Future[Outcome | BaseException]
 
 
 class _RepeatableCalls(KeyCalls):
     """Sends no idempotency keys, for each of which the nodes would store all results."""
 
-    async def _write(self, name: str, fields: dict[str, Any], repeatable: bool = False) -> Answer:
-        return await self._run(Command(name, fields, repeatable))
+    async def _write(
+        self, name: str, fields: dict[str, Any], repeatable: bool = False, encode: Encode = encode
+    ) -> Answer:
+        return await self._run(Command(name, fields, repeatable, encode=encode))
 
 
 class Writer:
@@ -81,20 +83,19 @@ class Writer:
         """
         if self._is_closed:
             raise Unavailable(_CLOSED)
-        own = _Write(name, comparisons, changes, once, Condition(self._runtime))
+        own = _Write(name, comparisons, changes, once, self._runtime.future())
         self._waiting[own] = None
         if self._sending is None:
             self._sending = self._runtime.start(self._send_all())
         elif len(self._waiting) == self._expected:
             self._filled.notify()
         try:
-            while own.result is None:
-                await own.ended.wait()
+            result = await own.result
         finally:
             self._waiting.pop(own, None)
-        if isinstance(own.result, BaseException):
-            raise copy(own.result) from own.result.__cause__  # each has its own traceback
-        return own.result
+        if isinstance(result, BaseException):
+            raise copy(result) from result.__cause__  # each has its own traceback
+        return result
 
     def close(self) -> None:
         self._is_closed = True
@@ -163,11 +164,12 @@ class Writer:
         changes: Sequence[dict[str, Any]],
     ) -> Outcome:
         """Failures are rare, so the reads for them are not in a branch, which all nodes check."""
-        done = await calls.txn(comparisons, changes, repeatable=True)
-        if done.succeeded:
-            asked = zip(changes, done.results, strict=True)
-            found = {item.key: item for each, item in asked if item is not None and "Get" in each}
-            return Outcome(done.revision, found)
+        done = await calls._txn(comparisons, changes, (), repeatable=True, encode=encode_trusted)
+        with parsing(done, "the result of a transaction"):
+            if done["succeeded"]:
+                asked = zip(changes, done["results"], strict=True)
+                items = [parse_item(item) for each, item in asked if item and "Get" in each]
+                return Outcome(int(done["revision"]), {item.key: item for item in items})
         reads = [get_op(each["key"]) for each in comparisons]
         read = await self._repeatable_calls.txn(then=reads, repeatable=True)
         return Outcome(0, {item.key: item for item in read.results if item is not None})
@@ -176,6 +178,5 @@ class Writer:
         ended = list(writes)
         for each in ended:
             self._waiting.pop(each, None)
-            each.result = each.result or result
         for each in ended:  # in Twisted, the waiter continues within this call
-            each.ended.notify()
+            resolve(each.result, result)

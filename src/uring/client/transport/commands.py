@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Self
 
 from uring.client.errors import field
-from uring.client.transport.json_text import encode
+from uring.client.transport.json_text import Encode, encode
 from uring.client.transport.requests import Answer, Request, unanswered
 from uring.client.values import from_json
 from uring.errors import NotFound, NotSupported, UringError
@@ -40,7 +40,12 @@ class Command:
     )
 
     def __init__(
-        self, name: str, fields: dict[str, Any], repeatable: bool = False, feed: Feed | None = None
+        self,
+        name: str,
+        fields: dict[str, Any],
+        repeatable: bool = False,
+        feed: Feed | None = None,
+        encode: Encode = encode,
     ) -> None:
         self.name, self.fields, self.repeatable, self.feed = name, fields, repeatable, feed
         self.text = encode(fields)  # at once, so that a wrong argument needs no connection

@@ -1,15 +1,19 @@
 """The JSON of requests and answers.
 
 This module uses the standard library, because importing msgspec would take longer than all other
-imports of a first call.
+imports of a first call.  Once a program has imported it, as all workers do, it decodes the answers.
 """
 
 from __future__ import annotations
 
 import json
-from typing import Any, NoReturn
+import sys
+from collections.abc import Callable
+from typing import Any, NoReturn, TypeAlias
 
 from uring.client.errors import InvalidType
+
+Encode: TypeAlias = Callable[[Any], bytes]
 
 
 def _refuse(value: object) -> NoReturn:
@@ -32,8 +36,23 @@ def encode(body: Any) -> bytes:
         raise InvalidType(f"an argument cannot be sent: {error}") from None
 
 
+def encode_trusted(body: Any) -> bytes:
+    """Like :func:`encode` and much faster, but it would accept dates, bytes and NaN from users."""
+    import msgspec
+
+    try:
+        return msgspec.json.encode(body)
+    except UnicodeEncodeError:
+        return encode(body)  # which explains the error
+
+
 def decode(text: bytes) -> Any:
     """Return the value of JSON.  Raises ValueError."""
+    if fast_decode := getattr(sys.modules.get("msgspec.json"), "decode", None):
+        try:
+            return fast_decode(text)
+        except Exception:  # the standard library accepts more, and decides
+            pass
     try:
         return _decode(text.decode())
     except RecursionError:

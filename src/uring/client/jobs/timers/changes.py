@@ -15,16 +15,20 @@ from uring.client.errors import InvalidValue
 from uring.client.jobs.batching import CHARACTERS_MAX
 from uring.client.jobs.timetable import now_ms
 from uring.client.key_calls import KeyCalls
-from uring.client.results import Item
+from uring.client.results import Item, parse_txn
 from uring.client.transactions import compare, delete_op, get_op, holds, put_op
+from uring.client.transport.json_text import encode_trusted
 from uring.errors import UringError
 from uring.recipes.timer_history import Event, add_event, keep_of
 from uring.recipes.timers import ClaimInfo, Keys, Record
+from uring.runtime.base import Task
 
 CONFLICTS_MAX = 3
 """After this many conflicts, a timer is overwritten without regard to its current state."""
 OPERATIONS_MAX = 124
 """This leaves room for the marker that makes a transaction idempotent on etcd."""
+BULK_BATCH, BULK_WINDOW = OPERATIONS_MAX // 2, 8
+"""The new timers that fit in a transaction, and the concurrent transactions of a bulk change."""
 
 
 def as_operations(changes: Mapping[str, str | None]) -> list[dict[str, Any]]:
@@ -98,12 +102,13 @@ class Changed(NamedTuple):
 
 
 async def change_timers(
-    calls: KeyCalls, keys: Keys, changes: Sequence[TimerChange]
+    calls: KeyCalls, keys: Keys, changes: Sequence[TimerChange], expects_new: bool = False
 ) -> list[Changed]:
     """Apply changes to different timers, in as few transactions as possible.
 
     The first try assumes that a timer does not exist, so that new ones need a single request.  The
     timeout starts again whenever a change is done.  After UringError, some changes may be done.
+    With ``expects_new``, the first try omits the reads for a failure, which are a third of it.
     """
     now = now_ms(calls._transport._runtime)
     pending = [_Pending(keys, each, now) for each in changes]
@@ -112,13 +117,32 @@ async def change_timers(
         tries = tries or calls._tries(f"the timer {queue[0].change.name!r}")
         batch = _take_batch(queue)
         if batch:
-            await _send(next(tries), batch)
+            await _send(next(tries), batch, with_reads=not expects_new)
+            expects_new = False
         if any(each.result for each in batch):
             tries = None
         failed = [each for each in batch if each.result is None]
         queue.extendleft(each for each in reversed(failed) if not each.is_contended)
         queue.extend(each for each in failed if each.is_contended)
     return [each.result for each in pending if each.result]
+
+
+async def change_in_bulk(calls: KeyCalls, keys: Keys, changes: Sequence[TimerChange]) -> None:
+    """Like :func:`change_timers`, but in any order, so that client and nodes work in parallel."""
+    runtime, expects_new = calls._transport._runtime, len(changes) > BULK_BATCH
+    sending: deque[Task[list[Changed]]] = deque()
+    try:
+        for start in range(0, len(changes), BULK_BATCH):
+            if len(sending) == BULK_WINDOW:
+                expects_new = not any(each.existed for each in await sending.popleft().join())
+            batch = changes[start : start + BULK_BATCH]
+            sending.append(runtime.start(change_timers(calls, keys, batch, expects_new)))
+            await runtime.sleep(0)  # send this batch before preparing the next
+        while sending:
+            await sending.popleft().join()
+    finally:
+        for task in sending:
+            task.cancel()
 
 
 @define(eq=False)
@@ -220,11 +244,14 @@ def _take_batch(queue: deque[_Pending]) -> list[_Pending]:
     return batch
 
 
-async def _send(calls: KeyCalls, batch: Sequence[_Pending]) -> None:
+async def _send(calls: KeyCalls, batch: Sequence[_Pending], with_reads: bool) -> None:
     comparisons = [each for pending in batch for each in pending.comparisons]
     writes = [each for pending in batch for each in pending.writes]
-    reads = [get_op(key) for key in dict.fromkeys(each["key"] for each in comparisons)]
-    done = await calls.txn(comparisons, writes, [*reads, get_op(batch[0].keys.options)])
+    reads = [*(each["key"] for each in comparisons), batch[0].keys.options] if with_reads else []
+    otherwise = [get_op(key) for key in dict.fromkeys(reads)]
+    done = parse_txn(await calls._txn(comparisons, writes, otherwise, encode=encode_trusted))
+    if not (done.succeeded or with_reads):
+        return
     found = _by_key(done.results)
     for each in batch:
         if not done.succeeded:

@@ -17,7 +17,13 @@ from uring.client.jobs.past_run import PastRun
 from uring.client.jobs.retry_options import Backoff, Options, check_delay
 from uring.client.jobs.run import Run
 from uring.client.jobs.time_travel import job_time
-from uring.client.jobs.timers.changes import Changed, TimerChange, TimerRetry, change_timers
+from uring.client.jobs.timers.changes import (
+    Changed,
+    TimerChange,
+    TimerRetry,
+    change_in_bulk,
+    change_timers,
+)
 from uring.client.jobs.timers.history import read_history, store_keep
 from uring.client.jobs.timers.records import (
     Timer,
@@ -89,7 +95,8 @@ class Timers(Service):
             changes.append(change)
             if len(changes) % CHECKS_PER_TURN == 0:
                 await self._runtime.sleep(0)  # leases must be renewed meanwhile
-        await self._apply(changes)
+        await store_keep(self._context, self._keys, self._keep)
+        await change_in_bulk(self._context.calls, self._keys, changes)
 
     def check(self, name: str, **arguments: Any) -> None:
         """Raise what :meth:`set` would raise for invalid arguments, without a request."""
