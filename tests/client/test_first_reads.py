@@ -65,6 +65,29 @@ class FirstReadTests(ProcessTestCase):
         """
         await self.check(script, address=f"127.0.0.1:{free_ports(1)[0]}")
 
+    async def test_lazy_settings_for_asyncio_start_without_a_cluster(self):
+        await self.check("""
+            import asyncio
+            from uring.client.asyncio import Client
+            from uring.errors import Unavailable
+            from uring.testbed.node import fresh_node
+            async def main(node):
+                client = Client(timeout=60)
+                await client.put("config/a", "1")
+                lazy = Client(timeout=0.5).settings("config/", lazy=True)
+                with node.unreachable():
+                    await lazy.start()
+                    try:
+                        lazy.get("a")
+                    except Unavailable:
+                        pass
+                    else:
+                        raise AssertionError("a default is no value")
+                assert (await anext(lazy.changes()), lazy["a"]) == ({"a"}, "1")
+            with fresh_node() as node:
+                asyncio.run(main(node))
+        """)
+
     async def test_number_of_a_partition(self):
         await self.check("""
             from uring.client.sync import Client

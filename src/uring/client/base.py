@@ -317,7 +317,8 @@ class BaseClient(KeyCalls, ClusterCalls):
 
         ``decode``, such as ``json.loads``, converts each value.  If it raises, the setting keeps
         its previous value.  In the blocking client, ``lazy`` settings need no start: their first
-        read connects, and raises Unavailable if no node answers.
+        read connects, and raises Unavailable if no node answers.  In the other clients, they start
+        without a cluster, and reads raise Unavailable until they are loaded.
         """
         from uring.client.live_settings import Settings
 

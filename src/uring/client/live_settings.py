@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 
 REFRESH_SECONDS = 3.0
 """The time for which reads in a forked child wait for new values, before they get the old ones."""
+START_SECONDS = 1.0
+"""How long the start of lazy settings waits for their values in an event loop."""
 _MISSING: Any = object()
 
 
@@ -49,6 +51,7 @@ class Settings(Mapping[str, Decoded]):
         self._context, self._runtime = context, context.runtime
         self._prefix, self._decode = check_length("prefix", check_text("prefix", prefix), 0), decode
         self._is_lazy = lazy
+        self._loads_in_background = lazy and not self._runtime.has_blocking_work
         self._values: dict[str, Decoded] = {}
         """Replaced at each change, so that no reader sees a part of a transaction."""
         self._stored: dict[str, Item] = {}
@@ -89,12 +92,9 @@ class Settings(Mapping[str, Decoded]):
 
     def snapshot(self) -> Mapping[str, Decoded]:
         """Return all values of one revision, as a mapping that never changes."""
-        if not self._is_filled:
-            raise RuntimeError(
-                "settings are read within `with`, after start(), or with lazy=True in the blocking "
-                "client"
-            )
         self._follow_again()
+        if not self._is_filled:
+            raise self._not_loaded()
         values = self._seen = self._values
         return MappingProxyType(values)
 
@@ -122,7 +122,7 @@ class Settings(Mapping[str, Decoded]):
         the names of several transactions together.
         """
         reader, seen = object(), self._seen
-        values = self.snapshot()
+        values = self._values if self._is_loading() else self.snapshot()
         unread = {
             name
             for name in {*seen, *values}
@@ -150,7 +150,11 @@ class Settings(Mapping[str, Decoded]):
         if self._following is not None:
             raise RuntimeError("this object is in use; call client.settings() again")
         try:
-            await self._until_filled(self._begin())
+            following = self._begin()
+            if not self._loads_in_background:
+                await self._until_filled(following)
+            elif await self._changed.until(self._has_begun, START_SECONDS) and following.is_done:
+                following.result()
         except BaseException:
             await self.close()
             raise
@@ -163,6 +167,19 @@ class Settings(Mapping[str, Decoded]):
         if following is not None and not self._runtime.has_ended(self._loop):
             following.cancel()
             self._changed.notify()
+
+    def _is_loading(self) -> bool:
+        return self._loads_in_background and not self._is_filled and not self._is_over()
+
+    def _not_loaded(self) -> BaseException:
+        if self._is_loading():
+            return Unavailable(f"no node has sent the keys {self._prefix!r} yet")
+        if self._following is not None and isinstance(self._following.error, UringError):
+            return self._following.error.with_traceback(None)
+        return RuntimeError(
+            "settings are read within `with`, after start(), or with lazy=True in the blocking "
+            "client"
+        )
 
     def _loading(self) -> Awaitable[object] | None:
         """Return what a read of the blocking client must wait for, if anything."""
