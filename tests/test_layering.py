@@ -69,6 +69,7 @@ The small wheel does not have these packages.
 FRAMEWORKS = {
     "celery": ("celery", "kombu", "uring.integrations.celery"),
     "django": ("asgiref", "django", "uring.integrations.django"),
+    "sqlalchemy": ("sqlalchemy", "uring.integrations.sqlalchemy"),
 }
 """The parts of ``uring.integrations``, each with the packages that only it may import."""
 

@@ -1,0 +1,165 @@
+"""SQLAlchemy's sessions, for the rules in ``uring.integrations.sql``."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import TYPE_CHECKING, Any, cast
+
+from sqlalchemy import CursorResult, text
+from sqlalchemy.exc import IntegrityError, InvalidRequestError
+from sqlalchemy.orm import Session
+from sqlalchemy.util import await_only, greenlet_spawn
+
+from uring.integrations.sql.backend import VENDORS, Backend, Connection
+from uring.integrations.sqlalchemy.commits import CommitHooks, log
+from uring.integrations.sqlalchemy.tables import FENCE, OUTBOX
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+
+class SessionConnection(Connection):
+    """An atomic block is a savepoint, or in the session of a job the whole transaction."""
+
+    IntegrityError = IntegrityError
+    TransactionError = InvalidRequestError
+    sequence_advice = "advance the sequence with setval()"
+    immediate_advice = "take the lock first, or begin transactions with BEGIN IMMEDIATE"
+
+    def __init__(self, session: Session, schema: str | None, *, is_of_job: bool = False) -> None:
+        bind = session.get_bind()
+        self._session, self._is_of_job, self.vendor = session, is_of_job, bind.dialect.name
+        if self.vendor not in VENDORS:
+            raise InvalidRequestError(f"uring needs PostgreSQL or SQLite, not {self.vendor}")
+        translated = bind.get_execution_options().get("schema_translate_map") or {}
+        schema = translated.get(schema, schema)
+        place = f"{bind.dialect.identifier_preparer.quote_schema(schema)}." if schema else ""
+        self.fence_table, self.outbox_table = place + FENCE, place + OUTBOX
+
+    def execute(self, statement: str, **parameters: object) -> list[Any]:
+        result = self._run(statement, parameters)
+        return list(result) if result.returns_rows else []
+
+    def update(self, statement: str, **parameters: object) -> int:
+        return self._run(statement, parameters).rowcount
+
+    def _run(self, statement: str, parameters: dict[str, object]) -> CursorResult[Any]:
+        return cast("CursorResult[Any]", self._session.execute(text(statement), parameters))
+
+    @contextmanager
+    def atomic(self) -> Iterator[None]:
+        session = self._session
+        if self.vendor == "sqlite":
+            if not self.driver().in_transaction:  # releasing a savepoint would commit otherwise
+                self.execute("BEGIN")
+        elif getattr(session.connection().connection.dbapi_connection, "autocommit", False):
+            raise InvalidRequestError("jobs and locks need transactions; do not use AUTOCOMMIT")
+        if not self._is_of_job:
+            with session.begin_nested():
+                yield
+            return
+        try:
+            yield
+        except BaseException:
+            session.rollback()
+            raise
+        session.commit()
+
+    def on_commit(self, hook: Callable[[], object]) -> None:
+        CommitHooks.add(self._session, hook, hook)
+
+    def driver(self) -> Any:
+        return self._session.connection().connection.driver_connection
+
+
+class SessionBackend(Backend):
+    log = log
+
+    def __init__(
+        self,
+        context: Context,
+        sessions: Callable[[], Any],
+        schema: str | None,
+        prefix: str,
+        keep_days: int,
+    ) -> None:
+        # A scoped_session would return the caller's own session.
+        self.new_session = getattr(sessions, "session_factory", sessions)
+        self.context, self.schema = context, schema
+        self._prefix, self._keep_days = prefix, keep_days
+
+    @property
+    def prefix(self) -> str:
+        return self._prefix
+
+    @property
+    def keep_days(self) -> int:
+        return self._keep_days
+
+    @contextmanager
+    def connect(self) -> Iterator[Connection]:
+        with self.unwrap(self.new_session()) as session:
+            yield SessionConnection(session, self.schema)
+            session.commit()
+
+    def unwrap(self, session: Any) -> Session:
+        """Return the blocking session for one of the program.  Raises TypeError."""
+        found = session() if hasattr(session, "registry") else session
+        if not isinstance(found, Session):
+            raise TypeError(
+                f"expected a Session, not {session!r}; timers and locks take the session first, "
+                "and an AsyncSession needs AsyncDatabase"
+            )
+        return found
+
+    def check_job(self, function: object) -> None:
+        self.context.runtime.check_blocking(function)
+
+    def as_job(self, call: Callable[[Any], object]) -> Callable[[Any], Any]:
+        """Return a job that the client can run."""
+        return call
+
+    def finish_job(self, result: Any) -> Any:
+        return result
+
+
+class AsyncSessionBackend(SessionBackend):
+    """The blocking code runs in a greenlet, which lets the event loop continue while it waits."""
+
+    def unwrap(self, session: Any) -> Session:
+        found = session() if hasattr(session, "registry") else session
+        if not hasattr(found, "sync_session"):
+            raise TypeError(
+                f"expected an AsyncSession, not {session!r}; timers and locks take the session "
+                "first, and a blocking Session needs Database"
+            )
+        return cast("Session", found.sync_session)
+
+    def wait(self, result: Any) -> Any:
+        return await_only(result) if inspect.isawaitable(result) else result
+
+    @contextmanager
+    def entered(self, lock: Any) -> Iterator[Any]:
+        await_only(lock.__aenter__())
+        try:
+            yield lock
+        except BaseException as error:
+            await_only(lock.__aexit__(type(error), error, error.__traceback__))
+            raise
+        await_only(lock.__aexit__(None, None, None))
+
+    async def in_background(self, function: Callable[[], None]) -> None:
+        await greenlet_spawn(function)
+
+    def check_job(self, function: object) -> None:
+        if not inspect.iscoroutinefunction(inspect.unwrap(cast("Any", function))):
+            raise TypeError(f"{function!r} must be an `async def` function")
+
+    def as_job(self, call: Callable[[Any], object]) -> Callable[[Any], Any]:
+        return partial(greenlet_spawn, call)
+
+    def finish_job(self, result: Any) -> Any:
+        return self.wait(result)

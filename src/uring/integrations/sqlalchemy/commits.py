@@ -1,0 +1,47 @@
+"""Hooks that run after a session has committed, and has returned its connection to the pool."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Hashable
+from typing import Any
+
+from sqlalchemy import Connection, event
+from sqlalchemy.orm import Session, SessionTransaction
+
+log = logging.getLogger("uring.sqlalchemy")
+
+
+class CommitHooks:
+    """The hooks of a session's transaction.  Rolling back to a savepoint drops none of them."""
+
+    def __init__(self, session: Session) -> None:
+        self._hooks: dict[Hashable, Any] = {}
+        self._connection: Connection | None = None
+        self._is_committed = False
+        event.listen(session, "after_commit", self._on_commit)
+        event.listen(session, "after_transaction_end", self._on_end)
+
+    @classmethod
+    def add(cls, session: Session, key: Hashable, hook: Callable[[], object]) -> Any:
+        """Add ``hook`` unless the transaction has one with this ``key``; return the one it has."""
+        hooks = session.info.get(cls) or session.info.setdefault(cls, cls(session))
+        hooks._connection = session.connection()
+        return hooks._hooks.setdefault(key, hook)
+
+    def _on_commit(self, session: Session) -> None:
+        self._is_committed = not session.in_nested_transaction()
+
+    def _on_end(self, session: Session, transaction: SessionTransaction) -> None:
+        if transaction.parent is not None:
+            return
+        hooks, connection, is_committed = self._hooks, self._connection, self._is_committed
+        self._hooks, self._connection, self._is_committed = {}, None, False
+        # A session can join the transaction of a connection, which may yet be rolled back.
+        if not is_committed or connection is None or connection.in_transaction():
+            return
+        for hook in hooks.values():
+            try:
+                hook()
+            except Exception:
+                log.exception("a step after the commit has failed")

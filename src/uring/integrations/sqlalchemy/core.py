@@ -1,0 +1,110 @@
+"""What ``Database`` and ``AsyncDatabase`` do with timers and locks, as blocking code."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
+from functools import partial
+from typing import Any
+
+from attrs import define, field
+from sqlalchemy import MetaData
+from sqlalchemy.exc import InvalidRequestError
+
+from uring.client.arguments import check_number, check_text
+from uring.integrations.sql.backend import core_of
+from uring.integrations.sql.changes import rows_to_cancel, rows_to_set, rows_to_set_many
+from uring.integrations.sql.locks import fenced_lock
+from uring.integrations.sql.outbox import Outbox
+from uring.integrations.sql.outbox_table import Row, has_table
+from uring.integrations.sqlalchemy.backend import SessionBackend, SessionConnection
+from uring.integrations.sqlalchemy.commits import CommitHooks
+from uring.integrations.sqlalchemy.tables import add_tables
+
+
+class Core:
+    """``client`` is the program's own, so its calls return either results or coroutines."""
+
+    def __init__(
+        self,
+        kind: type[SessionBackend],
+        client: Any,
+        sessions: Callable[[], Any],
+        metadata: MetaData,
+        prefix: str,
+        keep_days: int,
+    ) -> None:
+        if not callable(sessions):
+            raise TypeError(f"pass a factory of sessions, such as a sessionmaker, not {sessions!r}")
+        if not isinstance(metadata, MetaData):
+            raise TypeError(f"pass a MetaData, such as Base.metadata, not {metadata!r}")
+        if "/" in check_text("prefix", prefix) or not prefix.isprintable():
+            raise ValueError(f"prefix must be printable and have no slash, not {prefix!r}")
+        keep_days = check_number("keep_days", keep_days, 1, 36_500)
+        context = core_of(client)._context
+        self.client = client
+        self.backend = kind(context, sessions, metadata.schema, prefix, keep_days)
+        self.outbox = Outbox(self.backend)
+        add_tables(metadata)
+
+    def prefixed(self, name: str) -> str:
+        # The client must refuse an invalid name with or without a prefix.
+        return self.backend.prefix + name if name and isinstance(name, str) else name
+
+    def lock(
+        self, session: Any, name: str, wait: float | None, ttl: float, witness: bool
+    ) -> AbstractContextManager[Any]:
+        def make_lock(seconds: float | None) -> Any:
+            return self.client.lock(self.prefixed(name), ttl, wait=seconds, witness=witness)
+
+        connection = SessionConnection(self.backend.unwrap(session), self.backend.schema)
+        return fenced_lock(self.backend, connection, make_lock, wait)
+
+    def set(self, timers: Any, session: Any, name: str, options: Mapping[str, Any]) -> None:
+        rows = rows_to_set(timers, name, options)
+        self._change(timers.name, session, rows, partial(timers.set, name, **options))
+
+    def set_many(self, timers: Any, session: Any, given: Mapping[str, Any], replace: bool) -> None:
+        rows = rows_to_set_many(timers, given, replace)
+        self._change(timers.name, session, rows, partial(timers.set_many, given, replace=replace))
+
+    def cancel(self, timers: Any, session: Any, name: str) -> None:
+        rows = rows_to_cancel(timers, name)
+        self._change(timers.name, session, rows, partial(timers.cancel, name))
+
+    def check_tables(self) -> None:
+        with self.backend.connect() as connection:
+            for table in connection.fence_table, connection.outbox_table:
+                if not has_table(connection, table):
+                    raise _missing(table)
+
+    def _change(
+        self, timers: str, session: Any, rows: Sequence[Row], directly: Callable[[], Any]
+    ) -> None:
+        digests = [row.digest for row in rows]
+        if session is None:
+            if self.outbox.exists():
+                self.outbox.supersede(timers, digests)
+            self.backend.wait(directly())
+            return
+        session = self.backend.unwrap(session)
+        connection = SessionConnection(session, self.backend.schema)
+        if not self.outbox.add(connection, rows):
+            raise _missing(connection.outbox_table)
+        CommitHooks.add(session, self, _RelayHook(self.outbox)).digests.update(digests)
+
+
+@define
+class _RelayHook:
+    outbox: Outbox
+    digests: set[str] = field(factory=set)
+
+    def __call__(self) -> None:
+        self.outbox.after_commit(sorted(self.digests))
+
+
+def _missing(table: str) -> InvalidRequestError:
+    return InvalidRequestError(
+        f"the database has no writable table {table}; after Database() has added it to the "
+        "metadata, create it with a migration or with metadata.create_all()"
+    )

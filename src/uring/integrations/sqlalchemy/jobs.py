@@ -1,0 +1,137 @@
+"""The jobs that a program declares, and the transaction in which each of them is called."""
+
+from __future__ import annotations
+
+import inspect
+import os
+from collections.abc import Callable
+from datetime import datetime
+from functools import partial
+from typing import Any, TypeVar
+
+from attrs import define, field, frozen
+from sqlalchemy import event
+from sqlalchemy.exc import InvalidRequestError
+from sqlalchemy.orm import Session
+
+from uring.errors import NotFound
+from uring.integrations.sql.atomic_jobs import AtomicJob
+from uring.integrations.sql.backend import core_of
+from uring.integrations.sql.options import (
+    HandlerOptions,
+    ScheduleOptions,
+    check_handler_options,
+    check_timetable,
+    dotted_path,
+)
+from uring.integrations.sql.outbox_table import timer_digest
+from uring.integrations.sqlalchemy.backend import SessionConnection
+from uring.integrations.sqlalchemy.core import Core
+
+F = TypeVar("F", bound=Callable[..., Any])
+STORED: Any = object()
+
+
+@frozen
+class Job:
+    function: Callable[[Any, Any], Any]
+    is_handler: bool
+    make_service: Callable[[], Any]
+    """Returns a new schedule or set of timers of the client."""
+    start_options: HandlerOptions
+
+
+@define
+class Jobs:
+    core: Core
+    declared: dict[str, Job] = field(factory=dict, init=False)
+    """By their titles."""
+
+    def handler(self, make_timers: Callable[[], Any], options: HandlerOptions) -> Callable[[F], F]:
+        check_handler_options(options)
+
+        def register(function: F) -> F:
+            title = f"the handler of the timers {make_timers().name!r}"
+            self._declare(title, Job(function, True, make_timers, options))
+            return function
+
+        return register
+
+    def schedule(
+        self, cron: str | None, name: str | None, options: ScheduleOptions
+    ) -> Callable[[F], F]:
+        if callable(cron):
+            raise TypeError('@schedule needs arguments, as in @database.schedule(cron="0 3 * * *")')
+        check_timetable(cron, options)
+
+        def register(function: F) -> F:
+            full_name = self.core.prefixed(dotted_path(function) if name is None else name)
+            make = partial(self.core.client.schedule, full_name, cron, **options)
+            self._declare(f"the schedule {make().name!r}", Job(function, False, make, {}))
+            return function
+
+        return register
+
+    def _declare(self, title: str, job: Job) -> None:
+        self.core.backend.check_job(job.function)
+        try:
+            inspect.signature(job.function).bind("run", "session")
+        except TypeError:
+            raise TypeError(f"{title} is called with two arguments: run and session") from None
+        if self.declared.setdefault(title, job) is not job:
+            raise ValueError(f"{title} is declared twice")
+
+    def start(self, job: Job) -> Any:
+        """Offer to run ``job`` in this process, and return its schedule or set of timers."""
+        service = job.make_service()
+        service.start(self.core.backend.as_job(partial(self._call, job)), **job.start_options)
+        return service
+
+    def run_job(self, function: object, timer: str | None, data: Any, due: datetime | None) -> Any:
+        wanted = function, timer is not None
+        job = next(
+            (it for it in self.declared.values() if (it.function, it.is_handler) == wanted), None
+        )
+        if job is None:
+            raise ValueError(
+                f"{function!r} is not a job of this kind; call run_job(function) for a schedule, "
+                "and run_job(function, timer) for the handler of timers"
+            )
+        service = job.make_service()
+        if timer is None:
+            run = service.local_run(due)
+            if due is None:  # the time may be frozen
+                core_of(run).id = os.urandom(16).hex()
+            return self._call(job, run, is_local=True)
+        if data is STORED:
+            self.core.outbox.flush([timer_digest(service.name, timer)])
+            if (found := self.core.backend.wait(service.get(timer))) is None:
+                raise NotFound(f"the timer {timer!r} is not set; commit it first, or pass data=")
+            data, due = found.data, due or found.due
+        return self._call(job, service.local_run(timer, data, due), is_local=True)
+
+    def _call(self, job: Job, run: Any, is_local: bool = False) -> Any:
+        backend = self.core.backend
+        given = backend.new_session()
+
+        def call() -> object:
+            event.listen(session, "before_commit", _refuse_commit)
+            try:
+                result = backend.finish_job(job.function(run, given))
+            finally:
+                event.remove(session, "before_commit", _refuse_commit)
+            session.flush()
+            return result
+
+        with backend.unwrap(given) as session:
+            connection = SessionConnection(session, backend.schema, is_of_job=True)
+            return AtomicJob(backend, connection, run, is_local).call_once(call)
+
+
+def _refuse_commit(session: Session) -> None:
+    """The commit would record the run as done, although the job could still fail."""
+    if not session.in_nested_transaction():
+        raise InvalidRequestError(
+            "a job must not commit its session, which is committed when the job returns; use "
+            "session.flush() or session.begin_nested()"
+        )

@@ -1,0 +1,56 @@
+"""The tables, as in the application for Django; ``uring.integrations.sql`` has their rules."""
+
+from __future__ import annotations
+
+from sqlalchemy import (
+    BigInteger,
+    Boolean,
+    Column,
+    Date,
+    Index,
+    Integer,
+    MetaData,
+    String,
+    Table,
+    Text,
+    UniqueConstraint,
+)
+
+FENCE, OUTBOX = "uring_fence", "uring_outbox"
+
+
+def add_tables(metadata: MetaData) -> None:
+    """Add the tables, unless another ``Database`` or reflection has done so."""
+    existing = {each.name for each in metadata.tables.values() if each.schema == metadata.schema}
+    if FENCE not in existing:
+        Table(
+            FENCE,
+            metadata,
+            Column("id", BigInteger().with_variant(Integer, "sqlite"), primary_key=True),
+            Column("kind", String(4), nullable=False),
+            Column("key", Text, nullable=False),
+            Column("digest", String(64), nullable=False),
+            Column("run", String(64), nullable=False),
+            Column("token", BigInteger, nullable=False),
+            Column("used", Date, nullable=False),
+            UniqueConstraint("digest", "run", name="uring_fence_unique"),
+            Index("uring_fence_age", "kind", "used"),
+        )
+    if OUTBOX not in existing:
+        Table(
+            OUTBOX,
+            metadata,
+            Column("digest", String(64), primary_key=True),
+            Column("change_id", String(32), nullable=False),
+            Column("prefix", Text, nullable=False),
+            Column("timers", Text, nullable=False),
+            Column("name", Text, nullable=False),
+            Column("record", Text),
+            Column("replaces", Boolean, nullable=False),
+            Column("keep", BigInteger),
+            Column("called", BigInteger, nullable=False),
+            Column("committed", BigInteger),
+            Column("created", BigInteger, nullable=False),
+            Column("claimed_until", BigInteger, nullable=False),
+            Index("uring_outbox_claim", "claimed_until"),
+        )

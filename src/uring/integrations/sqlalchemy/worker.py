@@ -1,0 +1,67 @@
+"""Runs the jobs of a ``Database``, and relays its outbox."""
+
+from __future__ import annotations
+
+from uring.client.jobs.lifecycle import Service, Waiter
+from uring.integrations.sql.backend import core_of
+from uring.integrations.sqlalchemy.jobs import Jobs
+from uring.runtime.base import Condition
+
+
+class Worker:
+    """Its coroutines run in the client's event loop."""
+
+    def __init__(self, jobs: Jobs) -> None:
+        self._jobs, self._backend, self._outbox = jobs, jobs.core.backend, jobs.core.outbox
+        self._runtime = self._backend.context.runtime
+        self._services: list[Service] = []
+        self._changed = Condition(self._runtime)
+        self._is_running = self._is_stopping = False
+
+    def run(self) -> None:
+        with self._runtime.stopped_by_sigterm(self._stop):
+            self.start()
+            self._backend.wait(self._until_stopped())
+
+    def start(self) -> None:
+        if self._is_running:
+            raise RuntimeError("the worker of this database is running already")
+        self._is_running = True
+        try:
+            # Each run would fail without the tables, and this worker would take them from others.
+            self._jobs.core.check_tables()
+            for job in self._jobs.declared.values():
+                self._services.append(core_of(self._jobs.start(job)))
+            self._backend.wait(self._outbox.start_relay())
+        except BaseException:
+            self.finish()
+            raise
+
+    def stop(self) -> None:
+        self._runtime.threadsafe()(self._stop)
+
+    def finish(self) -> None:
+        """Stop, and wait for the running jobs.  Raises the error that has stopped one of them."""
+        self._is_stopping = True
+        self._backend.wait(self._until_stopped())
+
+    def _stop(self) -> None:
+        self._is_stopping = True
+        for each in self._services:
+            each.stop()
+        self._changed.notify()
+
+    async def _until_stopped(self) -> None:
+        waiter = Waiter(self._backend.context)
+        try:
+            for each in self._services:
+                waiter.add(each)
+            if self._is_stopping:
+                waiter.stop()
+            await waiter.wait()
+            await self._changed.until(lambda: self._services or self._is_stopping)
+        finally:
+            try:
+                await self._outbox.stop_relay()
+            finally:
+                self._services, self._is_running, self._is_stopping = [], False, False

@@ -1,0 +1,1 @@
+"""The integration for SQLAlchemy.  The races of the outbox are tested in the Django project."""

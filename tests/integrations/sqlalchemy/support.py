@@ -1,0 +1,54 @@
+"""A small model, and a database and a node for each test."""
+
+import atexit
+import tempfile
+from contextlib import ExitStack
+from itertools import count
+
+from attrs import evolve
+from sqlalchemy import select
+from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.support.postgres import running_postgres
+from uring.testbed.node import fresh_node
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Effect(Base):
+    __tablename__ = "effects"
+
+    id: Mapped[int] = mapped_column(primary_key=True)
+    text: Mapped[str]
+
+
+EFFECTS = select(Effect.text).order_by(Effect.id)
+
+
+class DatabaseTestCase(SynchronousTestCase):
+    dialect = "sqlite"
+
+    def setUp(self):
+        self.node = self.enterContext(fresh_node())
+        if self.dialect.startswith("sqlite"):
+            directory = self.enterContext(tempfile.TemporaryDirectory(prefix="uring-sqlalchemy-"))
+            self.url = f"{self.dialect}:///{directory}/data?timeout=60"
+        else:
+            self.url = _new_postgres_database().replace("postgresql", self.dialect, 1)
+
+
+_servers, _numbers = [], count()
+
+
+def _new_postgres_database():
+    """The tests of a process share one server."""
+    if not _servers:
+        stack = ExitStack()
+        _servers.append(stack.enter_context(running_postgres()))
+        atexit.register(stack.close)
+    name = f"test_{next(_numbers)}"
+    _servers[0].psql(f"CREATE DATABASE {name}")
+    return evolve(_servers[0], database=name).url

@@ -1,0 +1,159 @@
+"""``AsyncDatabase``, with aiosqlite and asyncpg."""
+
+import asyncio
+from functools import wraps
+
+from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_async_engine
+
+from tests.integrations.sqlalchemy.support import EFFECTS, Base, DatabaseTestCase, Effect
+from tests.selection import slow
+from tests.support.patience import TEST_SECONDS, WAIT_SECONDS
+from uring.client.asyncio import Client, GiveUp, LockLost, LockTimeout, Snooze
+from uring.integrations.sqlalchemy import AsyncDatabase
+
+
+def in_loop(test):
+    @wraps(test)
+    def call(self):
+        asyncio.run(asyncio.wait_for(self.with_tables(test), TEST_SECONDS))
+
+    return call
+
+
+@slow
+class SqliteTests(DatabaseTestCase):
+    dialect = "sqlite+aiosqlite"
+
+    def setUp(self):
+        super().setUp()
+        self.engine = create_async_engine(self.url)
+        self.sessions = async_sessionmaker(self.engine)
+        self.database = AsyncDatabase(Client(), self.sessions, Base.metadata)
+        self.timers = self.database.timers("reminders")
+
+    async def with_tables(self, test):
+        try:
+            async with self.engine.begin() as connection:
+                await connection.run_sync(Base.metadata.create_all)
+            await test(self)
+        finally:
+            await self.engine.dispose()
+
+    async def effects(self):
+        async with self.sessions() as session:
+            return list(await session.scalars(EFFECTS))
+
+    async def names(self):
+        return [timer.name for timer in await self.timers.list()]
+
+    async def until(self, read, expected):
+        async with asyncio.timeout(WAIT_SECONDS):
+            while await read() != expected:
+                await asyncio.sleep(0.02)
+
+    @in_loop
+    async def test_only_committed_changes_take_effect(self):
+        async with self.sessions() as session:
+            await self.timers.set(session, "rolled back", after=60)
+            await session.rollback()
+            await self.timers.set_many(session, {"a": {"after": 60}, "b": {"every": 60}})
+            await self.timers.cancel(session, "b")
+            await session.commit()
+        self.assertEqual((await self.names(), await self.database.backlog()), (["a"], (0, 0)))
+
+    @in_loop
+    async def test_worker_relays_leftovers_and_can_start_again(self):
+        @self.timers.handler()
+        async def remind(run, session):
+            session.add(Effect(text=run.timer))
+            if run.timer == "a":
+                await self.timers.cancel(session, "a")
+
+        for expected in ["a"], ["a", "b"]:
+            async with self.engine.begin() as connection, AsyncSession(connection) as session:
+                await self.timers.set(session, expected[-1], after=0)
+            async with self.database:
+                await self.until(self.effects, expected)
+
+    @in_loop
+    async def test_commit_succeeds_during_an_outage(self):
+        with self.node.unreachable():
+            async with self.sessions.begin() as session:
+                await self.timers.set(session, "a", after=60)
+        await self.until(self.names, ["a"])
+
+    @in_loop
+    async def test_snooze_and_give_up_roll_back_and_retry_runs_again(self):
+        outcomes = [Snooze(0), GiveUp("no")]
+
+        @self.timers.handler(retries=5)
+        async def remind(run, session):
+            session.add(Effect(text=f"{len(outcomes)} left"))
+            await session.flush()
+            if outcomes:
+                raise outcomes.pop(0)
+
+        await self.timers.set(None, "a", after=0)
+        async with self.database:
+            await self.until(self.timers.retry_failed, 1)
+            await self.until(self.effects, ["0 left"])
+
+    @in_loop
+    async def test_job_that_passes_its_time_limit_is_rolled_back(self):
+        is_cancelled = asyncio.Event()
+
+        @self.timers.handler(time_limit=2)
+        async def remind(run, session):
+            session.add(Effect(text="late"))
+            await session.flush()
+            try:
+                await asyncio.sleep(TEST_SECONDS)
+            finally:
+                is_cancelled.set()
+
+        await self.timers.set(None, "a", after=0)
+        async with self.database:
+            await self.until(self.timers.retry_failed, 1)
+            await is_cancelled.wait()
+        self.assertEqual(await self.effects(), [])
+
+    @in_loop
+    async def test_run_job_returns_the_result(self):
+        @self.database.schedule(every=3600)
+        async def hourly(run, session):
+            session.add(Effect(text="once"))
+            return 17
+
+        self.assertEqual(
+            (await self.database.run_job(hourly), await self.effects()), (17, ["once"])
+        )
+        self.assertRaisesRegex(TypeError, "async def", self.timers.handler(), lambda run, _: None)
+
+    @in_loop
+    async def test_holders_take_turns(self):
+        async def add_next():
+            async with self.sessions.begin() as session, self.database.lock(session, "a"):
+                session.add(Effect(text=str(len(list(await session.scalars(EFFECTS))))))
+
+        await asyncio.gather(*(add_next() for _ in range(5)))
+        self.assertEqual(await self.effects(), list("01234"))
+
+    @in_loop
+    async def test_lost_lock_interrupts_and_undoes_only_its_block(self):
+        async with self.sessions.begin() as session, self.sessions() as other:
+            async with self.database.lock(session, "b"):
+                session.add(Effect(text="before"))
+            with self.assertRaises(LockTimeout):
+                async with self.database.lock(other, "b", wait=0.3):
+                    pass
+            with self.assertRaises(LockLost):
+                async with self.database.lock(session, "a"):
+                    session.add(Effect(text="lost"))
+                    await session.flush()
+                    self.node.take_away("a")
+                    await asyncio.sleep(WAIT_SECONDS)
+        self.assertEqual(await self.effects(), ["before"])
+
+
+class PostgresTests(SqliteTests):
+    dialect = "postgresql+asyncpg"
