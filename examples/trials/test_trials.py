@@ -1,0 +1,53 @@
+"""Each test has a node and empty tables.  ``uring_node.advance`` runs the jobs that become due."""
+
+import asyncio
+from collections.abc import Iterator
+
+import pytest
+from fastapi.testclient import TestClient
+from trials.app import app
+from trials.database import DATA, create_tables
+
+from uring.testbed.node import UringNode
+
+ACME = {"name": "acme", "report_at": "08:00", "zone": "Asia/Tokyo"}
+
+
+@pytest.fixture
+def web(uring_node: UringNode) -> Iterator[TestClient]:
+    (DATA / "trials").unlink(missing_ok=True)
+    asyncio.run(create_tables())
+    with TestClient(app) as web:
+        assert web.post("/tenants", json=ACME).status_code == 201
+        yield web
+
+
+def test_trial_expires_after_14_days(web: TestClient, uring_node: UringNode) -> None:
+    uring_node.advance(days=13)
+    assert web.get("/tenants/acme").json()["state"] == "trial"
+    uring_node.advance(days=1)
+    tenant = web.get("/tenants/acme").json()
+    assert (tenant["state"], tenant["messages"].count("Your trial has expired")) == ("expired", 1)
+
+
+def test_subscription_during_an_outage_ends_the_trial(
+    web: TestClient, uring_node: UringNode
+) -> None:
+    with uring_node.unreachable():
+        assert web.post("/tenants/acme/subscription").status_code == 200
+    uring_node.advance(days=15)
+    assert web.get("/tenants/acme").json()["state"] == "subscribed"
+
+
+def test_report_comes_at_the_chosen_time(web: TestClient, uring_node: UringNode) -> None:
+    web.put("/tenants/acme/report", json={"report_at": "17:30", "zone": "Asia/Tokyo"})
+    uring_node.advance(days=1)
+    [message] = web.get("/tenants/acme").json()["messages"]
+    assert message.endswith("17:30")
+
+
+def test_refused_sign_up_changes_no_timer(web: TestClient, uring_node: UringNode) -> None:
+    assert web.post("/tenants", json=ACME | {"report_at": "09:00"}).status_code == 409
+    uring_node.advance(days=1)
+    [message] = web.get("/tenants/acme").json()["messages"]
+    assert message.endswith("08:00")

@@ -1,0 +1,1 @@
+"""A service whose tenants have a trial and a daily report.  Start with ``app.py``."""
