@@ -1,0 +1,52 @@
+"""What ``program.py`` needs, from Django."""
+
+import os
+from contextlib import contextmanager
+
+import django
+from django.conf import settings
+from django.core.management import call_command
+from django.db import connection, transaction
+
+from tests.long.outbox import TIMERS, TTL_SECONDS
+from uring.integrations.django import timers
+
+settings.configure(
+    INSTALLED_APPS=["uring.integrations.django"],
+    DATABASES={
+        "default": {"ENGINE": "django.db.backends.postgresql", "NAME": os.environ["PGDATABASE"]}
+    },
+)
+django.setup()
+
+
+class Transaction:
+    savepoint = staticmethod(transaction.atomic)
+
+    def change(self, set_name, method, *arguments, **options):
+        getattr(timers(set_name), method)(*arguments, **options)
+
+    def execute(self, statement):
+        with connection.cursor() as cursor:
+            cursor.execute(statement)
+            return cursor.fetchall() if cursor.description else []
+
+
+@contextmanager
+def begin():
+    with transaction.atomic():
+        yield Transaction()
+
+
+def run(function):
+    function()
+
+
+def migrate():
+    call_command("migrate", verbosity=0)
+
+
+def work(job, **options):
+    handler = timers(TIMERS, ttl=TTL_SECONDS).handler(atomic=True, **options)
+    handler(lambda run: job(run, Transaction()))
+    call_command("uring_worker")
