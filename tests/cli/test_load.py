@@ -16,8 +16,7 @@ from uring.api.schema.replies import refusal, reply
 from uring.api.websocket.fast_frames import text_frames
 from uring.cli.commands.del_ import remove_all
 from uring.cli.load.connection import Connection, SendTimes
-from uring.cli.load.generator import PROGRESS_STEPS, Load
-from uring.cli.load.latencies import Latencies
+from uring.cli.load.generator import PROGRESS_STEPS, Latencies, Load
 from uring.cli.load.websocket import WebSocketConnection
 from uring.client import Item, Page, Reply
 from uring.client.errors import ProtocolError

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.etcd_engine.batches import BYTES_MAX, CHANGES_MAX, batches
+from uring.etcd_engine.writes import BYTES_MAX, CHANGES_MAX, batches
 from uring.keyspace.commands import Command, DeleteRange, Grant, Put, Txn
 
 

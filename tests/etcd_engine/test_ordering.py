@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.etcd_engine.ordering import Ordering
+from uring.etcd_engine.writes import Ordering
 from uring.keyspace.commands import KeepAlive, Put, Revoke
 
 

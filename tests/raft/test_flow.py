@@ -8,11 +8,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.bench import Bench
 from tests.support.cluster import Cluster
-from uring.raft.errors import ProposalDropped
 from uring.raft.invariants import InvariantViolation
 from uring.raft.messages import Append, AppendResponse, Heartbeat, HeartbeatResponse
 from uring.raft.progress import ProgressState
-from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle, Entry
+from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle, Entry, ProposalDropped
 
 
 def append(

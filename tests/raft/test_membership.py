@@ -12,7 +12,6 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.bench import Bench
 from tests.support.cluster import Cluster
 from uring.raft.confchange import Changer, ConfChangeError, Configuration
-from uring.raft.errors import ProposalDropped
 from uring.raft.invariants import InvariantViolation
 from uring.raft.membership import decode_conf_change, encode_conf_change
 from uring.raft.messages import Append, AppendResponse, VoteResponse
@@ -23,6 +22,7 @@ from uring.raft.types import (
     ConfChangeTransition,
     ConfState,
     EntryKind,
+    ProposalDropped,
     Role,
 )
 

@@ -6,9 +6,14 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.bench import Bench
 from tests.support.cluster import Cluster
-from uring.raft.errors import ProposalDropped
 from uring.raft.messages import Append, TimeoutNow, Vote
-from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle, ConfState
+from uring.raft.types import (
+    ConfChange,
+    ConfChangeKind,
+    ConfChangeSingle,
+    ConfState,
+    ProposalDropped,
+)
 
 
 class Transfer(SynchronousTestCase):

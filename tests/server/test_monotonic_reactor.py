@@ -5,7 +5,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
-from uring.server.monotonic_reactor import CANCELLED_MIN, MonotonicReactor
+from uring.server.monotonic_clock import CANCELLED_MIN, MonotonicReactor
 
 
 class TimerTests(SynchronousTestCase):

@@ -7,7 +7,6 @@ from random import Random
 from typing import Any
 
 from tests.support.cluster import Cluster, Host
-from uring.raft.errors import ProposalDropped
 from uring.raft.invariants import violated
 from uring.raft.types import (
     ConfChange,
@@ -17,6 +16,7 @@ from uring.raft.types import (
     ConfState,
     Entry,
     EntryKind,
+    ProposalDropped,
 )
 
 

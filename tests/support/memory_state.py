@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from attrs import define, field
 
 from uring.store.database import range_of
-from uring.store.values import Value
+from uring.store.value_log import Value
 
 
 @define

@@ -9,7 +9,6 @@ from typing import Any, TypeAlias
 from attrs import define, field, frozen
 from twisted.logger import Logger
 
-from uring.api.client_certificates import certificate_name
 from uring.api.client_limits import Limits
 from uring.api.dashboard import ASSETS
 from uring.api.guard import WHO, Guard
@@ -226,3 +225,12 @@ class Authenticator:
                 routes.guard.end_streams(why, partial(self.clock.callLater, 0))
         knows = self.engine.access.knows
         self._by_token = {token: each for token, each in self._by_token.items() if knows(token)}
+
+
+def certificate_name(transport: Any) -> str | None:
+    """Return the name in the verified certificate of a client, None without a certificate.
+
+    See :class:`uring.peers.tls.ClientTls`.
+    """
+    get_handle = getattr(transport, "getHandle", None)
+    return getattr(get_handle(), "client_name", None) if get_handle else None

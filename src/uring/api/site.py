@@ -13,8 +13,7 @@ from twisted.web.http import datetimeToString
 from twisted.web.resource import Resource
 from twisted.web.server import NOT_DONE_YET, Site
 
-from uring.api.authentication import PROBES, Authenticator, is_about_the_node
-from uring.api.client_certificates import certificate_name
+from uring.api.authentication import PROBES, Authenticator, certificate_name, is_about_the_node
 from uring.api.client_limits import Limits
 from uring.api.http.connection import UringChannel
 from uring.api.http.overflow import OverflowFactory

@@ -11,10 +11,14 @@ from uring.diagnosis.certificates import check_certificates
 from uring.diagnosis.cluster_view import ClusterView, Outcome, ProbeResult, plain
 from uring.diagnosis.etcd import check_etcd, check_etcd_without_token
 from uring.diagnosis.findings import RENEW, Finding, Kind, curl, ordered, port_taken, start_again
-from uring.diagnosis.members import check_member, check_quorum
+from uring.diagnosis.members import (
+    check_disks,
+    check_member,
+    check_quorum,
+    wrong_disk_without_token,
+)
 from uring.diagnosis.refused_nodes import RefusedNodes
 from uring.diagnosis.unserved_work import check_work
-from uring.diagnosis.wrong_disks import check_disks, wrong_disk_without_token
 from uring.errors import TlsRequired
 
 CLOCK_SECONDS = 2.0

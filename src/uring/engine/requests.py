@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred
 
 from uring.engine.interface import Engine
-from uring.errors import Conflict, Overloaded, UringError, error_class
+from uring.errors import Conflict, OutcomeUnknown, Overloaded, Unavailable, UringError, error_class
 from uring.keyspace.commands import Command, Query, Range, RangeResult, Refused, Txn, TxnResult
 
 T = TypeVar("T")
@@ -60,3 +60,20 @@ def _answer(answers: Deferred[Sequence[Any]], results: Sequence[Any]) -> None:
             answers.errback(result)
             return
     answers.callback(results)
+
+
+async def until_served(
+    engine: Engine, call: Callable[[], Awaitable[T]], needs_leader: bool = False
+) -> T:
+    """Return the result of ``call``, which is retried while there is no leader, as in etcd.
+
+    The call may have taken effect before it is retried.  With ``needs_leader``, or if this node is
+    not a member, the first error is raised.
+    """
+    while True:
+        try:
+            return await call()
+        except (Unavailable, OutcomeUnknown):
+            if needs_leader or not engine.is_member:
+                raise
+        await engine.access.next_update()

@@ -5,18 +5,19 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
 from typing import Any, TypeVar
 
-from twisted.internet.defer import Deferred, DeferredLock, succeed
+from twisted.internet.defer import Deferred, DeferredLock, fail, succeed
 from twisted.python.failure import Failure
 
 import uring
 from uring.auth.permissions import Permission
 from uring.engine.callbacks import Check, Done, call_back
-from uring.engine.interface import Position
+from uring.engine.interface import BackupSource, Position
 from uring.engine.metrics import Measures
 from uring.errors import (
     Conflict,
     DiskFull,
     InternalError,
+    NotSupported,
     OutcomeUnknown,
     Overloaded,
     Unavailable,
@@ -24,20 +25,18 @@ from uring.errors import (
 )
 from uring.etcd_engine import paging
 from uring.etcd_engine.address import EtcdAddress
-from uring.etcd_engine.batches import batches
 from uring.etcd_engine.cluster import Cluster, Permit
 from uring.etcd_engine.grpc.channel import TIMEOUT_SECONDS, Channel
 from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.health import Health
 from uring.etcd_engine.leases import Leases
 from uring.etcd_engine.markers import KEEP_SECONDS, MarkerLeases
-from uring.etcd_engine.members import WithoutMembers, not_supported
-from uring.etcd_engine.ordering import Ordering
 from uring.etcd_engine.reads import Reads
 from uring.etcd_engine.translation import Translation
 from uring.etcd_engine.watches import EtcdWatch
-from uring.etcd_engine.writes import Repeated, Writes
+from uring.etcd_engine.writes import Ordering, Repeated, Writes, batches
 from uring.keyspace.commands import (
+    Call,
     Command,
     Compare,
     DeleteRange,
@@ -55,6 +54,7 @@ from uring.keyspace.commands import (
     without_stamp,
 )
 from uring.keyspace.leases import other_keys
+from uring.keyspace.records import KeyValue
 from uring.keyspace.validation import only_reads
 from uring.runtime.base import Cancellable, Task
 from uring.runtime.twisted import TwistedRuntime
@@ -66,6 +66,48 @@ HEALTH_SECONDS, VERSION_SECONDS = 2.0, 10.0
 """The intervals in which all members are asked for their state, or only the present one."""
 REQUESTS_MAX = 10_000
 """Requests that can wait for etcd."""
+
+
+def not_supported(what: str) -> NotSupported:
+    return NotSupported(f"{what}, because the data of this cluster is stored in etcd")
+
+
+class WithoutMembers:
+    """The part of an Engine that concerns members and their disks, which etcd has instead."""
+
+    __slots__ = ()
+
+    def gauges(self) -> dict[str, float]:
+        return {"disk_free_bytes": -1}
+
+    def cluster(self) -> list[dict[str, Any]]:
+        return []
+
+    def members(self) -> dict[int, str]:
+        return {}
+
+    def _no_members(self, *arguments: Any) -> Deferred[Any]:
+        return fail(not_supported("there are no members to manage; use etcdctl"))
+
+    add_member = remove_member = transfer_leadership = _no_members
+
+    def probe_disk(self) -> Deferred[dict[str, Any]]:
+        return fail(not_supported("there is no disk to measure"))
+
+    def stamp(self) -> None:
+        """etcd cannot count the requests, so markers end by time."""
+
+    def is_finished(self, call: Call) -> bool:
+        return False
+
+    def joins(self) -> dict[int, int]:
+        return {}
+
+    def peek(self, query: Range) -> tuple[KeyValue, ...]:
+        return ()
+
+    def begin_backup(self, stale: bool = False) -> BackupSource:
+        raise not_supported("there are no backups; use `etcdctl snapshot save`")
 
 
 def _ignore(failure: Failure) -> None:

@@ -18,7 +18,7 @@ from uring.engine.requests import read, write
 from uring.errors import UringError
 from uring.keyspace.commands import Compare, Grant, KeepAlive, Put, Range, Revoke, Txn
 from uring.partitions.keeper import Keeper
-from uring.partitions.leadership import KEY, leader_value
+from uring.partitions.model import KEEPER_KEY, leader_value
 from uring.ring.take_over import CHECK_SECONDS, TakeOver
 
 TTL_MS = 2000
@@ -76,13 +76,13 @@ class Leadership:
             self._lease = 0
 
     async def _campaign(self) -> None:
-        (found,) = await read(self._engine, Range(KEY))
+        (found,) = await read(self._engine, Range(KEEPER_KEY))
         if found.items:
             return
         sent_at = self._clock.seconds()
         (lease,) = await write(self._engine, Grant(TTL_MS))
         about = leader_value(socket.gethostname(), os.getpid())
-        create = Txn((Compare(KEY, "create", "=", 0),), (Put(KEY, about, lease.id),))
+        create = Txn((Compare(KEEPER_KEY, "create", "=", 0),), (Put(KEEPER_KEY, about, lease.id),))
         (result,) = await write(self._engine, create)
         if result.succeeded:
             self._lease, self._valid_until = lease.id, sent_at + lease.ttl_ms / 1000

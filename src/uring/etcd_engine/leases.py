@@ -19,7 +19,7 @@ from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.markers import is_marker_lease
 from uring.etcd_engine.reads import Reads
 from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.lease_ids import signed, unsigned
+from uring.etcd_protocol.messages import signed, unsigned
 from uring.keyspace.commands import GetLeases, Grant, Lease, LeaseHolder, LeaseHolders, Range
 from uring.keyspace.keys import after
 from uring.keyspace.limits import LEASE_KEYS_SHOWN

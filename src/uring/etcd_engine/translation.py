@@ -8,7 +8,7 @@ from typing import Any
 from attrs import frozen
 
 from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.lease_ids import signed, unsigned
+from uring.etcd_protocol.messages import signed, unsigned
 from uring.keyspace import commands
 from uring.keyspace.commands import KEEP_LEASE, Op, OpResult, Range, Txn
 from uring.keyspace.records import CLIENT, SYSTEM, KeyValue, make_record

@@ -11,12 +11,11 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.python.failure import Failure
 
 from uring.errors import InternalError, Overloaded, Unavailable, UringError
-from uring.etcd_engine.cluster import Cluster
+from uring.etcd_engine.cluster import Cluster, State
 from uring.etcd_engine.grpc import errors, methods
 from uring.etcd_engine.grpc.connection import Call, Connection
 from uring.etcd_engine.grpc.errors import CallFailed, Kind, Refusal
 from uring.etcd_engine.reads import Reads
-from uring.etcd_engine.state import State
 from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.encoding import decode, encode
 from uring.keyspace.changes import Change

@@ -5,22 +5,37 @@ If that has changed, the request is checked against the new tokens, and sent aga
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, TypeVar
+from weakref import WeakValueDictionary
 
-from attrs import define
+from attrs import define, field
+from twisted.internet.defer import DeferredLock
 
+from uring.auth.permissions import needed
 from uring.errors import NotSupported, OutcomeUnknown, UringError
 from uring.etcd_engine.cluster import Cluster, Permit
 from uring.etcd_engine.grpc import errors, methods
 from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.health import Health
-from uring.etcd_engine.markers import Marker, MarkerLeases
+from uring.etcd_engine.markers import Marker, MarkerLeases, replay
 from uring.etcd_engine.reads import Reads
-from uring.etcd_engine.replay import replay
 from uring.etcd_protocol import messages as m
-from uring.keyspace.commands import ASSIGNMENT, Compare, Once, Op, Put, Range, Txn
+from uring.keyspace.commands import (
+    ASSIGNMENT,
+    Command,
+    Compare,
+    DeleteRange,
+    Grant,
+    KeepAlive,
+    Once,
+    Op,
+    Put,
+    Range,
+    Revoke,
+    Txn,
+)
 from uring.keyspace.keys import AUTH
 from uring.keyspace.records import SYSTEM
 
@@ -28,6 +43,11 @@ _NO_ROOM = (
     "etcd has no room for the marker of an idempotency key beside this request; send it without "
     "the key"
 )
+CHANGES_MAX = 64
+"""etcd accepts 128 operations, of which each change may need one for its marker."""
+BYTES_MAX = 1 << 20
+"""etcd accepts requests of 1.5 MiB, in which keys and values are not larger than here."""
+T = TypeVar("T")
 
 
 class Repeated(Exception):
@@ -185,3 +205,85 @@ def _changes(op: Op, prefix: bytes) -> bool:
 
 def _in_doubt(refusal: Refusal) -> OutcomeUnknown:
     return OutcomeUnknown(f"an earlier attempt may have taken effect; the last one: {refusal}")
+
+
+def _size(command: Command) -> int:
+    """Return the bytes of a command that can be part of a batch, and 0 for others."""
+    if isinstance(command, Put) and command.value is not None and not command.lease:
+        return len(command.key) + len(command.value)
+    return len(command.key) if isinstance(command, DeleteRange) and not command.end else 0
+
+
+def batches(commands: Sequence[Command]) -> Iterator[Sequence[Command]]:
+    """Yield ``commands`` in their order, changes of different keys as one transaction.
+
+    Then one request changes many keys.  They share a revision, so keys whose order of creation
+    matters must not be stored in this way: those of locks have a lease.
+    """
+    batch: dict[bytes, Command] = {}
+    left, has_markers = BYTES_MAX, False
+    for command in commands:
+        change = command.command if isinstance(command, Once) else command
+        size = _size(change)
+        key = change.key if isinstance(change, Put | DeleteRange) else b""
+        left -= size
+        is_full = len(batch) == CHANGES_MAX or left < 0
+        # A batch is sent again after a lost answer only if all of its changes have markers.
+        fits = size and key not in batch and has_markers == (change is not command)
+        has_markers = change is not command
+        if batch and (is_full or not fits):
+            yield tuple(batch.values())
+            batch, left = {}, BYTES_MAX - size
+        if size:
+            batch[key] = command
+        else:
+            yield (command,)
+    if batch:
+        yield tuple(batch.values())
+
+
+@define
+class Ordering:
+    """Orders writes: each one is an independent request, and could overtake an earlier one."""
+
+    _clock: Any
+    _locks: WeakValueDictionary[object, DeferredLock] = field(
+        factory=WeakValueDictionary, init=False
+    )
+    """By key, lease and client, as long as a write uses or awaits them."""
+
+    async def run(
+        self, commands: Sequence[Command], client: object, work: Callable[[], Awaitable[T]]
+    ) -> T:
+        """Return the result of ``work``, which follows all earlier work on the same keys.
+
+        It also follows the earlier work of ``client``, unless that is None.  Renewals never wait.
+        """
+        names: set[object] = {name for command in commands for name in _names(command)}
+        if client is not None and not all(isinstance(each, KeepAlive) for each in commands):
+            names.add(client)
+        locks = [self._locks.setdefault(name, DeferredLock()) for name in names]
+        for turn in [lock.acquire() for lock in locks]:
+            await turn
+        try:
+            return await work()
+        finally:
+            if any(lock.waiting for lock in locks):
+                # Many waiting writes may fail at once, and must not do so recursively.
+                self._clock.callLater(0, _release, locks)
+            else:
+                _release(locks)
+
+
+def _names(command: Command) -> list[bytes]:
+    """Return the keys or the lease of ``command``.  The name of a key never begins with a digit."""
+    if isinstance(command, Revoke):
+        return [b"%d" % command.lease]
+    if isinstance(command, Grant) and command.id:
+        return [b"%d" % command.id]
+    return [name for name, _ in needed(command).ranges]
+
+
+def _release(locks: Iterable[DeferredLock]) -> None:
+    for lock in locks:
+        lock.release()

@@ -406,3 +406,16 @@ class HealthCheckRequest(Message, frozen=True):
 
 class HealthCheckResponse(Message, frozen=True):
     status: Literal["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"] = "UNKNOWN"
+
+
+# -- lease IDs have 64 bits: signed in etcd's API, and unsigned in the keyspace --------------------
+
+_ID_END = 1 << 64
+
+
+def unsigned(lease: int) -> int:
+    return lease % _ID_END
+
+
+def signed(lease: int) -> int:
+    return lease - _ID_END if lease >= _ID_END // 2 else lease

@@ -43,7 +43,7 @@ from uring.node.backup.running import Backup
 from uring.node.components import Components
 from uring.node.context import Context
 from uring.node.members import joins
-from uring.node.members.pending_change import Action
+from uring.node.members.membership import Action
 from uring.node.monitoring.disk_probe import DiskProbe
 from uring.peers.hello import NEWEST, OLDEST
 from uring.watch import Sink, Subscription, Watch

@@ -18,7 +18,7 @@ from msgspec.json import Decoder
 
 from uring.keyspace.commands import Put, Range
 from uring.keyspace.keys import after
-from uring.keyspace.records import CLIENT, KeyValue
+from uring.keyspace.records import CLIENT, SYSTEM, KeyValue
 from uring.recipes import partitions
 from uring.recipes.partitions import COUNT_MAX, Keys
 
@@ -287,3 +287,20 @@ def _decode(value: bytes, decoder: Decoder[T]) -> T | None:
         return decoder.decode(value)
     except (msgspec.MsgspecError, UnicodeDecodeError):
         return None
+
+
+# -- the keepers' leader on etcd -------------------------------------------------------------------
+
+KEEPER_KEY = SYSTEM + b"keeper"
+"""On etcd, no node has a keeper: this key's creator leads, as long as its lease lasts."""
+_RULES = b"rules=2"
+"""Marks keepers that balance by load, contain crashes, and pause partitions."""
+
+
+def leader_value(host: str, pid: int) -> bytes:
+    return f"{host} {pid} ".encode() + _RULES
+
+
+def old_keeper(value: bytes) -> str | None:
+    """Return the host and the process ID of a leader of an older release; None for others."""
+    return None if b" rules=" in value else value.decode(errors="replace")

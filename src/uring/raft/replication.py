@@ -6,14 +6,13 @@ from collections.abc import Sequence
 
 from uring.raft import divergence
 from uring.raft.encoding import seal
-from uring.raft.errors import ProposalDropped
 from uring.raft.messages import Append, AppendResponse, HeartbeatResponse, TimeoutNow
 from uring.raft.progress import Progress, ProgressState
 from uring.raft.reads import on_read_confirmed, release_early_reads
 from uring.raft.snapshots import maybe_send_snapshot
 from uring.raft.state import State
 from uring.raft.storage import Compacted, Unavailable, data_size
-from uring.raft.types import NOBODY, Entry, EntryKind, Role
+from uring.raft.types import NOBODY, Entry, EntryKind, ProposalDropped, Role
 
 Payload = tuple[EntryKind, bytes]
 """The kind and the data of a proposed entry, which has no term and index yet."""

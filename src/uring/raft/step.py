@@ -7,7 +7,6 @@ from contextlib import suppress
 from typing import Any
 
 from uring.raft import divergence, election, heartbeats, membership, reads, replication, snapshots
-from uring.raft.errors import ProposalDropped
 from uring.raft.invariants import LogDiverged, violated
 from uring.raft.messages import (
     AnyMessage,
@@ -27,7 +26,7 @@ from uring.raft.messages import (
 )
 from uring.raft.state import State
 from uring.raft.storage import data_size
-from uring.raft.types import NOBODY, ConfChange, EntryKind, Role
+from uring.raft.types import NOBODY, ConfChange, EntryKind, ProposalDropped, Role
 
 FromLeader = Append | Heartbeat | InstallSnapshot
 Rule = Callable[[State, Any], None]

@@ -134,3 +134,7 @@ class ConfChange:
     changes: tuple[ConfChangeSingle, ...] = ()
     transition: ConfChangeTransition = ConfChangeTransition.AUTO
     context: bytes = b""
+
+
+class ProposalDropped(Exception):
+    """This node does not lead or is transferring leadership, or its log is too far ahead."""

@@ -17,8 +17,7 @@ from typing import Any, Generic, TypeVar
 from uring.runtime import sigterm
 from uring.runtime.base import Cancellable, Ended, Future, Holder, Runtime
 from uring.runtime.network import Receiver, Stream
-from uring.runtime.selector_loop import SelectorLoop
-from uring.runtime.selector_stream import SelectorStream
+from uring.runtime.selector_loop import SelectorLoop, SelectorStream
 from uring.runtime.socket_network import SocketNetwork
 from uring.runtime.standard_log import StandardLog
 

@@ -15,7 +15,7 @@ from uring.engine.interface import Engine
 from uring.errors import Unavailable
 from uring.server.api_service import ApiService
 from uring.server.log_observers import UnhandledErrors
-from uring.server.monotonic_reactor import MonotonicReactor
+from uring.server.monotonic_clock import MonotonicReactor
 from uring.server.options import Options
 from uring.server.service import NodeService
 from uring.store.failures import DirectoryError, StoreFailed

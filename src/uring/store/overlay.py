@@ -9,7 +9,7 @@ from weakref import WeakSet
 from attrs import define, field
 from sortedcontainers import SortedDict, SortedList
 
-from uring.store.values import Value
+from uring.store.value_log import Value
 
 Item = tuple[bytes, bytes]
 Stored = Callable[[bytes, bytes], Iterator[Item]]

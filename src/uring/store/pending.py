@@ -16,7 +16,7 @@ from attrs import define, field
 from uring.store.cache import size_of
 from uring.store.overlay import Overlay
 from uring.store.records import Covered
-from uring.store.values import Value
+from uring.store.value_log import Value
 
 PENDING_BYTES = 2 << 20
 """The size from which a generation is written, which takes a thread some 12 ms."""

@@ -11,7 +11,7 @@ from attrs import define, field
 from uring.raft.types import ConfState
 from uring.store.database import range_of
 from uring.store.overlay import Item, Overlay
-from uring.store.values import Value
+from uring.store.value_log import Value
 
 FEW_WRITES = 32
 """So many writes are compared with the range of an iteration faster than an overlay is made."""

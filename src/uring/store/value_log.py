@@ -14,8 +14,9 @@ import os
 import struct
 import weakref
 from bisect import bisect_right
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
+from typing import Protocol, TypeAlias
 
 from attrs import define, field
 from zlib_ng.zlib_ng import crc32
@@ -24,7 +25,6 @@ from uring.store.cache import RECORD_OVERHEAD
 from uring.store.failures import StoreDamaged
 from uring.store.leveldb import WRITE_BUFFER, Readable, open_cursor, step_back, sync_directory
 from uring.store.records import APPENDED, APPENDED_END
-from uring.store.values import Value, pieces_of
 
 FILE_BYTES = 16 << 20
 """After a flush, a new file is begun if the last one has at least this size."""
@@ -45,6 +45,21 @@ MARK = b"\xff"
 """The first byte of a pointer.  No appended value begins with it."""
 _POINTER = struct.Struct(">cQII")
 """The mark, and the offset, the length and the CRC-32 of a value."""
+
+
+class Pieces(Protocol):
+    """A value that is produced while it is written, in any thread and any number of times."""
+
+    def __len__(self) -> int: ...
+    def __iter__(self) -> Iterator[bytes]: ...
+    def __bytes__(self) -> bytes: ...
+
+
+Value: TypeAlias = bytes | Pieces
+
+
+def pieces_of(value: Value) -> Iterator[bytes]:
+    return iter((value,) if isinstance(value, bytes) else value)
 
 
 class ValueFile:

@@ -13,7 +13,6 @@ from tests.long.conformance.datadriven import Command, Directive, parse_command
 from tests.long.conformance.members import Member, SyncNode
 from tests.long.conformance.options import STUB, is_true, option
 from tests.long.conformance.output import Output
-from uring.raft.errors import ProposalDropped
 from uring.raft.membership import decode_conf_change, encode_conf_change
 from uring.raft.messages import (
     AnyMessage,
@@ -30,6 +29,7 @@ from uring.raft.types import (
     ConfState,
     Entry,
     EntryKind,
+    ProposalDropped,
     Snapshot,
     SnapshotMeta,
 )

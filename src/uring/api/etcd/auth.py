@@ -11,8 +11,7 @@ from typing import Any
 
 from attrs import define
 
-from uring.api.authentication import Authenticator
-from uring.api.client_certificates import certificate_name
+from uring.api.authentication import Authenticator, certificate_name
 from uring.api.etcd import errors
 from uring.api.etcd.headers import header
 from uring.api.guard import Guard

@@ -13,8 +13,8 @@ from uring.api.etcd.errors import NO_LEADER, translate
 from uring.api.etcd.methods import Method
 from uring.api.etcd.ranges import LargeRange
 from uring.api.etcd.streams import Receiver, Stream
-from uring.api.etcd.waiting import until_served
 from uring.engine.interface import Engine
+from uring.engine.requests import until_served
 from uring.errors import NoLeader
 from uring.etcd_protocol.encoding import Message
 

@@ -19,7 +19,6 @@ from uring.engine.requests import read, write
 from uring.errors import BadRequest, Conflict, TooLarge
 from uring.etcd_protocol.codes import Code
 from uring.etcd_protocol.encoding import LongList
-from uring.etcd_protocol.lease_ids import signed, unsigned
 from uring.etcd_protocol.messages import (
     CompactionRequest,
     Compare,
@@ -36,6 +35,8 @@ from uring.etcd_protocol.messages import (
     ResponseOp,
     TxnRequest,
     TxnResponse,
+    signed,
+    unsigned,
 )
 from uring.keyspace import commands, validation
 from uring.keyspace.commands import IMPORT, KEEP_LEASE, Command, GetLease, Op, OpResult

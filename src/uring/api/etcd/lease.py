@@ -10,7 +10,6 @@ from uring.engine.interface import Engine
 from uring.engine.requests import read, write
 from uring.errors import Conflict
 from uring.etcd_protocol.encoding import LongList
-from uring.etcd_protocol.lease_ids import signed, unsigned
 from uring.etcd_protocol.messages import (
     Empty,
     LeaseGrantRequest,
@@ -22,6 +21,8 @@ from uring.etcd_protocol.messages import (
     LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
     Response,
+    signed,
+    unsigned,
 )
 from uring.keyspace.commands import GetLease, GetLeases, Grant, KeepAlive, Revoke
 from uring.keyspace.limits import LEASE_TTL_MS_MAX, LEASES_SHOWN

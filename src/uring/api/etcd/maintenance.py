@@ -1,16 +1,23 @@
-"""etcd's service Maintenance: the state of one node."""
+"""etcd's service Maintenance: the state of one node, and backups."""
 
 from __future__ import annotations
 
+import time
+from contextlib import suppress
 from zlib import crc32
 
+from attrs import define, field
+from twisted.internet.defer import Deferred
+
 from uring.api.etcd.cluster import is_inherited
-from uring.api.etcd.errors import BAD_TRANSFEREE
+from uring.api.etcd.errors import BAD_TRANSFEREE, EtcdError, translate
 from uring.api.etcd.headers import header
 from uring.api.etcd.kv import ALL_KEYS_END
-from uring.engine.interface import Engine
+from uring.api.etcd.streams import Stream
+from uring.engine.interface import BackupSource, Engine
 from uring.engine.requests import read, write
-from uring.errors import NotFound
+from uring.errors import NotFound, Unavailable, UringError
+from uring.etcd_protocol.codes import Code
 from uring.etcd_protocol.messages import (
     AlarmMember,
     AlarmRequest,
@@ -19,10 +26,13 @@ from uring.etcd_protocol.messages import (
     HashKVRequest,
     HashKVResponse,
     MoveLeaderRequest,
+    RaiseRevisionRequest,
     Response,
+    SnapshotResponse,
     StatusResponse,
 )
-from uring.keyspace.commands import DeleteRange, Put, Range
+from uring.keyspace.commands import RAISE_COUNTERS_VERSION, DeleteRange, Put, RaiseCounters, Range
+from uring.keyspace.counters import clock_revision
 from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT, SYSTEM
 
@@ -112,3 +122,75 @@ async def move_leader(engine: Engine, request: MoveLeaderRequest) -> Response:
     except NotFound:
         raise BAD_TRANSFEREE from None
     return Response(header(engine))
+
+
+@define(eq=False)
+class SnapshotStream:
+    """Sends a backup while the client reads it."""
+
+    engine: Engine
+    stream: Stream
+    _source: BackupSource | None = field(default=None, init=False)
+    _is_fetching: bool = field(default=False, init=False)
+    _is_closed: bool = field(default=False, init=False)
+
+    def received(self, request: Empty) -> None:
+        Deferred.fromCoroutine(self._begin())
+
+    async def _begin(self) -> None:
+        try:
+            # With a quorum, the backup contains everything that was acknowledged.
+            with suppress(Unavailable):
+                await self.engine.catch_up()
+            if not self._is_closed:
+                self._source = self.engine.begin_backup(stale=True)
+                self._source.on_abort = self._abort
+                self.resumed()
+        except Exception as error:
+            self.stream.end(translate(error))
+
+    def resumed(self) -> None:
+        while not (self._source is None or self._is_fetching or self.stream.full):
+            self._is_fetching = True
+            self._source.next(self._on_piece)
+
+    def _on_piece(self, piece: bytes | UringError) -> None:
+        self._is_fetching = False
+        if self._source is None:
+            return
+        if isinstance(piece, bytes) and piece:
+            self.stream.send(SnapshotResponse(header(self.engine), blob=piece))
+            self.resumed()
+            return
+        self.closed()
+        self.stream.end(translate(piece) if isinstance(piece, UringError) else None)
+
+    def _abort(self) -> None:
+        self._on_piece(Unavailable("the client has read nothing for too long"))
+
+    def closed(self) -> None:
+        self._is_closed = True
+        source, self._source = self._source, None
+        if source is not None:
+            source.close()
+
+
+async def raise_revision(engine: Engine, request: RaiseRevisionRequest) -> Response:
+    """Continue with the revision of another cluster, and with lease IDs that it has not used.
+
+    etcd does not have this call.  ``uring copy`` uses it on its target.
+    """
+    if engine.status().get("cluster_version", 0) < RAISE_COUNTERS_VERSION:
+        raise EtcdError(
+            Code.FAILED_PRECONDITION,
+            f"only nodes of uring with cluster version {RAISE_COUNTERS_VERSION} can raise their "
+            "revision",
+        )
+    limit = clock_revision(time.time())
+    if request.revision > limit:  # a later restore would continue with a lower one
+        raise EtcdError(
+            Code.OUT_OF_RANGE,
+            f"the clock of this node allows revisions up to {limit}; check that it is right",
+        )
+    (result,) = await write(engine, RaiseCounters(request.revision, limit))
+    return Response(header(engine, result.revision))

@@ -7,9 +7,9 @@ from typing import Any, TypeAlias
 
 from attrs import frozen
 
-from uring.api.etcd import auth, cluster, counters, health, kv, lease, locks, maintenance, ranges
+from uring.api.etcd import auth, cluster, health, kv, lease, locks, maintenance, ranges
 from uring.api.etcd.errors import EtcdError
-from uring.api.etcd.snapshot import SnapshotStream
+from uring.api.etcd.maintenance import SnapshotStream
 from uring.api.etcd.streams import Receiver, Stream
 from uring.api.etcd.watch import WatchStream
 from uring.engine.interface import Engine
@@ -106,7 +106,7 @@ METHODS = (
         "Maintenance/RaiseRevision",
         "maintenance/raise-revision",
         m.RaiseRevisionRequest,
-        counters.raise_revision,
+        maintenance.raise_revision,
     ),
     Method(
         "Maintenance/Snapshot", "maintenance/snapshot", m.Empty, is_local=True, open=SnapshotStream

@@ -12,7 +12,7 @@ from twisted.logger import Logger
 from twisted.web.http import Request
 from zope.interface import implementer
 
-from uring.api.client_certificates import certificate_name
+from uring.api.authentication import certificate_name
 from uring.api.rest.parameters import parse_id, parse_query
 from uring.api.rest.routes import Routes, as_json, body, respond, shielded
 from uring.api.schema import members, replies

@@ -15,7 +15,7 @@ from uring.api.rest.routes import Routes, as_json, body, is_stale, respond, size
 from uring.api.schema import calls, kv, replies
 from uring.api.schema.conditions import repeatable
 from uring.api.schema.holders import BreakLock, ListLeases, ListLocks
-from uring.api.websocket.command_lists import run_commands
+from uring.api.websocket.session import run_commands
 from uring.engine.requests import write
 from uring.errors import BadRequest
 

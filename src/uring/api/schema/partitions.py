@@ -15,7 +15,7 @@ from uring.engine.requests import read, write
 from uring.errors import Conflict, NotFound
 from uring.keyspace.commands import Range, Txn
 from uring.keyspace.keys import after
-from uring.partitions import actions, leadership, views
+from uring.partitions import actions, model, views
 from uring.partitions.model import PREFIX, Partitions, load, partitions_range
 from uring.recipes.partitions import COUNT_MAX
 
@@ -89,5 +89,5 @@ async def _view(engine: Engine, found: Partitions) -> dict[str, Any]:
 
 
 async def _old_keeper(engine: Engine) -> str | None:
-    (keys,) = await read(engine, Range(leadership.KEY), stale=True)
-    return leadership.old_keeper(keys.items[0].value) if keys.items else None
+    (keys,) = await read(engine, Range(model.KEEPER_KEY), stale=True)
+    return model.old_keeper(keys.items[0].value) if keys.items else None

@@ -16,7 +16,7 @@ from twisted.python.failure import Failure
 from uring.api.client_limits import Limits
 from uring.api.guard import Guard
 from uring.api.schema import kv, messages, replies
-from uring.api.schema.arguments import ChangingTask, Read, Task, Write
+from uring.api.schema.arguments import ChangingTask, Consistency, Read, Task, Write
 from uring.api.schema.calls import run_once
 from uring.api.schema.conditions import call_of
 from uring.api.schema.decode import decode_list
@@ -355,3 +355,24 @@ class Session:
         if self._is_busy and self.in_flight <= self.limits.in_flight // 2 and not self._closed:
             self._is_busy = False
             self.set_busy(False)
+
+
+# -- lists of commands outside of a WebSocket, as POST /kv takes them ------------------------------
+
+_COMMANDS = {shape.__name__: shape for shape in kv.COMMANDS}
+
+
+class _StaleGet(kv.Get, frozen=True):
+    consistency: Consistency = "stale"
+
+
+def run_commands(engine: Engine, limits: Limits, is_stale: bool, text: bytes) -> Deferred[bytes]:
+    """Run a JSON array of commands without rids, and return the array of their replies."""
+    texts = decode_list(text, limits.batch_commands)
+    answers: Deferred[bytes] = Deferred()
+    batch = replies.BatchReply(
+        len(texts), limits.batch_answer_bytes, answers.callback, with_rids=False
+    )
+    session = Session(engine, limits, "", send=lambda reply: None, set_busy=lambda is_busy: None)
+    session.run_list(texts, {**_COMMANDS, "Get": _StaleGet} if is_stale else _COMMANDS, batch)
+    return answers

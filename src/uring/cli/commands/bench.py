@@ -14,8 +14,7 @@ from uring.cli import exit_codes
 from uring.cli.commands.del_ import remove_all
 from uring.cli.exit_codes import Stop
 from uring.cli.load.connection import Connection, Request
-from uring.cli.load.generator import PROGRESS_STEPS, Connect, Load
-from uring.cli.load.latencies import PERCENTILES
+from uring.cli.load.generator import PERCENTILES, PROGRESS_STEPS, Connect, Load
 from uring.cli.load.websocket import WebSocketConnection
 from uring.cli.output import show_json, show_table
 from uring.cli.parameters import Duration, Size

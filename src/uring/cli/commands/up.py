@@ -23,8 +23,7 @@ from uring.cli.init.addresses import Address
 from uring.cli.init.certificates import NODE_LIFETIME
 from uring.cli.init.folders import ClusterFolder
 from uring.cli.init.writing import keep_out_of_git
-from uring.cli.local.cluster import Cluster, Node, PortTaken, require_free
-from uring.cli.local.secure_cluster import SecureCluster
+from uring.cli.local.cluster import Cluster, Node, PortTaken, SecureCluster, require_free
 from uring.cli.local.server import NodeStopped, UringServer
 from uring.cli.parameters import UserPath
 from uring.cli.settings import Settings

@@ -12,7 +12,7 @@ from uring.api.schema.decode import convert, decode
 from uring.api.schema.schedules import GetSchedules
 from uring.api.schema.timers import GetAllTimers
 from uring.api.schema.values import dumps
-from uring.api.websocket.command_lists import run_commands
+from uring.api.websocket.session import run_commands
 from uring.client.etcd.engine import RunningEngine
 from uring.client.transport import json_text
 from uring.client.transport.operations import Operation

@@ -19,8 +19,8 @@ from uring.client.transport.requests import Answer, Call
 from uring.client.values import from_json
 from uring.errors import TooLarge, Unavailable, UringError
 from uring.etcd_engine.address import EtcdAddress, parse
+from uring.etcd_engine.engine import WithoutMembers
 from uring.etcd_engine.hosted import await_in
-from uring.etcd_engine.members import WithoutMembers
 from uring.keyspace.limits import VALUE_BYTES_MAX
 from uring.runtime.base import Runtime, Task
 from uring.runtime.tls_contexts import authorities

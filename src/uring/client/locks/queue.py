@@ -22,8 +22,7 @@ from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.client.transport.commands import Command
 from uring.client.transport.failover import PAUSE_SECONDS
-from uring.client.transport.feeds import Feed
-from uring.client.transport.requests import Answer
+from uring.client.transport.requests import Answer, Feed
 from uring.client.values import Value, key_bytes, to_json
 from uring.client.watches.watch import Snapshot, watch
 from uring.errors import Conflict, NotFound, NotSupported, Unavailable, UringError

@@ -11,7 +11,7 @@ from uring.client.values import from_json
 from uring.errors import NotFound, NotSupported, UringError
 
 if TYPE_CHECKING:
-    from uring.client.transport.feeds import Feed
+    from uring.client.transport.requests import Feed
 
 JSON = {"Content-Type": "application/json"}
 _READS = frozenset({"Get", "Look", "List", "Lease", "Stamp"})

@@ -9,9 +9,8 @@ from typing import NamedTuple
 
 from uring.client.errors import TlsFailed, Unreachable
 from uring.client.transport.commands import Command
-from uring.client.transport.feeds import Subscriber
 from uring.client.transport.multiplexer import Channel
-from uring.client.transport.requests import Answer, Call, authorization
+from uring.client.transport.requests import Answer, Call, Subscriber, authorization
 from uring.errors import (
     OutcomeUnknown,
     Overloaded,

@@ -8,8 +8,7 @@ from functools import partial
 from typing import Any, Protocol
 
 from uring.client.transport.commands import Command
-from uring.client.transport.feeds import Feed
-from uring.client.transport.requests import Answer
+from uring.client.transport.requests import Answer, Feed
 from uring.runtime.base import Cancellable, Future, Runtime, resolve
 from uring.runtime.network import READ_SECONDS
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from uring.client.transport.commands import query
-from uring.client.transport.feeds import Feed
+from uring.client.transport.requests import Feed
 from uring.errors import Unavailable, UringError
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeAlias
 from attrs import define, field, frozen
 
 from uring.client.errors import error_from
-from uring.client.transport.feeds import Feed
+from uring.client.transport.requests import Feed
 from uring.client.watches.sources import open_watch
 from uring.client.watches.subscription import Subscription
 from uring.errors import Forbidden, InternalError, Unauthorized, Unavailable, UringError

@@ -10,8 +10,7 @@ from typing import Any
 from uring.errors import OutcomeUnknown, Unavailable, UringError
 from uring.etcd_engine.address import EtcdAddress
 from uring.etcd_engine.grpc import errors
-from uring.etcd_engine.grpc.connection import Call, Connection
-from uring.etcd_engine.grpc.dialer import Dialer
+from uring.etcd_engine.grpc.connection import Call, Connection, Dialer
 from uring.etcd_engine.grpc.errors import CallFailed, Kind, LoginFailed, Refusal
 from uring.etcd_engine.grpc.methods import AUTHENTICATE, Method, R
 from uring.etcd_protocol import messages as m

@@ -10,14 +10,15 @@ from urllib.parse import unquote
 
 import hpack
 
-from uring.etcd_engine.grpc.dialer import Dialer
 from uring.etcd_engine.grpc.errors import CallFailed, Kind
 from uring.etcd_protocol import http2_frames as h2
 from uring.etcd_protocol.http2_frames import NUMBER, frame
 from uring.runtime.base import Cancellable, Condition, Runtime
-from uring.runtime.endpoints import SECURE
+from uring.runtime.endpoints import SECURE, host_and_port
 from uring.runtime.errors import TlsFailed, Unreachable, standard_tls_failure
-from uring.runtime.network import Stream
+from uring.runtime.network import Network, Receiver, Stream
+from uring.runtime.tls_contexts import renewable_context
+from uring.runtime.tls_stream import TlsStream
 
 CHECK_SECONDS = 0.1
 """The interval in which deadlines are checked: a timer for each call would take too long."""
@@ -34,6 +35,39 @@ _HELLO = (
     + frame(h2.Kind.SETTINGS, 0, 0, h2.SETTING.pack(h2.INITIAL_WINDOW, h2.WINDOW_BYTES))
     + frame(h2.Kind.WINDOW_UPDATE, 0, 0, NUMBER.pack(h2.NUMBER_MAX - _FIRST_WINDOW))
 )
+
+
+class Dialer:
+    """Opens connections to members, with TLS and ALPN if their endpoints ask for TLS.
+
+    Each connection has the newest files.  Raises ValueError if they cannot be used now.
+    """
+
+    def __init__(
+        self, network: Network, ca: str | None, certificate: tuple[str, str] | None
+    ) -> None:
+        self.network = network
+        self._contexts = renewable_context(ca, certificate) if ca or certificate else None
+
+    async def connect(
+        self, endpoint: str, receiver: Receiver, timeout: float, protocol: str = "http/1.1"
+    ) -> Stream:
+        """Open a connection for a protocol of ALPN.  Raises Unreachable.
+
+        If the handshake fails, ``receiver`` loses the connection with an SSLError.
+        """
+        if not endpoint.startswith(SECURE):
+            return await self.network.connect(endpoint, receiver, timeout)
+        secure = TlsStream(self._newest_context(protocol), host_and_port(endpoint)[0], receiver)
+        secure.begin(await self.network.connect(endpoint.removeprefix(SECURE), secure, timeout))
+        return secure
+
+    def _newest_context(self, protocol: str) -> ssl.SSLContext:
+        if self._contexts is None:  # the authorities of the system take long to read
+            self._contexts = renewable_context(None, None)
+        context = self._contexts.current()
+        context.set_alpn_protocols([protocol])
+        return context
 
 
 @lru_cache(maxsize=256)

@@ -24,8 +24,7 @@ from uring.node.context import Context
 from uring.node.members.member import encode_member
 from uring.node.runner import ProgramTooOld
 from uring.peers.hello import Hello, HelloRefused
-from uring.raft.errors import ProposalDropped
-from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle
+from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle, ProposalDropped
 from uring.store.transaction import StateTransaction
 
 VERSION = 4

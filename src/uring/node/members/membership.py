@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections import deque
 from contextlib import suppress
+from typing import Literal
 
 from attrs import define, field
 from twisted.internet.defer import Deferred, fail, succeed
@@ -33,17 +34,46 @@ from uring.node.context import Context
 from uring.node.members.admission import Admission, other_data_directory
 from uring.node.members.cluster_version import ClusterVersion
 from uring.node.members.member import Member, encode_member
-from uring.node.members.pending_change import NEVER, Action, PendingChange
 from uring.node.requests.serving import ServingStatus
 from uring.peers.messages import AdminReply, AdminRequest
-from uring.raft.errors import ProposalDropped
-from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle
+from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle, ProposalDropped
 
 REPEAT_SECONDS = 0.5
 """How often a follower repeats a request to the leader."""
 ADDRESS_WAIT_SHARE = 0.8
 """The part of the request timeout in which a new member without an address may still connect.  It
 may be starting, or backing off.  In the rest, the refusal reaches the node that was asked."""
+Action = Literal["add", "add-learner", "remove", "remove-forced", "transfer"]
+NEVER = float("-inf")
+
+
+@define
+class PendingChange:
+    """A requested change that is not in force yet.  Times are seconds of the node's clock."""
+
+    action: Action
+    node_id: int
+    address: str
+    deadline: float
+    call: Call | None = None
+    asked_by: int = 0
+    """The node that gets an error; 0 if a client of this node asked."""
+    waiting: list[Deferred[None]] = field(factory=list)
+    no_quorum_since: float | None = None
+    """Since when a removal would leave too few live voters."""
+    transfer_begun: bool = False
+    """A second attempt at a transfer would block writes again."""
+    proposed: float = NEVER
+    """When it was last proposed or sent to the leader.  From then on it may take effect."""
+    confirm: bool = False
+    """Whether the leader must confirm it: an opposite change may be proposed and not applied."""
+
+    def undoes(self, other: PendingChange) -> bool:
+        kinds = {self.action.partition("-")[0], other.action.partition("-")[0]}
+        return self.node_id == other.node_id and kinds == {"add", "remove"}
+
+    def replaced(self) -> Conflict:
+        return Conflict(f"a later request for node {self.node_id} replaced this one")
 
 
 @define(eq=False)

@@ -13,7 +13,7 @@ from uring.node.outbox import Outbox
 from uring.node.requests.command_batches import Proposals
 from uring.node.requests.serving import ServingStatus
 from uring.peers.messages import Forward, ForwardRefused
-from uring.raft.errors import ProposalDropped
+from uring.raft.types import ProposalDropped
 
 
 @define(eq=False)
