@@ -17,12 +17,7 @@ from uring.api.etcd.headers import header
 from uring.api.guard import Guard
 from uring.engine.interface import Engine
 from uring.errors import Unauthorized
-from uring.etcd_protocol.messages import (
-    AuthenticateRequest,
-    AuthenticateResponse,
-    AuthStatusResponse,
-    Empty,
-)
+from uring.etcd_protocol import messages as m
 
 
 @define(eq=False)
@@ -51,7 +46,7 @@ class Login:
             raise errors.NO_USER
         return routes.guard
 
-    def authenticate(self, request: AuthenticateRequest) -> AuthenticateResponse:
+    def authenticate(self, request: m.AuthenticateRequest) -> m.AuthenticateResponse:
         """Check the password, which is a token, and return it.  Raises EtcdError and UringError."""
         engine = self.authenticator.engine
         if not engine.access.required:
@@ -62,9 +57,9 @@ class Login:
             self.authenticator.authenticate(request.password, self.address)
         except Unauthorized:
             raise errors.WRONG_PASSWORD from None
-        return AuthenticateResponse(header(engine), request.password)
+        return m.AuthenticateResponse(header(engine), request.password)
 
 
-async def status(engine: Engine, request: Empty) -> AuthStatusResponse:
+async def status(engine: Engine, request: m.Empty) -> m.AuthStatusResponse:
     access = engine.access
-    return AuthStatusResponse(header(engine), access.required, max(1, access.revision))
+    return m.AuthStatusResponse(header(engine), access.required, max(1, access.revision))

@@ -16,15 +16,7 @@ from uring.auth.permissions import ADMIN
 from uring.engine.interface import Engine
 from uring.engine.requests import ATTEMPTS, update, write
 from uring.errors import BadRequest, Conflict, NotFound, Overloaded
-from uring.etcd_protocol.messages import (
-    Member,
-    MemberAddRequest,
-    MemberAddResponse,
-    MemberListRequest,
-    MemberRequest,
-    MembersResponse,
-    MemberUpdateRequest,
-)
+from uring.etcd_protocol import messages as m
 from uring.keyspace.commands import Compare, Put, Range, RangeResult, Txn
 from uring.keyspace.keys import after
 from uring.keyspace.records import MISSING, SYSTEM, KeyValue
@@ -71,14 +63,14 @@ async def publish(engine: Engine, node_id: int, url: str) -> None:
     await update(engine, Range(name), change)
 
 
-async def member_list(engine: Engine, request: MemberListRequest) -> MembersResponse:
+async def member_list(engine: Engine, request: m.MemberListRequest) -> m.MembersResponse:
     """Return the members; as in etcd, only a linearizable list needs a quorum."""
     if request.linearizable or engine.position().node_id not in engine.members():
         await engine.catch_up()
-    return MembersResponse(header(engine, 0), await members(engine))
+    return m.MembersResponse(header(engine, 0), await members(engine))
 
 
-async def members(engine: Engine) -> tuple[Member, ...]:
+async def members(engine: Engine) -> tuple[m.Member, ...]:
     """Return the members that this node knows, as soon as its own URL is stored, if it can be.
 
     Clients may use only the URLs in the list from then on.
@@ -93,7 +85,7 @@ async def members(engine: Engine) -> tuple[Member, ...]:
         url = urls.get(member["id"])
         name = f"node-{member['id']}" if url else ""  # etcd: no name means unstarted
         listed.append(
-            Member(
+            m.Member(
                 member["id"],
                 name,
                 (f"http://{member['address']}",),
@@ -104,7 +96,7 @@ async def members(engine: Engine) -> tuple[Member, ...]:
     return tuple(listed)
 
 
-async def add(engine: Engine, request: MemberAddRequest) -> MemberAddResponse:
+async def add(engine: Engine, request: m.MemberAddRequest) -> m.MemberAddResponse:
     """Add a member, which must then be started with the ID in the response."""
     address = _address(request.peerURLs)
     await engine.catch_up()
@@ -125,7 +117,7 @@ async def add(engine: Engine, request: MemberAddRequest) -> MemberAddResponse:
         for member in present:
             # Another API may have been used to add a node with this ID at the same time.
             if (added_id, (f"http://{address}",)) == (member.ID, member.peerURLs):
-                return MemberAddResponse(header(engine, 0), member, present)
+                return m.MemberAddResponse(header(engine, 0), member, present)
     raise Overloaded("the members change too often at the moment; try again later")
 
 
@@ -145,26 +137,26 @@ def _address(urls: tuple[str, ...]) -> str:
         raise errors.BAD_MEMBER_URLS from None
 
 
-async def remove(engine: Engine, request: MemberRequest) -> MembersResponse:
+async def remove(engine: Engine, request: m.MemberRequest) -> m.MembersResponse:
     try:
         await engine.remove_member(request.ID)
     except NotFound:
         raise errors.MEMBER_NOT_FOUND from None
     # A node that has removed itself may never apply this change.
     others = tuple(member for member in await members(engine) if member.ID != request.ID)
-    return MembersResponse(header(engine, 0), others)
+    return m.MembersResponse(header(engine, 0), others)
 
 
-async def update_member(engine: Engine, request: MemberUpdateRequest) -> MembersResponse:
+async def update_member(engine: Engine, request: m.MemberUpdateRequest) -> m.MembersResponse:
     """Accept a new address, which is recorded when the member restarts and announces it."""
     await engine.catch_up()
     _address(request.peerURLs)
     if request.ID not in engine.members():
         raise errors.MEMBER_NOT_FOUND
-    return MembersResponse(header(engine, 0), await members(engine))
+    return m.MembersResponse(header(engine, 0), await members(engine))
 
 
-async def promote(engine: Engine, request: MemberRequest) -> MembersResponse:
+async def promote(engine: Engine, request: m.MemberRequest) -> m.MembersResponse:
     """Refuse the promotion: learners are promoted as soon as they have caught up."""
     await engine.catch_up()
     for member in engine.status()["members"]:

@@ -17,27 +17,10 @@ from uring.auth.permissions import ADMIN
 from uring.engine.interface import Engine
 from uring.engine.requests import read, write
 from uring.errors import BadRequest, Conflict, TooLarge
+from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.codes import Code
 from uring.etcd_protocol.encoding import LongList
-from uring.etcd_protocol.messages import (
-    CompactionRequest,
-    Compare,
-    DeleteRangeRequest,
-    DeleteRangeResponse,
-    KeyValue,
-    PutRequest,
-    PutResponse,
-    RangeRequest,
-    RangeResponse,
-    RequestOp,
-    Response,
-    ResponseHeader,
-    ResponseOp,
-    TxnRequest,
-    TxnResponse,
-    signed,
-    unsigned,
-)
+from uring.etcd_protocol.messages import signed, unsigned
 from uring.keyspace import commands, validation
 from uring.keyspace.commands import IMPORT, KEEP_LEASE, Command, GetLease, Op, OpResult
 from uring.keyspace.keys import after
@@ -79,9 +62,9 @@ class SingleCommand:
 
     command: Callable[[Any], commands.Put | commands.DeleteRange]
     """Returns the command for a request."""
-    _response: Callable[[Any, Any, ResponseHeader], Response]
+    _response: Callable[[Any, Any, m.ResponseHeader], m.Response]
 
-    async def __call__(self, engine: Engine, request: Any) -> Response:
+    async def __call__(self, engine: Engine, request: Any) -> m.Response:
         (result,) = await change(engine, self.command(request))
         return self.response(engine, request, result)
 
@@ -90,11 +73,11 @@ class SingleCommand:
         is_large = request.prev_kv and getattr(request, "range_end", b"")
         return not (is_large or request.key.startswith(SYSTEM_KEYS))
 
-    def response(self, engine: Engine, request: Any, result: Any) -> Response:
+    def response(self, engine: Engine, request: Any, result: Any) -> m.Response:
         return self._response(result, request, header(engine, result.revision))
 
 
-async def transact(engine: Engine, request: TxnRequest) -> TxnResponse:
+async def transact(engine: Engine, request: m.TxnRequest) -> m.TxnResponse:
     txn = _to_txn(request)
     if validation.count_parts(txn) > TXN_PARTS_MAX:
         raise errors.TOO_MANY_OPERATIONS
@@ -135,13 +118,13 @@ def _has_system_keys(op: Op) -> bool:
     return is_compared or any(map(_has_system_keys, (*op.then, *op.otherwise)))
 
 
-async def compact(engine: Engine, request: CompactionRequest) -> Response:
+async def compact(engine: Engine, request: m.CompactionRequest) -> m.Response:
     # Revision 0 removes nothing.  etcd accepts it as the first compaction; our log never does.
     if request.revision:
         await write(engine, commands.Compact(request.revision))
     else:
         engine.require(ADMIN)
-    return Response(header(engine))
+    return m.Response(header(engine))
 
 
 async def change(
@@ -226,7 +209,7 @@ def _bounds_with_rings(key: bytes, range_end: bytes) -> tuple[bytes, bytes]:
     return SYSTEM + name[1:], end and SYSTEM + end[1:]
 
 
-def to_range(request: RangeRequest) -> commands.Range:
+def to_range(request: m.RangeRequest) -> commands.Range:
     is_descending = request.sort_order == "DESCEND"
     is_sorted = is_descending or request.sort_target != "KEY"  # keys are in ascending order anyway
     return commands.Range(
@@ -243,7 +226,7 @@ def to_range(request: RangeRequest) -> commands.Range:
     )
 
 
-def to_put(request: PutRequest) -> commands.Put:
+def to_put(request: m.PutRequest) -> commands.Put:
     name, _ = _bounds_with_rings(request.key, b"")
     if request.ignore_value and request.value:
         raise errors.VALUE_PROVIDED
@@ -257,11 +240,11 @@ def to_put(request: PutRequest) -> commands.Put:
     )
 
 
-def _to_delete(request: DeleteRangeRequest) -> commands.DeleteRange:
+def _to_delete(request: m.DeleteRangeRequest) -> commands.DeleteRange:
     return commands.DeleteRange(*_bounds_with_rings(request.key, request.range_end))
 
 
-def _to_txn(request: TxnRequest, depth: int = 1) -> commands.Txn:
+def _to_txn(request: m.TxnRequest, depth: int = 1) -> commands.Txn:
     parts = (request.compare, request.success, request.failure)
     if max(map(len, parts)) > TXN_OPERATIONS_MAX or depth > TXN_DEPTH_MAX:
         raise errors.TOO_MANY_OPERATIONS
@@ -272,7 +255,7 @@ def _to_txn(request: TxnRequest, depth: int = 1) -> commands.Txn:
     )
 
 
-def _to_compare(compare: Compare) -> commands.Compare:
+def _to_compare(compare: m.Compare) -> commands.Compare:
     name, end = _bounds_with_rings(compare.key, compare.range_end)
     operand = getattr(compare, _OPERANDS[compare.target])
     if compare.target == "LEASE":
@@ -281,7 +264,7 @@ def _to_compare(compare: Compare) -> commands.Compare:
     return commands.Compare(name, target, _OPERATORS[compare.result], operand, end)
 
 
-def _to_op(op: RequestOp, depth: int) -> Op:
+def _to_op(op: m.RequestOp, depth: int) -> Op:
     if op.request_put is not None:
         return to_put(op.request_put)
     if op.request_range is not None:
@@ -293,7 +276,7 @@ def _to_op(op: RequestOp, depth: int) -> Op:
     raise errors.KEY_NOT_FOUND
 
 
-def _ranges(request: TxnRequest) -> Iterator[RangeRequest]:
+def _ranges(request: m.TxnRequest) -> Iterator[m.RangeRequest]:
     for op in (*request.success, *request.failure):
         if op.request_range is not None:
             yield op.request_range
@@ -304,9 +287,9 @@ def _ranges(request: TxnRequest) -> Iterator[RangeRequest]:
 # -- responses -------------------------------------------------------------------------------------
 
 
-def to_kv(item: Record) -> KeyValue:
+def to_kv(item: Record) -> m.KeyValue:
     key = SYSTEM_KEYS + item.key if item.name[:1] == SYSTEM else item.key
-    return KeyValue(
+    return m.KeyValue(
         key, item.create_revision, item.mod_revision, item.version, item.value, signed(item.lease)
     )
 
@@ -337,22 +320,22 @@ def check_size(result: commands.RangeResult, query: commands.Range) -> None:
         raise EtcdError(Code.RESOURCE_EXHAUSTED, why)
 
 
-def range_response(result: commands.RangeResult, header: ResponseHeader) -> RangeResponse:
-    return RangeResponse(header, _to_kvs(result.items), result.more, result.count)
+def range_response(result: commands.RangeResult, header: m.ResponseHeader) -> m.RangeResponse:
+    return m.RangeResponse(header, _to_kvs(result.items), result.more, result.count)
 
 
 def _put_response(
-    result: commands.PutResult, request: PutRequest, header: ResponseHeader
-) -> PutResponse:
+    result: commands.PutResult, request: m.PutRequest, header: m.ResponseHeader
+) -> m.PutResponse:
     previous = result.previous if request.prev_kv else None
-    return PutResponse(header, None if previous is None else to_kv(previous))
+    return m.PutResponse(header, None if previous is None else to_kv(previous))
 
 
 def _delete_response(
-    result: commands.DeleteResult, request: DeleteRangeRequest, header: ResponseHeader
-) -> DeleteRangeResponse:
+    result: commands.DeleteResult, request: m.DeleteRangeRequest, header: m.ResponseHeader
+) -> m.DeleteRangeResponse:
     previous = _to_kvs(result.previous) if request.prev_kv else ()
-    return DeleteRangeResponse(header, len(result.previous), previous)
+    return m.DeleteRangeResponse(header, len(result.previous), previous)
 
 
 put = SingleCommand(to_put, _put_response)
@@ -360,8 +343,8 @@ delete_range = SingleCommand(_to_delete, _delete_response)
 
 
 def _txn_response(
-    result: commands.TxnResult, request: TxnRequest, header: ResponseHeader, revision: int = 0
-) -> TxnResponse:
+    result: commands.TxnResult, request: m.TxnRequest, header: m.ResponseHeader, revision: int = 0
+) -> m.TxnResponse:
     """``revision`` is that after the earlier operations of the transactions around this one."""
     ops = request.success if result.succeeded else request.failure
     # All operations after the first change have the new revision.
@@ -370,21 +353,21 @@ def _txn_response(
         list(zip(result.results, ops, revisions, strict=False)), lambda each: _op_response(*each)
     )
     responses: Any = parts if len(ops) > SHORT_LIST else tuple(parts)
-    return TxnResponse(header, result.succeeded, responses)
+    return m.TxnResponse(header, result.succeeded, responses)
 
 
-def _op_response(result: OpResult, request: RequestOp, revision: int) -> ResponseOp:
+def _op_response(result: OpResult, request: m.RequestOp, revision: int) -> m.ResponseOp:
     # As in etcd, the header of a part has only the revision, and that of a nested txn nothing.
-    header = ResponseHeader(revision=max(revision, result.revision))
+    header = m.ResponseHeader(revision=max(revision, result.revision))
     if isinstance(result, commands.PutResult):
         assert request.request_put is not None
-        return ResponseOp(response_put=_put_response(result, request.request_put, header))
+        return m.ResponseOp(response_put=_put_response(result, request.request_put, header))
     if isinstance(result, commands.DeleteResult):
         delete = request.request_delete_range
         assert delete is not None
-        return ResponseOp(response_delete_range=_delete_response(result, delete, header))
+        return m.ResponseOp(response_delete_range=_delete_response(result, delete, header))
     if isinstance(result, commands.RangeResult):
-        return ResponseOp(response_range=range_response(result, header))
+        return m.ResponseOp(response_range=range_response(result, header))
     assert request.request_txn is not None
-    nested = _txn_response(result, request.request_txn, ResponseHeader(), revision)
-    return ResponseOp(response_txn=nested)
+    nested = _txn_response(result, request.request_txn, m.ResponseHeader(), revision)
+    return m.ResponseOp(response_txn=nested)

@@ -14,19 +14,13 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from uring.api.etcd.key_encoding import ClientKeys
+from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.encoding import (
     Field,
     LongList,
     Message,
     encode_number,
     fields_of,
-)
-from uring.etcd_protocol.messages import (
-    DeleteRangeResponse,
-    LeaseLeasesResponse,
-    RangeResponse,
-    ResponseOp,
-    TxnResponse,
 )
 
 PIECE_BYTES = 128 << 10
@@ -35,24 +29,24 @@ TURN_PARTS = 500
 TURN_BYTES = 1 << 20
 """Encoding this much takes some 5 ms.  Another client's write waits for three such turns."""
 
-_WITH_LISTS = (RangeResponse, DeleteRangeResponse, TxnResponse, ResponseOp)
+_WITH_LISTS = (m.RangeResponse, m.DeleteRangeResponse, m.TxnResponse, m.ResponseOp)
 _Steps: TypeAlias = Generator[int, None, None]
 """Work that yields the size of each part that it has encoded."""
 
 
 def is_large(message: object) -> bool:
     """Tell whether a response has a list that may be long."""
-    if isinstance(message, TxnResponse):
+    if isinstance(message, m.TxnResponse):
         return isinstance(message.responses, LongList) or any(map(is_large, message.responses))
-    if isinstance(message, ResponseOp):
+    if isinstance(message, m.ResponseOp):
         return is_large(
             message.response_range or message.response_delete_range or message.response_txn
         )
-    if isinstance(message, DeleteRangeResponse):
+    if isinstance(message, m.DeleteRangeResponse):
         return isinstance(message.prev_kvs, LongList)
-    if isinstance(message, LeaseLeasesResponse):
+    if isinstance(message, m.LeaseLeasesResponse):
         return isinstance(message.leases, LongList)
-    return isinstance(message, RangeResponse) and isinstance(message.kvs, LongList)
+    return isinstance(message, m.RangeResponse) and isinstance(message.kvs, LongList)
 
 
 async def encode_in_pieces(message: Message, clock: IReactorTime, as_json: bool) -> list[bytes]:

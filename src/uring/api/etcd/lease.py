@@ -9,21 +9,9 @@ from uring.api.etcd.headers import header
 from uring.engine.interface import Engine
 from uring.engine.requests import read, write
 from uring.errors import Conflict
+from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.encoding import LongList
-from uring.etcd_protocol.messages import (
-    Empty,
-    LeaseGrantRequest,
-    LeaseGrantResponse,
-    LeaseKeepAliveResponse,
-    LeaseLeasesResponse,
-    LeaseRequest,
-    LeaseStatus,
-    LeaseTimeToLiveRequest,
-    LeaseTimeToLiveResponse,
-    Response,
-    signed,
-    unsigned,
-)
+from uring.etcd_protocol.messages import signed, unsigned
 from uring.keyspace.commands import GetLease, GetLeases, Grant, KeepAlive, Revoke
 from uring.keyspace.limits import LEASE_TTL_MS_MAX, LEASES_SHOWN
 from uring.keyspace.records import CLIENT
@@ -32,7 +20,7 @@ TTL_MIN = 2
 """The shortest time to live in seconds.  As in etcd, clients that ask for less get this."""
 
 
-async def grant(engine: Engine, request: LeaseGrantRequest) -> LeaseGrantResponse:
+async def grant(engine: Engine, request: m.LeaseGrantRequest) -> m.LeaseGrantResponse:
     seconds = max(TTL_MIN, request.TTL)
     if seconds * 1000 > LEASE_TTL_MS_MAX:
         raise errors.TTL_TOO_LARGE
@@ -43,39 +31,41 @@ async def grant(engine: Engine, request: LeaseGrantRequest) -> LeaseGrantRespons
         if existing.alive:
             raise errors.LEASE_EXISTS from None
         raise
-    return LeaseGrantResponse(header(engine), signed(lease.id), seconds)
+    return m.LeaseGrantResponse(header(engine), signed(lease.id), seconds)
 
 
-async def revoke(engine: Engine, request: LeaseRequest) -> Response:
+async def revoke(engine: Engine, request: m.LeaseRequest) -> m.Response:
     (lease,) = await write(engine, Revoke(unsigned(request.ID)))
     if not lease.ttl_ms:
         raise errors.LEASE_NOT_FOUND
-    return Response(header(engine, lease.revision))
+    return m.Response(header(engine, lease.revision))
 
 
-async def keep_alive(engine: Engine, request: LeaseRequest) -> LeaseKeepAliveResponse:
+async def keep_alive(engine: Engine, request: m.LeaseRequest) -> m.LeaseKeepAliveResponse:
     """Renew a lease; the time to live in the response is 0 if it does not exist."""
     (lease,) = await write(engine, KeepAlive(unsigned(request.ID)))
-    return LeaseKeepAliveResponse(header(engine), request.ID, lease.ttl_ms // 1000)
+    return m.LeaseKeepAliveResponse(header(engine), request.ID, lease.ttl_ms // 1000)
 
 
-async def time_to_live(engine: Engine, request: LeaseTimeToLiveRequest) -> LeaseTimeToLiveResponse:
+async def time_to_live(
+    engine: Engine, request: m.LeaseTimeToLiveRequest
+) -> m.LeaseTimeToLiveResponse:
     left = await engine.lease_seconds_left(unsigned(request.ID))
     ((lease, names),) = await read(engine, GetLease(unsigned(request.ID)))
     if not lease.alive:
-        return LeaseTimeToLiveResponse(header(engine), request.ID, -1)
+        return m.LeaseTimeToLiveResponse(header(engine), request.ID, -1)
     granted = lease.ttl_ms // 1000
     seconds = granted if left is None else min(granted, int(left))
     keys = tuple(name[1:] for name in names if name[:1] == CLIENT) if request.keys else ()
-    return LeaseTimeToLiveResponse(header(engine), request.ID, seconds, granted, keys)
+    return m.LeaseTimeToLiveResponse(header(engine), request.ID, seconds, granted, keys)
 
 
-async def leases(engine: Engine, request: Empty) -> LeaseLeasesResponse:
+async def leases(engine: Engine, request: m.Empty) -> m.LeaseLeasesResponse:
     found, last = list[int](), 0
     while True:
         (page,) = await read(engine, GetLeases(last, LEASES_SHOWN))
         found += [signed(holder.lease.id) for holder in page.items]
         if not page.last:
-            listed: Any = LongList(found, LeaseStatus) if found else ()
-            return LeaseLeasesResponse(header(engine), listed)
+            listed: Any = LongList(found, m.LeaseStatus) if found else ()
+            return m.LeaseLeasesResponse(header(engine), listed)
         last = page.last

@@ -22,20 +22,7 @@ from uring.api.etcd.streams import Stream
 from uring.engine.interface import Engine
 from uring.engine.requests import read, until_served, write
 from uring.errors import UringError
-from uring.etcd_protocol.messages import (
-    CampaignRequest,
-    CampaignResponse,
-    LeaderKey,
-    LeaderRequest,
-    LeaderResponse,
-    LockRequest,
-    LockResponse,
-    ProclaimRequest,
-    PutRequest,
-    ResignRequest,
-    Response,
-    UnlockRequest,
-)
+from uring.etcd_protocol import messages as m
 from uring.keyspace.commands import Compare, DeleteRange, Grant, Put, Range, Txn
 from uring.keyspace.keys import after
 from uring.keyspace.records import KeyValue
@@ -124,7 +111,7 @@ class NextChange(Sink):
             self.happened.errback(error)
 
 
-async def _acquire(engine: Engine, name: bytes, lease: int, value: bytes) -> LeaderKey:
+async def _acquire(engine: Engine, name: bytes, lease: int, value: bytes) -> m.LeaderKey:
     """Return the key of this client as soon as it is the oldest one under ``name``.
 
     If the call fails before, or the client disconnects, its turn is withdrawn.
@@ -134,14 +121,14 @@ async def _acquire(engine: Engine, name: bytes, lease: int, value: bytes) -> Lea
         lease = granted.id
     folder, _ = bounds(name + b"/", b"")
     key = etcd_lock_key(folder[:-1], lease)
-    turn = Turn(engine, to_put(PutRequest(key[1:], value, lease)))
+    turn = Turn(engine, to_put(m.PutRequest(key[1:], value, lease)))
     try:
         await turn.enter()
         created = await until_served(engine, partial(_until_oldest, engine, folder, key))
     except Exception:
         Deferred.fromCoroutine(turn.withdraw())
         raise
-    return LeaderKey(name, key[1:], created, lease)
+    return m.LeaderKey(name, key[1:], created, lease)
 
 
 async def _until_oldest(engine: Engine, folder: bytes, key: bytes) -> int:
@@ -170,47 +157,47 @@ async def _until_oldest(engine: Engine, folder: bytes, key: bytes) -> int:
 # -- locks -----------------------------------------------------------------------------------------
 
 
-async def lock(engine: Engine, request: LockRequest) -> LockResponse:
+async def lock(engine: Engine, request: m.LockRequest) -> m.LockResponse:
     mine = await _acquire(engine, request.name, request.lease, b"")
-    return LockResponse(header(engine), mine.key)
+    return m.LockResponse(header(engine), mine.key)
 
 
-async def unlock(engine: Engine, request: UnlockRequest) -> Response:
+async def unlock(engine: Engine, request: m.UnlockRequest) -> m.Response:
     (deleted,) = await change(engine, DeleteRange(*bounds(request.key, b"")))
-    return Response(header(engine, deleted.revision))
+    return m.Response(header(engine, deleted.revision))
 
 
 # -- elections -------------------------------------------------------------------------------------
 
 
-async def campaign(engine: Engine, request: CampaignRequest) -> CampaignResponse:
+async def campaign(engine: Engine, request: m.CampaignRequest) -> m.CampaignResponse:
     mine = await _acquire(engine, request.name, request.lease, request.value)
-    return CampaignResponse(header(engine), mine)
+    return m.CampaignResponse(header(engine), mine)
 
 
-async def proclaim(engine: Engine, request: ProclaimRequest) -> Response:
+async def proclaim(engine: Engine, request: m.ProclaimRequest) -> m.Response:
     """Change the value of the leader."""
-    leader = request.leader or LeaderKey()
-    put = to_put(PutRequest(leader.key, request.value, leader.lease))
+    leader = request.leader or m.LeaderKey()
+    put = to_put(m.PutRequest(leader.key, request.value, leader.lease))
     (result,) = await change(engine, Txn((Compare(put.key, "create", "=", leader.rev),), (put,)))
     if not result.succeeded:
         raise errors.NOT_LEADER
-    return Response(header(engine, result.revision))
+    return m.Response(header(engine, result.revision))
 
 
-async def resign(engine: Engine, request: ResignRequest) -> Response:
-    leader = request.leader or LeaderKey()
+async def resign(engine: Engine, request: m.ResignRequest) -> m.Response:
+    leader = request.leader or m.LeaderKey()
     key, _ = bounds(leader.key, b"")
     resigning = Txn((Compare(key, "create", "=", leader.rev),), (DeleteRange(key),))
     (result,) = await change(engine, resigning)
-    return Response(header(engine, result.revision))
+    return m.Response(header(engine, result.revision))
 
 
-async def leader(engine: Engine, request: LeaderRequest) -> LeaderResponse:
+async def leader(engine: Engine, request: m.LeaderRequest) -> m.LeaderResponse:
     found, _ = await _find_leader(engine, request.name)
     if found is None:
         raise errors.NO_ELECTED_LEADER
-    return LeaderResponse(header(engine), to_kv(found))
+    return m.LeaderResponse(header(engine), to_kv(found))
 
 
 async def _find_leader(engine: Engine, name: bytes) -> tuple[KeyValue | None, int]:
@@ -234,7 +221,7 @@ class LeaderStream:
     _readable: Deferred[None] | None = field(default=None, init=False)
     """Fires when the client reads again."""
 
-    def received(self, request: LeaderRequest) -> None:
+    def received(self, request: m.LeaderRequest) -> None:
         self.closed()
         self._last = None
         self._observing = Deferred.fromCoroutine(self._observe(request.name))
@@ -257,7 +244,7 @@ class LeaderStream:
         found, revision = await _find_leader(self.engine, name)
         if found is not None and found != self._last:
             self._last = found
-            self.stream.send(LeaderResponse(header(self.engine, revision), to_kv(found)))
+            self.stream.send(m.LeaderResponse(header(self.engine, revision), to_kv(found)))
         folder, _ = bounds(name + b"/", b"")
         await NextChange.wait(self.engine, folder, revision)
 

@@ -17,20 +17,8 @@ from uring.api.etcd.streams import Stream
 from uring.engine.interface import BackupSource, Engine
 from uring.engine.requests import read, write
 from uring.errors import NotFound, Unavailable, UringError
+from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.codes import Code
-from uring.etcd_protocol.messages import (
-    AlarmMember,
-    AlarmRequest,
-    AlarmResponse,
-    Empty,
-    HashKVRequest,
-    HashKVResponse,
-    MoveLeaderRequest,
-    RaiseRevisionRequest,
-    Response,
-    SnapshotResponse,
-    StatusResponse,
-)
 from uring.keyspace.commands import RAISE_COUNTERS_VERSION, DeleteRange, Put, RaiseCounters, Range
 from uring.keyspace.counters import clock_revision
 from uring.keyspace.keys import after
@@ -45,11 +33,11 @@ VERSION, CLUSTER_VERSION = "3.5.16", "3.5.0"
 Kubernetes relies on progress notifications from 3.5.13 on."""
 
 
-async def status(engine: Engine, request: Empty) -> StatusResponse:
+async def status(engine: Engine, request: m.Empty) -> m.StatusResponse:
     now = engine.status()
     size = int(engine.gauges()["database_bytes"])
     is_learner = any(each["id"] == now["id"] and not each["voter"] for each in now["members"])
-    return StatusResponse(
+    return m.StatusResponse(
         header(engine),
         version=VERSION,
         dbSize=size,
@@ -63,26 +51,26 @@ async def status(engine: Engine, request: Empty) -> StatusResponse:
     )
 
 
-async def alarm(engine: Engine, request: AlarmRequest) -> AlarmResponse:
+async def alarm(engine: Engine, request: m.AlarmRequest) -> m.AlarmResponse:
     """List the alarms, or store or delete the alarm of a client.
 
     An alarm of a client is only listed.  Nodes raise and end their own alarms by themselves.
     """
     if request.action == "GET":
-        return AlarmResponse(header(engine), await _alarms(engine))
+        return m.AlarmResponse(header(engine), await _alarms(engine))
     name = b"%b%d/%b" % (_ALARMS, request.memberID, request.alarm.encode())
     is_raised = request.action == "ACTIVATE"
     (result,) = await write(engine, Put(name, b"") if is_raised else DeleteRange(name))
     changed = (
-        (AlarmMember(request.memberID, request.alarm),) if is_raised or result.previous else ()
+        (m.AlarmMember(request.memberID, request.alarm),) if is_raised or result.previous else ()
     )
-    return AlarmResponse(header(engine), changed)
+    return m.AlarmResponse(header(engine), changed)
 
 
-async def _alarms(engine: Engine) -> tuple[AlarmMember, ...]:
+async def _alarms(engine: Engine) -> tuple[m.AlarmMember, ...]:
     (stored,) = await read(engine, Range(_ALARMS, after(_ALARMS)))
     found = [
-        AlarmMember(member["id"], "NOSPACE")
+        m.AlarmMember(member["id"], "NOSPACE")
         for member in engine.cluster()
         if "space" in member.get("fault_codes", ())
     ]
@@ -91,14 +79,14 @@ async def _alarms(engine: Engine) -> tuple[AlarmMember, ...]:
         member, _, kind = item.name.removeprefix(_ALARMS).partition(b"/")
         # Release 0.1.0 let clients store any key here.
         if member.isdigit() and len(member) <= 20 and kind in (b"NONE", b"NOSPACE", b"CORRUPT"):
-            alarm = AlarmMember(int(member), kind.decode())  # type: ignore[arg-type]
+            alarm = m.AlarmMember(int(member), kind.decode())  # type: ignore[arg-type]
             is_removed = alarm.memberID in joins and alarm.memberID not in engine.members()
             if not (is_removed or is_inherited(item, alarm.memberID, joins)):
                 found.append(alarm)
     return tuple(dict.fromkeys(found))
 
 
-async def hash_kv(engine: Engine, request: HashKVRequest) -> HashKVResponse:
+async def hash_kv(engine: Engine, request: m.HashKVRequest) -> m.HashKVResponse:
     """Return a checksum of this node's keys; all nodes have the same one at the same revision."""
     now, start, checksum = engine.position(), CLIENT, 0
     revision = request.revision or now.revision
@@ -108,20 +96,20 @@ async def hash_kv(engine: Engine, request: HashKVRequest) -> HashKVResponse:
         for item in page.items:
             checksum = crc32(item.record, crc32(item.name, checksum))
         start = page.items[-1].name + b"\0" if page.more else b""
-    return HashKVResponse(header(engine), checksum, now.oldest_revision)
+    return m.HashKVResponse(header(engine), checksum, now.oldest_revision)
 
 
-async def defragment(engine: Engine, request: Empty) -> Response:
+async def defragment(engine: Engine, request: m.Empty) -> m.Response:
     """Do nothing: LevelDB releases the space of deleted keys by itself."""
-    return Response(header(engine))
+    return m.Response(header(engine))
 
 
-async def move_leader(engine: Engine, request: MoveLeaderRequest) -> Response:
+async def move_leader(engine: Engine, request: m.MoveLeaderRequest) -> m.Response:
     try:
         await engine.transfer_leadership(request.targetID)
     except NotFound:
         raise BAD_TRANSFEREE from None
-    return Response(header(engine))
+    return m.Response(header(engine))
 
 
 @define(eq=False)
@@ -134,7 +122,7 @@ class SnapshotStream:
     _is_fetching: bool = field(default=False, init=False)
     _is_closed: bool = field(default=False, init=False)
 
-    def received(self, request: Empty) -> None:
+    def received(self, request: m.Empty) -> None:
         Deferred.fromCoroutine(self._begin())
 
     async def _begin(self) -> None:
@@ -159,7 +147,7 @@ class SnapshotStream:
         if self._source is None:
             return
         if isinstance(piece, bytes) and piece:
-            self.stream.send(SnapshotResponse(header(self.engine), blob=piece))
+            self.stream.send(m.SnapshotResponse(header(self.engine), blob=piece))
             self.resumed()
             return
         self.closed()
@@ -175,7 +163,7 @@ class SnapshotStream:
             source.close()
 
 
-async def raise_revision(engine: Engine, request: RaiseRevisionRequest) -> Response:
+async def raise_revision(engine: Engine, request: m.RaiseRevisionRequest) -> m.Response:
     """Continue with the revision of another cluster, and with lease IDs that it has not used.
 
     etcd does not have this call.  ``uring copy`` uses it on its target.
@@ -193,4 +181,4 @@ async def raise_revision(engine: Engine, request: RaiseRevisionRequest) -> Respo
             f"the clock of this node allows revisions up to {limit}; check that it is right",
         )
     (result,) = await write(engine, RaiseCounters(request.revision, limit))
-    return Response(header(engine, result.revision))
+    return m.Response(header(engine, result.revision))

@@ -22,12 +22,8 @@ from uring.api.etcd.watch_events import (
 )
 from uring.engine.interface import Engine
 from uring.errors import Forbidden, Unavailable, UringError
+from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.codes import Code
-from uring.etcd_protocol.messages import (
-    WatchCreateRequest,
-    WatchRequest,
-    WatchResponse,
-)
 from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT
 from uring.watch import Notification, Subscription, Watch
@@ -47,7 +43,7 @@ class WatchStream:
     watchers: dict[int, Watcher] = field(factory=dict, init=False)
     _ids: Iterator[int] = field(factory=count, init=False)
 
-    def received(self, request: WatchRequest) -> None:
+    def received(self, request: m.WatchRequest) -> None:
         if request.create_request is not None:
             reason = self._create(request.create_request)
             if reason:
@@ -62,7 +58,7 @@ class WatchStream:
             # A progress request.  The response promises all events up to its revision.
             self._send(NO_WATCH)
 
-    def _create(self, request: WatchCreateRequest) -> str:
+    def _create(self, request: m.WatchCreateRequest) -> str:
         """Start a watch, or return the reason why it is refused."""
         name, end = bounds(request.key or b"\0", request.range_end)
         if end and end <= name:
@@ -102,7 +98,7 @@ class WatchStream:
             self.stream.end(translate(error))
 
     def _send(self, watch_id: int, **fields: Any) -> None:
-        self.stream.send(WatchResponse(header(self.engine), watch_id, **fields))
+        self.stream.send(m.WatchResponse(header(self.engine), watch_id, **fields))
 
     def resumed(self) -> None:
         for watcher in list(self.watchers.values()):
@@ -119,7 +115,7 @@ class Watcher:
     """Sends the events of one watch.  Implements :class:`uring.watch.Sink`."""
 
     owner: WatchStream
-    request: WatchCreateRequest
+    request: m.WatchCreateRequest
     id: int
     selection: Selection
     next: int = field(init=False)
@@ -185,7 +181,7 @@ class Watcher:
         return self.owner.stream.full
 
     def _send(self, revision: int | None, **fields: Any) -> None:
-        response = WatchResponse(header(self.owner.engine, revision), self.id, **fields)
+        response = m.WatchResponse(header(self.owner.engine, revision), self.id, **fields)
         self.owner.stream.send(response)
 
     def subscribed(self, revision: int) -> None:
