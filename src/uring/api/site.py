@@ -208,10 +208,11 @@ class _ProbesChannel(UringChannel):
         return data if self.refusal else super()._serve_plain(data)
 
 
-class ProbesFactory(Factory):
-    """Serves ``site`` to clients with certificates, and only health probes to the others."""
+class SiteFactory(Factory):
+    """Accepts connections at another port, which ``site`` counts and limits with its own."""
 
     noisy = False
+    channel: type[UringChannel]
 
     def __init__(self, site: UringSite) -> None:
         self.site = site
@@ -222,12 +223,18 @@ class ProbesFactory(Factory):
     def stopFactory(self) -> None:
         self.site.doStop()
 
-    def buildProtocol(self, addr: IAddress | None) -> UringChannel | None:
+    def buildProtocol(self, addr: IAddress | None) -> Any:
         if self.site.is_full:
             return None
-        channel = _ProbesChannel()
+        channel = self.channel()
         channel.factory = channel.site = self.site
         return channel
+
+
+class ProbesFactory(SiteFactory):
+    """Serves ``site`` to clients with certificates, and only health probes to the others."""
+
+    channel = _ProbesChannel
 
 
 def make_site(

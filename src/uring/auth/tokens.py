@@ -48,7 +48,6 @@ NAME_BYTES_MAX = 255
 RETRIES_MAX = 100
 """The waiting calls that are repeated in one tick, which takes some 10 ms.  Those of a whole fleet
 would take so long that no election could succeed."""
-DIGEST_BYTES = 32
 NO_SECRET = b""
 """The digest of a token for a certificate."""
 TEXT_BYTES_MAX = 256

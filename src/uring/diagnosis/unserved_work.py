@@ -10,7 +10,7 @@ from typing import Any
 from uring.diagnosis.cluster_view import ProbeResult
 from uring.diagnosis.findings import Finding, Kind
 from uring.diagnosis.schedules import check_schedules, check_timers
-from uring.recipes.partitions import COUNT_MAX
+from uring.recipes.partitions import COUNT_MAX, count_in
 
 STOP_SECONDS = 10.0
 """The time after which work that should stop, but has not ended, is reported."""
@@ -80,13 +80,13 @@ def _check_partitions(found: Mapping[str, Any]) -> Iterator[Finding]:
 def _check_owners(found: Mapping[str, Any]) -> Iterator[Finding]:
     subject, look = _subject(found["name"])
     if idle := found.get("idle"):  # nodes of older releases do not tell
-        count = sum(_count(each["ranges"]) for each in idle)
+        count = sum(count_in(each["ranges"]) for each in idle)
         yield Finding(
             Kind.IDLE,
             subject,
             f"{count} of {found['count']} have an owner that does not work on them",
             [
-                f"worker {each['worker']} owns {_count(each['ranges'])}, and "
+                f"worker {each['worker']} owns {count_in(each['ranges'])}, and "
                 + _WHY_IDLE.get(each["reason"], each["reason"])
                 for each in idle[:SHOWN_MAX]
             ],
@@ -96,7 +96,7 @@ def _check_owners(found: Mapping[str, Any]) -> Iterator[Finding]:
         yield Finding(
             Kind.SEVERAL_OWNERS,
             subject,
-            f"{_count(conflicts)} of {found['count']} have several owners: their keys were changed",
+            f"{count_in(conflicts)} of {found['count']} have several owners: their keys were changed",
             next=[f"{look}  # they are assigned anew when all of these owners have stopped"],
         )
 
@@ -139,7 +139,7 @@ def _check_steering(found: Mapping[str, Any]) -> Iterator[Finding]:
         yield Finding(
             Kind.PAUSED,
             subject,
-            f"{_count(paused)} of {found['count']} are paused by an operator",
+            f"{count_in(paused)} of {found['count']} are paused by an operator",
             next=[f"uring partitions resume {name} {as_text(paused)}"],
         )
     draining = [each for each in found["workers"] if each["state"] == "draining"]
@@ -208,10 +208,6 @@ def _numbers(ranges: Sequence[Sequence[int]]) -> set[int]:
 def _subject(name: str) -> tuple[str, str]:
     """Return the subject of the findings about partitions, and the command that shows them."""
     return f"partitions {name!r}", f"uring partitions show {shlex.quote(name)}"
-
-
-def _count(ranges: Sequence[Sequence[int]]) -> int:
-    return sum(last - first + 1 for first, last in ranges)
 
 
 def _check_ring(node: str, vnodes: int) -> Finding:

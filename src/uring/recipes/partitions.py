@@ -72,6 +72,11 @@ def worker_of(key: bytes) -> bytes:
     return key[: found.start("owner")] + b"workers/" + found["id"]
 
 
+def count_in(spans: Sequence[Sequence[int]]) -> int:
+    """Return how many numbers a result of :func:`ranges` contains."""
+    return sum(last - first + 1 for first, last in spans)
+
+
 def ranges(numbers: Sequence[int]) -> list[list[int]]:
     """Return the ranges in ascending ``numbers``, each as its first and last number."""
     found: list[list[int]] = []

@@ -12,8 +12,6 @@ from uring.ring.handoffs import check_vnode
 from uring.ring.model import NODES_MAX, Node, Ring, count_vnodes
 from uring.ring.plans import Plan, RingChange, check_exists
 
-FORMATS = ("vnodes", "ranges")
-
 
 def vnodes(ring: Ring) -> list[dict[str, Any]]:
     """Return every node with its vnodes, in the order in which the nodes were added."""

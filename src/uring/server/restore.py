@@ -26,10 +26,7 @@ _NO_DATA = frozenset(("lost+found", ".snapshot", ".snapshots", ".zfs", PARTIAL))
 def check(path: Path) -> Manifest:
     """Read and check a whole backup, and return its manifest.  Raises BackupDamaged, OSError."""
     with path.open("rb") as file:
-        reader = BackupReader(file)
-        for _ in reader.chunks():
-            pass
-    return reader.manifest
+        return BackupReader(file).verify()
 
 
 def restore_file(

@@ -9,7 +9,6 @@ from typing import Any
 from attrs import define, field
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IAddress
-from twisted.internet.protocol import Factory
 from twisted.protocols.policies import ProtocolWrapper
 
 from uring.api.etcd.auth import Login
@@ -18,7 +17,7 @@ from uring.api.etcd.grpc import GrpcCall, GrpcClient
 from uring.api.etcd.http2 import Http2Protocol
 from uring.api.etcd.json_api import JsonRequest
 from uring.api.http.connection import UringChannel
-from uring.api.site import UringSite
+from uring.api.site import SiteFactory, UringSite
 from uring.engine.interface import Engine
 from uring.errors import UringError
 from uring.etcd_protocol.http2_frames import PREFACE
@@ -65,26 +64,16 @@ class EtcdChannel(UringChannel):
         return data  # the fast parser serves only REST
 
 
-class EtcdFactory(Factory):
-    """Accepts connections, which ``site`` counts and limits together with its own."""
-
-    noisy = False
+class EtcdFactory(SiteFactory):
+    channel = EtcdChannel
 
     def __init__(self, site: UringSite, progress_seconds: float = PROGRESS_SECONDS) -> None:
-        self.site, self.progress_seconds = site, progress_seconds
+        super().__init__(site)
+        self.progress_seconds = progress_seconds
 
-    def startFactory(self) -> None:
-        self.site.doStart()
-
-    def stopFactory(self) -> None:
-        self.site.doStop()
-
-    def buildProtocol(self, addr: IAddress | None) -> EtcdChannel | None:
-        if self.site.is_full:
-            return None
-        channel = EtcdChannel()
-        channel.factory = channel.site = self.site
-        channel.progress_seconds = self.progress_seconds
+    def buildProtocol(self, addr: IAddress | None) -> Any:
+        if channel := super().buildProtocol(addr):
+            channel.progress_seconds = self.progress_seconds
         return channel
 
 

@@ -27,14 +27,13 @@ from uring.api.websocket import fast_commands
 from uring.api.websocket.locks import Contender
 from uring.api.websocket.order import CommandOrder
 from uring.api.websocket.paced_reads import PacedReads
-from uring.api.websocket.subscriptions import Subscriptions
+from uring.api.websocket.subscriptions import Send, Subscriptions
 from uring.auth.permissions import Permission
 from uring.engine.callbacks import Done
 from uring.engine.interface import Engine
 from uring.errors import BadRequest, UringError
 from uring.keyspace.commands import Refused
 
-Send: TypeAlias = Callable[[bytes], None]
 SendAll: TypeAlias = Callable[[Sequence[bytes]], None]
 Slot: TypeAlias = tuple[replies.BatchReply, int]
 """The place of a command's reply in the reply to a list."""

@@ -18,7 +18,7 @@ from uring.cli.with_client import with_client
 from uring.client.partitions import counting, steering
 from uring.client.sync import Client
 from uring.diagnosis.unserved_work import as_text, describe_aside, describe_heavy
-from uring.recipes.partitions import COUNT_MAX
+from uring.recipes.partitions import COUNT_MAX, count_in
 from uring.runtime import threaded
 
 POLL_SECONDS = 0.25
@@ -57,7 +57,7 @@ def list_(client: Client, settings: Settings) -> None:
     """List all partitions by name, with the number that nobody serves."""
     found = client.all_partitions()
     rows = (
-        (each["name"], each["count"], len(each["workers"]), _count(each["unserved"]))
+        (each["name"], each["count"], len(each["workers"]), count_in(each["unserved"]))
         for each in found
     )
     show_list(settings, found, rows, "name", "partitions", "workers", "unserved")
@@ -226,7 +226,3 @@ def end_wait(client: Client, settings: Settings, name: str, worker: str) -> None
 
 def _shortened(ranges: Sequence[Sequence[int]]) -> str:
     return as_text(ranges[:RANGES_SHOWN]) + (",..." if len(ranges) > RANGES_SHOWN else "")
-
-
-def _count(ranges: Sequence[Any]) -> int:
-    return sum(last - first + 1 for first, last in ranges)

@@ -22,7 +22,7 @@ from uring.client.sync import Client
 from uring.diagnosis.unserved_work import as_text
 from uring.errors import NotFound
 from uring.inputs.files import InputError
-from uring.recipes.partitions import ranges
+from uring.recipes.partitions import count_in, ranges
 
 SIZE_MAX = 1 << 20
 WEIGHT_MAX = 65535
@@ -186,9 +186,7 @@ def plan(
 def _given_away(relocations: Mapping[str, Any]) -> dict[str, int]:
     """Return how many vnodes each node gives to others."""
     return {
-        source: sum(
-            last - first + 1 for spans in moves["destinations"].values() for first, last in spans
-        )
+        source: sum(map(count_in, moves["destinations"].values()))
         for source, moves in relocations.items()
     }
 

@@ -94,6 +94,12 @@ class BackupReader:
         if self._file.read(_DIGEST_BYTES + 1) != expected:
             raise BackupDamaged("the checksum is wrong, or there is data after the end")
 
+    def verify(self) -> Manifest:
+        """Read the whole backup, and return its manifest.  Raises BackupDamaged."""
+        for _ in self.chunks():
+            pass
+        return self.manifest
+
     def _next_block(self) -> bytes:
         (size,) = _LENGTH.unpack(self._take(_LENGTH.size))
         if size > BLOCK_BYTES_MAX:

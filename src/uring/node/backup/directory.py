@@ -160,10 +160,7 @@ class Draft:
         self.file.flush()
         os.fsync(self.file.fileno())
         self.file.seek(0)
-        reader = BackupReader(self.file)
-        for _ in reader.chunks():
-            pass
-        return reader.manifest
+        return BackupReader(self.file).verify()
 
     def keep_as(self, path: Path) -> None:
         """Rename the file, with the mode of a file that it replaces.  Raises OSError."""
