@@ -9,7 +9,7 @@ from uring.keyspace import leases
 from uring.keyspace.commands import Expire, Grant
 from uring.keyspace.encoding import Proposal, encode
 from uring.node.members import joins
-from uring.node.members.member import Member, encode_member
+from uring.node.members.member import MemberRecord, encode_member
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change
 from uring.raft.messages import Append, Heartbeat, InstallSnapshot
@@ -35,7 +35,7 @@ class SnapshotTests(SynchronousTestCase):
         node.admission.clusters[1] = b"c" * 16
         entries = []
         for index, kind in enumerate((ConfChangeKind.ADD_NODE, ConfChangeKind.ADD_LEARNER), 1):
-            record = encode_member(index, Member(f"127.0.0.1:808{index}", b"i" * 16))
+            record = encode_member(index, MemberRecord(f"127.0.0.1:808{index}", b"i" * 16))
             change = ConfChange(changes=(ConfChangeSingle(kind, index),), context=record)
             entries.append(seal(1, index, EntryKind.CONF_CHANGE_V2, encode_conf_change(change)))
         append = Append(to=4, from_=1, term=1, prev_index=0, prev_term=0, entries=tuple(entries))
@@ -73,7 +73,7 @@ class ClusterVersionTests(SynchronousTestCase):
         return bench.directory.state
 
     def add(self, node_id, version=0):
-        record = encode_member(node_id, Member(f"host:{node_id}", b"i" * 16), version)
+        record = encode_member(node_id, MemberRecord(f"host:{node_id}", b"i" * 16), version)
         return ConfChange((ConfChangeSingle(ConfChangeKind.ADD_NODE, node_id),), context=record)
 
     def test_expiry_without_a_term_has_no_effect_from_version_4_on(self):

@@ -22,7 +22,7 @@ from uring.node.backup import backup_file, running
 from uring.node.backup.backup_file import BackupReader
 from uring.node.backup.directory import Archive, ArchiveError, Draft
 from uring.node.backup.schedule import RETRY_SECONDS, PeriodicBackups
-from uring.node.members.member import Member
+from uring.node.members.member import MemberRecord
 from uring.server.new_cluster import first_revision
 
 NOW = 1_800_000_000.0
@@ -108,7 +108,7 @@ class TurnTests(PeriodicTestCase):
     def test_shares(self) -> None:
         """Members take their turns one after the other, by their ids."""
         node, turns = self.bench.node, []
-        node.context.members = {each: Member("a:1") for each in (5, 1, 9)}
+        node.context.members = {each: MemberRecord("a:1") for each in (5, 1, 9)}
         for node_id in (1, 5, 9):
             node.context.settings = evolve(node.context.settings, node_id=node_id)
             turns.append(round(self.periodic.scheduled() - NOW))
@@ -121,7 +121,9 @@ class TurnTests(PeriodicTestCase):
         self.pass_time(30)
         # The second of seven is scheduled 514.29 s after the hour, the third 1028.57 s after it.
         for scheduled, others in ((514, (0, 2, 3, 4, 5, 6)), (1028, (-1, 0, 2, 3, 4, 5))):
-            context.members = {1: context.members[1]} | {each: Member("a:1") for each in others}
+            context.members = {1: context.members[1]} | {
+                each: MemberRecord("a:1") for each in others
+            }
             self.wall = NOW + scheduled - 2.3 - self.bench.clock.seconds()
             before = self.bench.node.engine.measures.backups
             for _ in range(5):
@@ -239,7 +241,7 @@ class KeepingTests(PeriodicTestCase):
 
     def test_removed_node(self) -> None:
         """A node that is no member any more takes no backups: they would all be the same."""
-        self.bench.node.context.members = {2: Member("a:1")}
+        self.bench.node.context.members = {2: MemberRecord("a:1")}
         self.pass_time(30)
         self.assertEqual(self.names(), [])
         self.assertIn("not a member", self.status()["problem"])

@@ -13,7 +13,7 @@ from tests.support.node import Bench, make_bench
 from uring.keyspace.commands import Command, Compare, Range
 from uring.node.members import bootstrap
 from uring.node.members.cluster_version import VERSION, ClusterVersion
-from uring.node.members.member import Member, encode_member
+from uring.node.members.member import MemberRecord, encode_member
 from uring.node.runner import ProgramTooOld
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change
@@ -216,7 +216,7 @@ class OldProgramTests(SynchronousTestCase):
         directory.set_cluster_id(b"c" * 16)
         change = ConfChange(
             changes=(ConfChangeSingle(ConfChangeKind.UPDATE_NODE, 1),),
-            context=encode_member(1, Member("127.0.0.1:8081"), NEWER),
+            context=encode_member(1, MemberRecord("127.0.0.1:8081"), NEWER),
         )
         entry = seal(1, 1, EntryKind.CONF_CHANGE_V2, encode_conf_change(change))
         batch = directory.log.prepare(HardState(term=1), [entry])

@@ -9,7 +9,7 @@ from tests.node.test_membership import MembershipTestCase
 from tests.node.test_serving import Follower, ServingTestCase, change
 from tests.support.node import make_bench
 from uring.errors import Conflict, NotFound, NotMember
-from uring.node.members.member import Member, encode_member
+from uring.node.members.member import MemberRecord, encode_member
 from uring.peers.messages import AdminReply, AdminRequest
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change
@@ -149,7 +149,7 @@ class CompetingChangesTests(MembershipTestCase):
         raft = self.bench.node.raft
         addition = ConfChange(
             (ConfChangeSingle(ConfChangeKind.ADD_LEARNER, 3),),
-            context=encode_member(3, Member("127.0.0.1:8083")),
+            context=encode_member(3, MemberRecord("127.0.0.1:8083")),
         )
         term, index = raft.term + 1, raft.last_index + 1
         entry = seal(term, index, EntryKind.CONF_CHANGE_V2, encode_conf_change(addition))
@@ -205,7 +205,7 @@ class ClientRequestTests(ServingTestCase):
         """A follower removes a node that was added through another node."""
         follower = self.follower()
         follower.serve()
-        new = change(ConfChangeKind.ADD_LEARNER, 4, Member("127.0.0.1:8084"))
+        new = change(ConfChangeKind.ADD_LEARNER, 4, MemberRecord("127.0.0.1:8084"))
         follower.write(new, EntryKind.CONF_CHANGE_V2)
         removed = follower.node.engine.remove_member(4)
         self.assertNoResult(removed)

@@ -13,7 +13,7 @@ from tests.support.commands import put, values
 from tests.support.node import Bench, make_bench
 from uring.errors import Conflict, NotFound, OutcomeUnknown, Unavailable
 from uring.node.members.cluster_version import VERSION
-from uring.node.members.member import Member, decode_member, encode_member, load_member
+from uring.node.members.member import MemberRecord, decode_member, encode_member, load_member
 from uring.peers.dialler import RETRY_SECONDS_MAX
 from uring.peers.hello import Hello
 from uring.peers.messages import AdminReply, AdminRequest, Announce
@@ -40,7 +40,7 @@ class MemberTests(SynchronousTestCase):
 
     def test_round_trips(self) -> None:
         """A member survives the state's line and the log's context."""
-        for member in (Member("h:1"), Member("[::1]:8080", b"i" * 16)):
+        for member in (MemberRecord("h:1"), MemberRecord("[::1]:8080", b"i" * 16)):
             self.assertEqual(load_member(member.line()), member)
             for level in (0, 3):
                 found = decode_member(encode_member(7, member, level))[:3]
@@ -276,7 +276,7 @@ class RemoveTests(MembershipTestCase):
                     last = message.prev_index + len(message.entries)
                     answer = AppendResponse(to=1, from_=to, term=message.term, index=last)
                     self.bench.node.peers.receive(to, [answer])
-        self.bench.node.context.members[3] = Member("127.0.0.1:8083")
+        self.bench.node.context.members[3] = MemberRecord("127.0.0.1:8083")
         request = AdminRequest(to=1, from_=3, action="remove", node_id=2, address="", age=0)
         self.bench.node.peers.receive(3, [request])
         self.bench.pass_time(0.2)
@@ -433,7 +433,7 @@ class CheckTests(MembershipTestCase):
 class DiskTests(MembershipTestCase):
     """Only members whose data directory is known to every member have a vote."""
 
-    def records(self, kind: ConfChangeKind) -> list[Member]:
+    def records(self, kind: ConfChangeKind) -> list[MemberRecord]:
         """Return the records of members in the log's entries of this kind."""
         log = self.bench.directory.log
         entries = log.entries(log.first_index(), log.last_index() + 1, 1 << 20)
@@ -547,7 +547,7 @@ class ReplayTests(SynchronousTestCase):
         path = self.mktemp()
         bench = make_bench(path, bootstrap=False)
         bench.directory.set_cluster_id(b"c" * 16)
-        founder = Member("127.0.0.1:8081", b"w" * 16)
+        founder = MemberRecord("127.0.0.1:8081", b"w" * 16)
         self.receive(bench, 1, ConfChangeKind.ADD_NODE, founder)
         bench.pass_time(10)
         self.assertEqual(bench.node.raft.conf_state.voters, (1,))
@@ -557,13 +557,13 @@ class ReplayTests(SynchronousTestCase):
         self.addCleanup(bench.close)
         bench.pass_time(10)
         self.assertEqual(bench.node.engine.status()["role"], "Follower")
-        own = Member("127.0.0.1:8081", bench.directory.identity.instance_id)
+        own = MemberRecord("127.0.0.1:8081", bench.directory.identity.instance_id)
         self.receive(bench, 2, ConfChangeKind.UPDATE_NODE, own)
         bench.pass_time(10)
         bench.settle()
         self.assertEqual(bench.node.engine.status()["role"], "Leader")
 
-    def receive(self, bench: Bench, index: int, kind: ConfChangeKind, record: Member) -> None:
+    def receive(self, bench: Bench, index: int, kind: ConfChangeKind, record: MemberRecord) -> None:
         """Let node 2, the leader, send the entry that records node 1."""
         change = ConfChange(changes=(ConfChangeSingle(kind, 1),), context=encode_member(1, record))
         entry = seal(1, index, EntryKind.CONF_CHANGE_V2, encode_conf_change(change))
@@ -584,7 +584,7 @@ class ReplayTests(SynchronousTestCase):
         bench.settle()
 
 
-def member(node_id: int) -> Member:
+def member(node_id: int) -> MemberRecord:
     """Return what the log records of the node that says :func:`hello`."""
     greeting = hello(node_id)
-    return Member(greeting.address, greeting.instance_id)
+    return MemberRecord(greeting.address, greeting.instance_id)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from tests.node.test_membership import MembershipTestCase, hello
-from uring.node.members.member import Member, encode_member
+from uring.node.members.member import MemberRecord, encode_member
 from uring.peers.messages import Announce
 from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle
 
@@ -50,7 +50,7 @@ class MovedMemberTests(MembershipTestCase):
         self.add(2)
         self.add(3)
         self.bench.mesh.away.add(3)
-        moved = Member("127.0.0.1:9083", hello(3).instance_id)
+        moved = MemberRecord("127.0.0.1:9083", hello(3).instance_id)
         change = ConfChange(
             (ConfChangeSingle(ConfChangeKind.UPDATE_NODE, 3),), context=encode_member(3, moved)
         )

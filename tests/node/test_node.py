@@ -17,7 +17,7 @@ from uring.keyspace.keys import after
 from uring.keyspace.metering import Budget
 from uring.keyspace.records import CLIENT
 from uring.node import raft_loop
-from uring.node.members.member import Member
+from uring.node.members.member import MemberRecord
 from uring.node.members.membership import MembershipChanges
 from uring.node.node import ANSWER_SECONDS
 from uring.node.raft_loop import RaftLoop
@@ -321,7 +321,7 @@ class ForwardTests(NodeTestCase):
     def test_batch_that_comes_twice_applies_once(self) -> None:
         """A forward that is repeated because its answer was lost changes nothing any more."""
         bench = self.leader()
-        bench.node.context.members[2] = Member("127.0.0.1:8082")
+        bench.node.context.members[2] = MemberRecord("127.0.0.1:8082")
         sink = Recorder()
         bench.node.engine.watch(Watch(prefix=CLIENT), sink)
         self.forward(bench, 1, put("beep", "one"))
@@ -342,7 +342,7 @@ class ForwardTests(NodeTestCase):
     def test_garbage_in_a_batch_harms_nobody(self) -> None:
         """A batch that cannot be decoded is applied as nothing; the node goes on."""
         bench = self.leader()
-        bench.node.context.members[2] = Member("127.0.0.1:8082")
+        bench.node.context.members[2] = MemberRecord("127.0.0.1:8082")
         bench.node.peers.receive(2, [Forward(to=1, from_=2, sequence=1, batch=b"\xc1garbage")])
         bench.settle()
         answers = bench.submit(put("beep", "boop"))

@@ -21,7 +21,7 @@ from uring.keyspace.commands import Grant, Lease, Put, RangeResult
 from uring.keyspace.encoding import Proposal, encode
 from uring.keyspace.keys import AUTH
 from uring.keyspace.records import CLIENT
-from uring.node.members.member import Member, encode_member
+from uring.node.members.member import MemberRecord, encode_member
 from uring.peers.messages import AdminReply, AdminRequest, Forward, ForwardRefused, Report
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change
@@ -29,7 +29,10 @@ from uring.raft.messages import Append, Heartbeat, Message, ReadIndex, ReadIndex
 from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle, Entry, EntryKind
 from uring.watch import Watch
 
-OTHERS = {1: Member("127.0.0.1:8081", b"1" * 16), 2: Member("127.0.0.1:8082", b"2" * 16)}
+OTHERS = {
+    1: MemberRecord("127.0.0.1:8081", b"1" * 16),
+    2: MemberRecord("127.0.0.1:8082", b"2" * 16),
+}
 ADMIN = Token("a" * 16, bytes(32), "admin", name="ops")
 READER = Token("b" * 16, bytes(32), "read")
 WRITER = Token("b" * 16, bytes(32), "write", name="app")
@@ -40,7 +43,7 @@ def store(*tokens: Token) -> Put:
     return Put(AUTH, msgspec.msgpack.encode(tokens))
 
 
-def change(kind: ConfChangeKind, node_id: int, member: Member | None = None) -> bytes:
+def change(kind: ConfChangeKind, node_id: int, member: MemberRecord | None = None) -> bytes:
     context = b"" if member is None else encode_member(node_id, member)
     return encode_conf_change(ConfChange((ConfChangeSingle(kind, node_id),), context=context))
 
@@ -54,7 +57,7 @@ class Follower:
         self.node.admission.clusters[1] = b"c" * 16
         self.log: list[Entry] = []
         self.sequence = 0
-        own = Member("127.0.0.1:8083", self.bench.directory.identity.instance_id)
+        own = MemberRecord("127.0.0.1:8083", self.bench.directory.identity.instance_id)
         for node_id, member in {**OTHERS, 3: own}.items():
             self.write(change(ConfChangeKind.ADD_NODE, node_id, member), EntryKind.CONF_CHANGE_V2)
 
@@ -167,7 +170,7 @@ class MemberTests(ServingTestCase):
         """A node that applies an old removal of itself goes on: it is a member again by now."""
         follower = self.follower()
         follower.write(change(ConfChangeKind.REMOVE_NODE, 3), EntryKind.CONF_CHANGE_V2)
-        again = change(ConfChangeKind.ADD_NODE, 3, Member("127.0.0.1:8083"))
+        again = change(ConfChangeKind.ADD_NODE, 3, MemberRecord("127.0.0.1:8083"))
         follower.write(again, EntryKind.CONF_CHANGE_V2)
         follower.replicate(3)
         roles: list[str] = []

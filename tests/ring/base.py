@@ -10,7 +10,7 @@ from uring.keyspace.changes import Change
 from uring.keyspace.commands import Grant, Txn, TxnResult
 from uring.ring import handoffs, plans, views
 from uring.ring.events import events
-from uring.ring.model import Ring, Worker, load, ring_range
+from uring.ring.model import Ring, RingWorker, load, ring_range
 from uring.ring.plans import NewNode, RingChange
 
 
@@ -59,6 +59,6 @@ class RingTestCase(KeyspaceTestCase):
     def join(self, name: str, instance: str = "i", add: bool = True) -> int:
         """Let the process of a node join; return its lease."""
         lease: int = self.one(Grant(5000)).id
-        node, worker = NewNode(name, is_worker=True), Worker(lease, instance, f"{name}:1")
+        node, worker = NewNode(name, is_worker=True), RingWorker(lease, instance, f"{name}:1")
         self.assertTrue(self.commit(handoffs.join(self.ring(), node, worker, add)))
         return lease

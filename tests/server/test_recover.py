@@ -18,7 +18,7 @@ from uring.cli.commands.recover import recover as command
 from uring.keyspace.commands import Command, Grant, Lease
 from uring.keyspace.encoding import Proposal, encode
 from uring.keyspace.state_machine import StateMachine
-from uring.node.members.member import Member, encode_member
+from uring.node.members.member import MemberRecord, encode_member
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change
 from uring.raft.types import (
@@ -54,7 +54,7 @@ def fill(directory: DataDirectory) -> None:
     for node in (1, 2, 3):
         change = ConfChange(
             changes=(ConfChangeSingle(ConfChangeKind.ADD_NODE, node),),
-            context=encode_member(node, Member(f"127.0.0.1:808{node}")),
+            context=encode_member(node, MemberRecord(f"127.0.0.1:808{node}")),
         )
         entries.append(seal(1, node, EntryKind.CONF_CHANGE_V2, encode_conf_change(change)))
     batches: list[list[Command]] = [[put("a", "1"), Grant(5000)], [put("b", "2")]]
@@ -66,7 +66,9 @@ def fill(directory: DataDirectory) -> None:
     batch.done()
     transaction = directory.state.begin()
     transaction.conf_state = ConfState(voters=(1, 2, 3))
-    transaction.addresses = {node: Member(f"127.0.0.1:808{node}").line() for node in (1, 2, 3)}
+    transaction.addresses = {
+        node: MemberRecord(f"127.0.0.1:808{node}").line() for node in (1, 2, 3)
+    }
     transaction.commit(3, 1)
 
 
@@ -95,7 +97,7 @@ class RecoverTests(SynchronousTestCase):
             member.listen()
             address = f"127.0.0.1:{member.getsockname()[1]}"
             transaction = directory.state.begin()
-            transaction.addresses = {2: Member(address).line()}
+            transaction.addresses = {2: MemberRecord(address).line()}
             transaction.commit(3, 1)
             directory.close()
             output = CliRunner().invoke(command, ["--id=1", f"--data-dir={self.path}"]).stdout

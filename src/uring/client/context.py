@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
-class Worker(Protocol):
+class Stoppable(Protocol):
     """Runs the user's work, which :meth:`Context.close` stops first, and waits for."""
 
     def stop(self) -> None: ...
@@ -45,7 +45,7 @@ class LoopState:
     def __init__(self, transport: Transport, runtime: Runtime) -> None:
         self.transport, self.calls = transport, KeyCalls(transport)
         self.witness: Witness | None = None
-        self.workers: WeakKeyDictionary[Worker, None] = WeakKeyDictionary()
+        self.workers: WeakKeyDictionary[Stoppable, None] = WeakKeyDictionary()
         self.resources: WeakKeyDictionary[Resource, None] = WeakKeyDictionary()
         self.failures: dict[str, str] = {}
         """The errors that have stopped schedules and timers, by their titles."""
@@ -224,7 +224,7 @@ async def _disconnect(former_leases: FormerLeases, transport: Transport) -> None
     await transport.close()
 
 
-async def _until_stopped(workers: list[Worker]) -> None:
+async def _until_stopped(workers: list[Stoppable]) -> None:
     for worker in workers:
         await worker._until_stopped()
 

@@ -28,7 +28,7 @@ _CRASHES_ON_CANCEL = re.compile(r"3\.5\.[0-4]\b")
 
 
 @define
-class Member:
+class MemberStatus:
     """The last status of one endpoint.  Numbers that it has not told are 0."""
 
     endpoint: str
@@ -52,14 +52,14 @@ class Member:
 class Health:
     _channel: Channel
     _runtime: Runtime
-    members: dict[str, Member] = field(init=False)
+    members: dict[str, MemberStatus] = field(init=False)
     leader: int = field(default=0, init=False)
     is_full: bool = field(default=False, init=False)
     """Whether etcd has the alarm NOSPACE."""
     _metrics_at: dict[str, float] = field(factory=dict, init=False)
 
     def __attrs_post_init__(self) -> None:
-        self.members = {each: Member(each) for each in self._channel.endpoints}
+        self.members = {each: MemberStatus(each) for each in self._channel.endpoints}
 
     @property
     def crashes_on_cancel(self) -> bool:
@@ -90,7 +90,7 @@ class Health:
         if self.is_full:
             raise Refusal(errors.NO_SPACE)
 
-    async def _ask_all(self, member: Member) -> None:
+    async def _ask_all(self, member: MemberStatus) -> None:
         await self._ask(member)
         if member.problem is not None:
             return
@@ -112,7 +112,7 @@ class Health:
         found = await http.request(endpoint, "GET", "/metrics", once, None, METRICS_TIMEOUT_SECONDS)
         return {name.decode(): float(value) for name, value in _GAUGE.findall(found.body)}
 
-    async def _ask(self, member: Member) -> None:
+    async def _ask(self, member: MemberStatus) -> None:
         try:
             try:
                 self._take(
@@ -132,7 +132,7 @@ class Health:
         if member.endpoint == self._channel.endpoint and member.problem is None:
             self.is_full = "NOSPACE" in member.alarms
 
-    def _take(self, member: Member, status: m.StatusResponse) -> None:
+    def _take(self, member: MemberStatus, status: m.StatusResponse) -> None:
         member.version, member.is_learner = status.version, status.isLearner
         member.has_leader = bool(status.leader)
         member.alarms = tuple(dict.fromkeys(_ALARM.findall(" ".join(status.errors))))

@@ -21,7 +21,7 @@ from pathlib import Path
 from uring.format1 import reader
 from uring.format1.reader import LOG, STATE, STATE_NEW, STATE_OLD, OldDirectory
 from uring.format1.state import UnknownEntry, write_directory
-from uring.node.members.member import Member
+from uring.node.members.member import MemberRecord
 from uring.raft.types import ConfState
 from uring.store.binding import plyvel
 from uring.store.directory import (
@@ -81,7 +81,7 @@ def recover(
     def write(old: OldDirectory) -> None:
         if not old.last_index:
             raise DirectoryError(f"{path}: has no data of a cluster; choose another member")
-        address = advertise or old.members.get(node_id, Member("")).address
+        address = advertise or old.members.get(node_id, MemberRecord("")).address
         if not address:
             raise DirectoryError(f"{path}: the node's address is not known; add --advertise")
         _write(path, old, JOURNAL_BYTES)
@@ -186,7 +186,9 @@ def _require_only_member(path: Path, old: OldDirectory) -> None:
 def _write(path: Path, old: OldDirectory, journal_bytes: int) -> None:
     identity, covered = old.identity, Covered()
     if old.last_index:
-        own = Member(old.members.get(identity.node_id, Member("")).address, identity.instance_id)
+        own = MemberRecord(
+            old.members.get(identity.node_id, MemberRecord("")).address, identity.instance_id
+        )
         conf_state = ConfState(voters=(identity.node_id,))
         covered = Covered(old.last_index, old.last_term, conf_state, {identity.node_id: own.line()})
     write_directory(path / _NEW, identity, covered, old.records(), old.entries(), journal_bytes)

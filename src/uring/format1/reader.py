@@ -21,7 +21,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from uring.node.members.member import Member, load_member
+from uring.node.members.member import MemberRecord, load_member
 from uring.raft.encoding import DecodeError, decode_entry
 from uring.raft.types import ConfChangeKind, Entry, EntryKind
 from uring.store.binding import plyvel
@@ -42,7 +42,7 @@ _CHANGE_HEAD, _CHANGE_STEP = struct.Struct(">BBH"), struct.Struct(">BQ")
 
 class _ChangeContext(Struct, array_like=True):
     node_id: int
-    member: Member
+    member: MemberRecord
 
 
 class OldDirectory:
@@ -197,7 +197,7 @@ def _decode_entry(record: bytes) -> Entry:
         raise StoreDamaged(str(error)) from error
 
 
-def _decode_members(content: bytes) -> dict[int, Member]:
+def _decode_members(content: bytes) -> dict[int, MemberRecord]:
     members, offset = {}, 0
     while offset < len(content):
         node_id, size = _MEMBER.unpack_from(content, offset)
@@ -206,14 +206,14 @@ def _decode_members(content: bytes) -> dict[int, Member]:
     return members
 
 
-def _change_members(members: dict[int, Member], entry: Entry) -> None:
+def _change_members(members: dict[int, MemberRecord], entry: Entry) -> None:
     """Apply a configuration change: a head, its steps, and the member that it concerns."""
     end = _CHANGE_HEAD.size + _CHANGE_HEAD.unpack_from(entry.data)[2] * _CHANGE_STEP.size
     for kind, node_id in _CHANGE_STEP.iter_unpack(entry.data[_CHANGE_HEAD.size : end]):
         if kind == ConfChangeKind.REMOVE_NODE:
             members.pop(node_id, None)
         elif kind != ConfChangeKind.UPDATE_NODE:
-            members.setdefault(node_id, Member(""))
+            members.setdefault(node_id, MemberRecord(""))
     if entry.data[end:]:
         context = msgspec.msgpack.decode(entry.data[end:], type=_ChangeContext)
         if context.node_id in members:

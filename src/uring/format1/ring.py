@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from uring.format1.keyspace import Keyspace
 from uring.placement.shares import Owners, repeated, unowned
 from uring.ring import model, transfers
-from uring.ring.model import FORMAT, Definition, Node, Worker
+from uring.ring.model import FORMAT, Definition, Node, RingWorker
 from uring.ring.plans import contiguous
 from uring.ring.rings import DEFAULT
 from uring.ring.transfers import Limits
@@ -42,7 +42,7 @@ class Ring:
     targets: Owners
     pending: dict[int, int] = field(factory=dict)
     """Vnode -> its owner, if that is not the assigned node."""
-    workers: dict[str, Worker] = field(factory=dict)
+    workers: dict[str, RingWorker] = field(factory=dict)
     """All workers, also those whose lease has ended."""
     transfers: dict[int, Transfer] = field(factory=dict)
     limits: Limits = _DEFAULT_LIMITS

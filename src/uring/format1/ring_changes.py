@@ -29,7 +29,7 @@ from uring.format1.keyspace import Keyspace
 from uring.format1.placement import assign
 from uring.format1.ring import Ring, Transfer
 from uring.placement.shares import Owners, unowned
-from uring.ring.model import FORMAT, Definition, Node, Worker, count_vnodes
+from uring.ring.model import FORMAT, Definition, Node, RingWorker, count_vnodes
 from uring.ring.plans import moved_ranges
 from uring.ring.transfers import Limits
 
@@ -153,7 +153,7 @@ class RingChanges:
 
     # -- workers -----------------------------------------------------------------------------------
 
-    def _running(self, name: str) -> Worker | None:
+    def _running(self, name: str) -> RingWorker | None:
         worker = self._ring.workers.get(name)
         return worker if worker is not None and worker.lease in self._keyspace.leases else None
 
@@ -180,7 +180,7 @@ class RingChanges:
         if earlier is not None:
             self.lease_ends(earlier.lease)
             del keyspace.leases[earlier.lease]
-        ring.workers[name] = Worker(lease, command.instance, command.address)
+        ring.workers[name] = RingWorker(lease, command.instance, command.address)
         keyspace.revision += 1
         if is_new:
             self._commit(self._plan(change))

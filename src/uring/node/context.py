@@ -14,7 +14,7 @@ from uring.auth.tokens import Access
 from uring.engine.metrics import Measures
 from uring.keyspace.state_machine import StateMachine
 from uring.node.interfaces import Directory, Peers, Thread
-from uring.node.members.member import Member
+from uring.node.members.member import MemberRecord
 from uring.node.runner import Runner
 from uring.node.settings import NodeSettings
 from uring.peers.codec import PeerMessage
@@ -51,7 +51,7 @@ class Context:
     """Requests a processing turn at the end of this reactor iteration."""
     update_role: Callable[[], None] = field(default=lambda: None, init=False)
     """Notifies the components if this node's role or the leader has changed."""
-    members: dict[int, Member] = field(factory=dict, init=False)
+    members: dict[int, MemberRecord] = field(factory=dict, init=False)
     """The members of the applied configuration."""
     hellos: dict[int, Hello] = field(factory=dict, init=False)
     """The last accepted hello of each node."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from uring.errors import Conflict, NotFound
 from uring.keyspace.commands import Put, Txn
-from uring.ring.model import Ring, Worker, encode_moved
+from uring.ring.model import Ring, RingWorker, encode_moved
 from uring.ring.plans import (
     NewNode,
     RingChange,
@@ -25,7 +25,7 @@ ABANDON = "abandon "
 """The label of a change that takes the vnodes from a node that is gone, before its name."""
 
 
-def join(ring: Ring, node: NewNode, worker: Worker, add: bool = True) -> Txn:
+def join(ring: Ring, node: NewNode, worker: RingWorker, add: bool = True) -> Txn:
     """Return the transaction that adds the process of a node, and with ``add`` the node if missing.
 
     A node that was taken over is always added.  No other process of the node may be running.

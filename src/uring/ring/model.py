@@ -69,7 +69,7 @@ class Definition(Struct, frozen=True, array_like=True):
     """The newest nodes that were removed because their lease had ended, not by an operator."""
 
 
-class Worker(Struct, frozen=True, array_like=True):
+class RingWorker(Struct, frozen=True, array_like=True):
     """The value of a key ``worker/NODE``."""
 
     lease: int
@@ -79,7 +79,7 @@ class Worker(Struct, frozen=True, array_like=True):
 
 _ENCODE = msgspec.msgpack.encode
 _DEFINITION = msgspec.msgpack.Decoder(Definition)
-decode_worker = msgspec.msgpack.Decoder(Worker).decode
+decode_worker = msgspec.msgpack.Decoder(RingWorker).decode
 _IS_LITTLE = sys.byteorder == "little"
 
 
@@ -94,7 +94,7 @@ class Ring:
     """The revision of the last change of the assignment; 0 if the ring does not exist."""
     definition: Definition = field(factory=lambda: Definition(FORMAT, 0, "", 1))
     targets: Owners = field(factory=lambda: unowned(0))
-    workers: dict[str, Worker] = field(factory=dict)
+    workers: dict[str, RingWorker] = field(factory=dict)
     """The workers that renew their leases."""
     worker_revisions: dict[str, int] = field(factory=dict)
     moved: dict[int, int] = field(factory=dict)
@@ -164,7 +164,7 @@ class Ring:
         """Return the operation that stores ``definition``."""
         return Put(self.key("definition"), _ENCODE(definition))
 
-    def put_worker(self, name: str, worker: Worker) -> Put:
+    def put_worker(self, name: str, worker: RingWorker) -> Put:
         """Return the operation that stores the process of a node."""
         return Put(self.key("worker", name), _ENCODE(worker), worker.lease)
 

@@ -15,7 +15,7 @@ from uring.engine.requests import ATTEMPTS, read, write
 from uring.errors import Conflict, NotFound, Overloaded, UringError
 from uring.keyspace.commands import Grant, Lease, Revoke, Txn
 from uring.ring import handoffs, plans
-from uring.ring.model import Ring, Worker, load, ring_range
+from uring.ring.model import Ring, RingWorker, load, ring_range
 from uring.ring.plans import NewNode, RingChange
 
 T = TypeVar("T")
@@ -159,7 +159,7 @@ class Rings:
         """
         (lease,) = await write(self.engine, Grant(ttl_ms))
         assert isinstance(lease, Lease)
-        worker = Worker(lease.id, instance, address)
+        worker = RingWorker(lease.id, instance, address)
         try:
             ring = await self.read()
             present = ring.workers.get(node.name)

@@ -13,7 +13,7 @@ import time
 from uring.keyspace.counters import REVISION_MAX, clock_revision
 from uring.keyspace.state import Readable, Transaction
 from uring.keyspace.state_machine import StateMachine
-from uring.node.members.member import Member
+from uring.node.members.member import MemberRecord
 from uring.raft.types import ConfState, HardState
 from uring.server.former_owners import replace_owners
 from uring.store.directory import DataDirectory
@@ -71,7 +71,7 @@ def finish(directory: DataDirectory, address: str, keep_owners: bool = False) ->
     index, term = state.applied_index, state.applied_term
     transaction = state.begin()
     renew_state(state, transaction, time.time(), keep_owners)
-    member = Member(address, identity.instance_id)
+    member = MemberRecord(address, identity.instance_id)
     transaction.addresses = {identity.node_id: member.line()}
     transaction.conf_state = ConfState(voters=(identity.node_id,))
     transaction.commit(index, term)

@@ -51,7 +51,7 @@ from uring.keyspace.encoding import decode as decode_proposal
 from uring.keyspace.encoding import encode as encode_proposal
 from uring.keyspace.records import CLIENT, new_record
 from uring.keyspace.state_machine import StateMachine
-from uring.node.members.member import Member, decode_member, encode_member
+from uring.node.members.member import MemberRecord, decode_member, encode_member
 from uring.peers import codec, messages
 from uring.peers.address import parse as parse_address
 from uring.peers.framing import FrameDecoder, FrameError, encode_frame
@@ -252,7 +252,7 @@ _HELLO = Hello(
 )
 _CHANGE = ConfChange(
     changes=(ConfChangeSingle(ConfChangeKind.ADD_NODE, 1),),
-    context=encode_member(1, Member("127.0.0.1:1", bytes(16)), 2),
+    context=encode_member(1, MemberRecord("127.0.0.1:1", bytes(16)), 2),
 )
 _LINES = b"\n".join(
     (

@@ -41,7 +41,7 @@ from tests.long.sim.tokens import Registrar, first_tokens
 from tests.long.sim.versions import Upgrade
 from tests.long.sim.watchers import Watcher
 from uring.keyspace.changes import Change
-from uring.node.members.member import Member, encode_member
+from uring.node.members.member import MemberRecord, encode_member
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change
 from uring.raft.types import (
@@ -365,7 +365,7 @@ class World:
         directories = {node: open_files(files, node) for node, files in disks.items()}
         entries = []
         for node, directory in directories.items():
-            member = Member(address(node), directory.identity.instance_id)
+            member = MemberRecord(address(node), directory.identity.instance_id)
             change = ConfChange(
                 changes=(ConfChangeSingle(ConfChangeKind.ADD_NODE, node),),
                 context=encode_member(node, member, version),

@@ -6,7 +6,7 @@ from attrs import define, field
 
 from uring.node.context import Context
 from uring.node.members.cluster_version import ClusterVersion
-from uring.node.members.member import Member, load_member
+from uring.node.members.member import MemberRecord, load_member
 from uring.peers.hello import Hello, HelloRefused
 from uring.peers.messages import Announce
 
@@ -25,10 +25,10 @@ class Admission:
     context: Context
     cluster_version: ClusterVersion
     clusters: dict[int, bytes] = field(factory=dict, init=False)
-    announced: dict[int, Member] = field(factory=dict, init=False)
+    announced: dict[int, MemberRecord] = field(factory=dict, init=False)
     """Addresses and instances of nodes, from their hellos or from other members.  An instance may
     be out of date."""
-    _recorded: dict[int, Member] = field(factory=dict, init=False)
+    _recorded: dict[int, MemberRecord] = field(factory=dict, init=False)
     """The last record of each member in the log, also if it was removed since."""
     unproven: set[int] = field(factory=set, init=False)
     """Connected members whose data directory is not the one in the log.  Their votes and
@@ -103,13 +103,13 @@ class Admission:
             if self.check(hello) is not None:
                 context.mesh.renew(node_id)
 
-    def connected(self, node_id: int) -> Member | None:
+    def connected(self, node_id: int) -> MemberRecord | None:
         """Return the present address and instance of this node or of a connected one."""
         context = self.context
         if node_id == context.id:
-            return Member(context.settings.address, context.directory.identity.instance_id)
+            return MemberRecord(context.settings.address, context.directory.identity.instance_id)
         hello = context.connected_hellos().get(node_id)
-        return None if hello is None else Member(hello.address, hello.instance_id)
+        return None if hello is None else MemberRecord(hello.address, hello.instance_id)
 
     def connected_clusters(self) -> list[str]:
         connected = self.context.mesh.connected()
@@ -140,19 +140,19 @@ class Admission:
         return f"{add}; the first node of a new cluster needs --bootstrap or --initial-cluster"
 
     def on_announce(self, announce: Announce) -> None:
-        self.announced[announce.node_id] = Member(announce.address, announce.instance)
+        self.announced[announce.node_id] = MemberRecord(announce.address, announce.instance)
 
     def announce_all(self) -> None:
         for node_id, member in self.announced.items():
             self._announce(node_id, member)
 
     def _note(self, hello: Hello) -> None:
-        member = Member(hello.address, hello.instance_id)
+        member = MemberRecord(hello.address, hello.instance_id)
         if self.announced.get(hello.node_id) != member:
             self.announced[hello.node_id] = member
             self._announce(hello.node_id, member)
 
-    def _announce(self, node_id: int, member: Member) -> None:
+    def _announce(self, node_id: int, member: MemberRecord) -> None:
         context, leader = self.context, self.context.raft.leader_id
         if leader and leader != context.id and context.members.get(node_id) != member:
             announce = Announce(

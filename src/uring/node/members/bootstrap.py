@@ -19,7 +19,7 @@ from uring.node.context import Context
 from uring.node.interfaces import Directory
 from uring.node.members.admission import Admission
 from uring.node.members.cluster_version import VERSION
-from uring.node.members.member import Member, encode_member
+from uring.node.members.member import MemberRecord, encode_member
 from uring.peers.hello import Hello, HelloRefused
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change
@@ -46,7 +46,7 @@ def found_cluster(directory: Directory, address: str, cluster_id: bytes) -> None
     """
     identity = directory.identity
     if directory.log.last_index() == 0:
-        founder = Member(address, identity.instance_id)
+        founder = MemberRecord(address, identity.instance_id)
         change = ConfChange(
             changes=(ConfChangeSingle(ConfChangeKind.ADD_NODE, identity.node_id),),
             context=encode_member(identity.node_id, founder, VERSION),

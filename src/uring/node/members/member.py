@@ -10,7 +10,7 @@ from msgspec import Struct
 from uring.keyspace.commands import Call
 
 
-class Member(Struct, frozen=True, array_like=True):
+class MemberRecord(Struct, frozen=True, array_like=True):
     """The address ("host:port") of a member, and the instance id of its data directory (16 bytes).
 
     The instance is empty for a member that was added by its address and has not connected yet.
@@ -28,7 +28,7 @@ class ChangeContext(NamedTuple):
     """The context of a configuration change that concerns ``node_id``."""
 
     node_id: int
-    member: Member
+    member: MemberRecord
     cluster_version: int
     """If it is above 0, it raises that of the cluster (see cluster_version.py)."""
     call: Call | None = None
@@ -38,14 +38,14 @@ class ChangeContext(NamedTuple):
 _CONTEXT = msgspec.msgpack.Decoder(ChangeContext)
 
 
-def load_member(line: str) -> Member:
-    """Return the member that :meth:`Member.line` wrote."""
+def load_member(line: str) -> MemberRecord:
+    """Return the member that :meth:`MemberRecord.line` wrote."""
     address, _, instance = line.partition(" ")
-    return Member(address, bytes.fromhex(instance))
+    return MemberRecord(address, bytes.fromhex(instance))
 
 
 def encode_member(
-    node_id: int, member: Member, cluster_version: int = 0, call: Call | None = None
+    node_id: int, member: MemberRecord, cluster_version: int = 0, call: Call | None = None
 ) -> bytes:
     """Return the encoding of a :class:`ChangeContext`."""
     fields = (node_id, member, cluster_version)

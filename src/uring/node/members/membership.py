@@ -33,7 +33,7 @@ from uring.keyspace.commands import Call
 from uring.node.context import Context
 from uring.node.members.admission import Admission, other_data_directory
 from uring.node.members.cluster_version import ClusterVersion
-from uring.node.members.member import Member, encode_member
+from uring.node.members.member import MemberRecord, encode_member
 from uring.node.requests.serving import ServingStatus
 from uring.peers.messages import AdminReply, AdminRequest
 from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle, ProposalDropped
@@ -197,8 +197,8 @@ class MembershipChanges:
     def _timed_out(self, change: PendingChange) -> UringError:
         if change.action == "add" and change.node_id in self.context.raft.conf_state.learners:
             # While a snapshot is installed, its members have no address yet.
-            member = self.context.members.get(change.node_id, Member(""))
-            announced = self.admission.announced.get(change.node_id, Member(""))
+            member = self.context.members.get(change.node_id, MemberRecord(""))
+            announced = self.admission.announced.get(change.node_id, MemberRecord(""))
             if member.instance and announced.instance not in (b"", member.instance):
                 return Conflict(other_data_directory(change.node_id))
             return StillLearning(
@@ -339,7 +339,7 @@ class MembershipChanges:
             if change.node_id in self.context.raft.conf_state.learners:
                 return None  # _promote_and_update does the rest
             member = self._new_member(change)
-            if not isinstance(member, Member):
+            if not isinstance(member, MemberRecord):
                 return member
             self._propose(change.node_id, ConfChangeKind.ADD_LEARNER, member, change.call)
             change.proposed = self.context.clock.seconds()
@@ -383,7 +383,7 @@ class MembershipChanges:
         self.context.schedule_turn()
         return None
 
-    def _new_member(self, change: PendingChange) -> Member | UringError | None:
+    def _new_member(self, change: PendingChange) -> MemberRecord | UringError | None:
         """Return the address of a new member, with its instance only if it is connected now.
 
         An instance that was announced earlier may belong to a lost disk.  Returns None while the
@@ -393,7 +393,7 @@ class MembershipChanges:
         if present is not None and change.address == present.address:
             return present
         if change.address:
-            return Member(change.address)
+            return MemberRecord(change.address)
         left = change.deadline - self.context.clock.seconds()
         if left > (1 - ADDRESS_WAIT_SHARE) * self.context.settings.request_timeout:
             return None
@@ -404,7 +404,11 @@ class MembershipChanges:
         )
 
     def _propose(
-        self, node_id: int, kind: ConfChangeKind, member: Member | None, call: Call | None = None
+        self,
+        node_id: int,
+        kind: ConfChangeKind,
+        member: MemberRecord | None,
+        call: Call | None = None,
     ) -> None:
         self._proposed_node = node_id
         context = b"" if member is None else encode_member(node_id, member, call=call)
