@@ -24,7 +24,7 @@ PACKAGES: dict[str, str] = {
     "placement": "",
     "etcd_protocol": "",
     "recipes": "errors",
-    "diagnosis": "errors inputs.renewal recipes",
+    "diagnosis": "errors inputs.reloading recipes",
     "net": "",
     "runtime": "errors inputs",
     "store": "errors raft",

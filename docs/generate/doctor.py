@@ -3,10 +3,10 @@
 from docs.generate.markdown import require_described, size, table
 from uring.client.partitions.partitions import FAILURES_REPORTED
 from uring.diagnosis import members
-from uring.diagnosis.conclusions import CLOCK_SECONDS
+from uring.diagnosis.diagnose import CLOCK_SECONDS
 from uring.diagnosis.findings import Kind
 from uring.diagnosis.unserved_work import STOP_SECONDS
-from uring.inputs.renewal import EXPIRY_WARNING_DAYS
+from uring.inputs.reloading import EXPIRY_WARNING_DAYS
 from uring.partitions.views import BEGIN_BY_LOAD_SECONDS, BEGIN_SECONDS
 from uring.recipes.retries import SUSPECT_CRASHES
 from uring.recipes.schedules.views import OVERDUE_SECONDS

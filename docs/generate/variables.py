@@ -2,7 +2,7 @@
 
 from docs.generate.markdown import require_described, table
 from uring.cli.common_options import OPTIONS
-from uring.inputs.names import VARIABLES
+from uring.inputs.misspellings import VARIABLES
 from uring.server.config_file import variables
 from uring.server.options import Options
 

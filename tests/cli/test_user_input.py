@@ -25,7 +25,7 @@ from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.sync import Client
 from uring.errors import Unauthorized
-from uring.inputs.names import VARIABLES, unknown_variables
+from uring.inputs.misspellings import VARIABLES, unknown_variables
 from uring.keyspace.limits import VALUE_BYTES_MAX
 from uring.server.config_file import variables
 from uring.server.options import Options

@@ -8,7 +8,7 @@ from typing import Any
 from attrs import evolve
 
 from uring.diagnosis.cluster_view import ClusterView, Outcome, ProbeResult
-from uring.diagnosis.conclusions import diagnose
+from uring.diagnosis.diagnose import diagnose
 from uring.diagnosis.findings import Finding
 from uring.diagnosis.procfs import Process
 

@@ -24,7 +24,7 @@ from tests.diagnosis.results import (
     without_leader,
 )
 from uring.diagnosis.cluster_view import Outcome, ProbeResult
-from uring.diagnosis.conclusions import HERE
+from uring.diagnosis.diagnose import HERE
 from uring.diagnosis.findings import Finding, Kind, ordered
 from uring.diagnosis.members import is_nearly_full
 from uring.diagnosis.procfs import Process

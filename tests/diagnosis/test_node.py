@@ -20,7 +20,7 @@ from tests.diagnosis.results import (
     silent,
     without_leader,
 )
-from uring.diagnosis.conclusions import diagnose_from_node
+from uring.diagnosis.diagnose import diagnose_from_node
 from uring.diagnosis.findings import Finding, Kind
 
 NO_LEADER = "no leader at the moment; try again"

@@ -13,7 +13,7 @@ from uring.errors import Unavailable
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT
-from uring.node.backup import running
+from uring.node.backup import streaming
 from uring.node.requests import queries
 from uring.watch import Watch
 
@@ -97,7 +97,7 @@ class CallbackTests(SynchronousTestCase):
     def test_abandoned_backup(self) -> None:
         """The callback of a receiver that takes no piece of its backup for too long."""
         self.node.engine.begin_backup().on_abort = fail
-        self.bench.pass_time(running.PATIENCE_SECONDS + 1)
+        self.bench.pass_time(streaming.PATIENCE_SECONDS + 1)
         self.check()
 
     def test_watch(self) -> None:

@@ -4,7 +4,7 @@ from tests.api.test_multiplexing import Peer
 from tests.engine.test_engines import EtcdTestCase, NodeTestCase
 from tests.selection import slow
 from tests.support.waiting import until
-from uring.api.guard import Guard
+from uring.api.authorization import Guard
 from uring.engine.requests import write
 from uring.etcd_engine.engine import EtcdEngine
 from uring.keyspace.commands import Grant, Put, Revoke

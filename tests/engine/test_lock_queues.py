@@ -5,7 +5,7 @@ from threading import get_ident
 from tests.engine.test_engines import EtcdTestCase, NodeTestCase
 from tests.selection import slow
 from uring.api import lock_queues
-from uring.api.guard import Guard
+from uring.api.authorization import Guard
 from uring.api.lock_queues import break_lock, find_names, read_queues
 from uring.auth import tokens
 from uring.engine.requests import read, update, write

@@ -10,7 +10,7 @@ from uring.client import Client, compare, put_op
 from uring.engine.requests import read, write
 from uring.errors import Conflict, IdempotencyKeyReused, OutcomeUnknown
 from uring.etcd_engine.grpc import methods
-from uring.etcd_engine.markers import KEEP_SECONDS, LEASE_MARKERS
+from uring.etcd_engine.idempotency import KEEP_SECONDS, LEASE_MARKERS
 from uring.etcd_protocol import messages as m
 from uring.keyspace.commands import Compare, DeleteRange, Once, Put, Range, Txn
 

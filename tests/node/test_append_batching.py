@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.node.test_availability import ServingTestCase
 from tests.node.test_membership import MembershipTestCase
-from tests.node.test_serving import ServingTestCase
 from tests.support.commands import put
 from tests.support.node import TICK
 from tests.support.watching import Recorder

@@ -20,7 +20,7 @@ from uring.keyspace.commands import DeleteRange
 from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT
 from uring.keyspace.state_machine import StateMachine
-from uring.node.backup import backup_file, running
+from uring.node.backup import backup_file, streaming
 from uring.node.backup.backup_file import BackupDamaged, BackupReader
 from uring.node.members.cluster_version import VERSION
 from uring.server import restore
@@ -38,7 +38,7 @@ class BackupTestCase(SynchronousTestCase):
             self.bench.submit(put(f"k{number}", value))
         self.bench.settle()
 
-    def piece(self, source: running.Backup) -> bytes | UringError:
+    def piece(self, source: streaming.Backup) -> bytes | UringError:
         pieces: list[Any] = []
         source.next(pieces.append)
         self.bench.background.run_all()
@@ -46,7 +46,7 @@ class BackupTestCase(SynchronousTestCase):
         assert isinstance(found, bytes | UringError)
         return found
 
-    def whole(self, source: running.Backup) -> bytes:
+    def whole(self, source: streaming.Backup) -> bytes:
         found = b""
         while piece := self.piece(source):
             assert isinstance(piece, bytes)
@@ -85,11 +85,11 @@ class TakingTests(BackupTestCase):
     def test_bounded(self) -> None:
         """So many at a time, and a receiver that takes nothing is given up."""
         gone: list[int] = []
-        for number in range(running.BACKUPS_MAX):
+        for number in range(streaming.BACKUPS_MAX):
             source = self.bench.node.engine.begin_backup()
             source.on_abort = lambda number=number: gone.append(number)  # type: ignore[misc]
         self.assertRaises(Unavailable, self.bench.node.engine.begin_backup)
-        self.bench.pass_time(running.PATIENCE_SECONDS + 1)
+        self.bench.pass_time(streaming.PATIENCE_SECONDS + 1)
         self.assertEqual((gone, self.bench.node.backups.running), ([0, 1], []))
         self.bench.node.engine.begin_backup()
 

@@ -15,10 +15,10 @@ from tests.selection import slow
 from tests.support.commands import put
 from tests.support.disk import ManualDisk
 from tests.support.node import Bench, make_bench
-from uring.diagnosis.conclusions import diagnose_from_node
+from uring.diagnosis.diagnose import diagnose_from_node
 from uring.diagnosis.findings import Finding, Kind
 from uring.keyspace.state_machine import StateMachine
-from uring.node.backup import backup_file, running
+from uring.node.backup import backup_file, streaming
 from uring.node.backup.backup_file import BackupReader
 from uring.node.backup.directory import Archive, ArchiveError, Draft
 from uring.node.backup.schedule import RETRY_SECONDS, PeriodicBackups
@@ -346,7 +346,7 @@ class FailureTests(PeriodicTestCase):
         self.bench.background.run_one()  # the header is read, and not written yet
         self.assertEqual(self.thread.pending, 1)
         self.assertEqual(len(self.bench.node.backups.running), 1)
-        self.bench.pass_time(running.PATIENCE_SECONDS + 2)
+        self.bench.pass_time(streaming.PATIENCE_SECONDS + 2)
         self.assertIn("does not answer", self.status()["problem"])
         self.assertEqual(self.bench.node.backups.running, [])
         self.pass_time(RETRY_SECONDS + 10)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from msgspec.structs import replace
 from twisted.internet.defer import CancelledError
 
+from tests.node.test_availability import Follower, ServingTestCase, change
 from tests.node.test_membership import MembershipTestCase
-from tests.node.test_serving import Follower, ServingTestCase, change
 from tests.support.node import make_bench
 from uring.errors import Conflict, NotFound, NotMember
 from uring.node.members.member import MemberRecord, encode_member

@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.commands import delete, get, put, values
 from tests.support.disk import ManualDisk
 from tests.support.node import TICK, make_bench
-from uring.api.guard import Guard
+from uring.api.authorization import Guard
 from uring.auth import tokens
 from uring.auth.tokens import Token
 from uring.errors import Conflict, OutcomeUnknown, TooLarge

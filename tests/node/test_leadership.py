@@ -1,6 +1,6 @@
 """The early election after the process of the leader has ended."""
 
-from tests.node.test_serving import ServingTestCase
+from tests.node.test_availability import ServingTestCase
 from uring.raft.messages import Vote, VoteResponse
 
 

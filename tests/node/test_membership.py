@@ -14,9 +14,9 @@ from tests.support.node import Bench, make_bench
 from uring.errors import Conflict, NotFound, OutcomeUnknown, Unavailable
 from uring.node.members.cluster_version import VERSION
 from uring.node.members.member import MemberRecord, decode_member, encode_member, load_member
-from uring.peers.dialler import RETRY_SECONDS_MAX
 from uring.peers.hello import Hello
 from uring.peers.messages import AdminReply, AdminRequest, Announce
+from uring.peers.reconnect import RETRY_SECONDS_MAX
 from uring.raft.encoding import seal
 from uring.raft.membership import decode_conf_change, encode_conf_change
 from uring.raft.messages import (

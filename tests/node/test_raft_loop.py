@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.node.test_serving import Follower
+from tests.node.test_availability import Follower
 from uring.raft.messages import Append, AppendResponse
 
 

@@ -21,8 +21,8 @@ from uring.keyspace.keys import AUTH
 from uring.keyspace.leases import ID_END
 from uring.node.members import bootstrap
 from uring.node.members.cluster_version import ClusterVersion
+from uring.node.requests.availability import ServingStatus
 from uring.node.requests.renewals import Pacing
-from uring.node.requests.serving import ServingStatus
 from uring.peers.codec import decode_messages, encode_messages
 from uring.peers.messages import RenewalReply, RenewalRequest
 

@@ -11,10 +11,10 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.peers.base import LIMIT, MeshBench, hello
-from uring.peers.dialler import RETRY_SECONDS_MAX, RETRY_SECONDS_MIN
 from uring.peers.framing import encode_frame
 from uring.peers.hello import HelloRefused, encode_hello
 from uring.peers.mesh import SWEEP_SECONDS
+from uring.peers.reconnect import RETRY_SECONDS_MAX, RETRY_SECONDS_MIN
 from uring.raft.messages import Heartbeat
 
 ANSWER = Heartbeat(to=2, from_=1, term=3)

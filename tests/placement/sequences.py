@@ -17,8 +17,8 @@ from random import Random
 
 from attrs import define, frozen
 
-from uring.placement.clashes import chromatic, windows_spoiled
 from uring.placement.minimal_moves import rearrange
+from uring.placement.replica_conflicts import chromatic, windows_spoiled
 from uring.placement.shares import NOBODY, NodeShare, Owners, bounds, fewest_moves, unowned
 
 SIZE_MAX, NODES_MAX = 4096, 64

@@ -11,8 +11,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.placement.sequences import History, Step, clashes, problem
 from tests.selection import slow
-from uring.placement.clashes import chromatic, windows_spoiled
 from uring.placement.minimal_moves import rearrange
+from uring.placement.replica_conflicts import chromatic, windows_spoiled
 from uring.placement.shares import (
     NOBODY,
     NodeShare,

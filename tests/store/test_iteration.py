@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
 from tests.store.base import DirectoryTestCase, gather, run, sync, write
-from uring.store import gaps, overlay
+from uring.store import overlay, tombstones
 from uring.store.database import Database, iterate_state
 from uring.store.failures import Health
 from uring.store.overlay import Overlay
@@ -77,9 +77,9 @@ class ModelTests(DirectoryTestCase):
         for seed in range(400):
             random = Random(seed)
             if seed % 20 == 0:
-                self.patch(gaps, "SLOW_SECONDS", random.choice((-1, 10)))
-                self.patch(gaps, "GAP_KEYS", random.choice((1, 2, 64)))
-                self.patch(gaps, "GAPS_MAX", random.choice((2, 128)))
+                self.patch(tombstones, "SLOW_SECONDS", random.choice((-1, 10)))
+                self.patch(tombstones, "GAP_KEYS", random.choice((1, 2, 64)))
+                self.patch(tombstones, "GAPS_MAX", random.choice((2, 128)))
                 self.patch(overlay, "HIDDEN_KEYS", random.choice((1, 3)))
             self.transact(random, state, model)
             step = random.randrange(6)
@@ -183,7 +183,7 @@ class Tombstones:
         self.value_bytes = 0
 
     def seconds(self):
-        return self.work * gaps.SLOW_SECONDS / 50
+        return self.work * tombstones.SLOW_SECONDS / 50
 
     def write_batch(self, transaction):
         self.batch = {}
@@ -242,8 +242,8 @@ class TombstoneWorkTests(SynchronousTestCase):
 
     def fill(self):
         self.db = Tombstones()
-        self.patch(gaps, "perf_counter", self.db.seconds)
-        self.patch(gaps, "thread_time", self.db.seconds)
+        self.patch(tombstones, "perf_counter", self.db.seconds)
+        self.patch(tombstones, "thread_time", self.db.seconds)
         self.database = Database(self.db, ValueLog(None, ()), Health())
         self.database.write(dict.fromkeys([*NAMES, b"z"], b""))
 

@@ -27,8 +27,8 @@ from uring.store.directory import DataDirectory, open_directory
 from uring.store.failures import DirectoryError, StoreDamaged, StoreFailed
 from uring.store.journal import PAGE, JournalFull
 from uring.store.leveldb import flush
+from uring.store.log_cache import ENTRY_OVERHEAD, EntryWindow, size_of
 from uring.store.records import ENTRY, ENTRY_END, entry_key
-from uring.store.window import ENTRY_OVERHEAD, EntryWindow, size_of
 
 BIG = 1 << 30
 

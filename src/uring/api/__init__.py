@@ -1,6 +1,7 @@
 """The ways in which clients reach a node: REST, WebSocket, etcd's API and the dashboard.
 
-Start with ``site.py``.  All requests reach the node through ``guard.py``, which checks tokens.
+Start with ``site.py``.  All requests reach the node through ``authorization.py``, which checks
+tokens.
 """
 
 import os

@@ -9,9 +9,9 @@ from typing import Any, TypeAlias
 from attrs import define, field, frozen
 from twisted.logger import Logger
 
+from uring.api.authorization import WHO, Guard
 from uring.api.client_limits import Limits
 from uring.api.dashboard import ASSETS
-from uring.api.guard import WHO, Guard
 from uring.api.rest.keys import Keys
 from uring.auth.tokens import Token
 from uring.engine.interface import Engine

@@ -16,7 +16,7 @@ from twisted.web.server import NOT_DONE_YET, Site
 from uring.api.authentication import PROBES, Authenticator, certificate_name, is_about_the_node
 from uring.api.client_limits import Limits
 from uring.api.http.connection import UringChannel
-from uring.api.http.overflow import OverflowFactory
+from uring.api.http.connection_limit import OverflowFactory
 from uring.api.http.request import UringRequest
 from uring.api.rest.keys import PREFIXES, Keys
 from uring.api.rest.resource import Rest

@@ -10,7 +10,7 @@ import msgspec
 
 from uring.inputs import files
 from uring.inputs.files import InputError
-from uring.inputs.names import quoted
+from uring.inputs.misspellings import quoted
 from uring.inputs.units import format_size
 
 DOCUMENT_BYTES_MAX = 16 << 20

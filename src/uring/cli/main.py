@@ -18,7 +18,7 @@ from uring.cli.progress import warn
 from uring.cli.settings import Settings
 from uring.inputs.environment import clean
 from uring.inputs.files import InputError
-from uring.inputs.names import PREFIX, unknown_variables
+from uring.inputs.misspellings import PREFIX, unknown_variables
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem

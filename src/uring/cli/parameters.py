@@ -13,7 +13,7 @@ import click
 
 from uring.cli.progress import warn
 from uring.inputs.files import expand
-from uring.inputs.names import quoted
+from uring.inputs.misspellings import quoted
 from uring.inputs.units import format_duration, format_size, parse_duration, parse_size
 
 T = TypeVar("T", int, float)

@@ -23,7 +23,7 @@ from uring.cli.settings_file import Default
 from uring.inputs.addresses import split_list
 from uring.inputs.escaping import printable
 from uring.inputs.files import InputError, read_pem
-from uring.inputs.names import mistaken_variables
+from uring.inputs.misspellings import mistaken_variables
 from uring.runtime.endpoints import ETCD, SECURE, endpoint
 
 if TYPE_CHECKING:

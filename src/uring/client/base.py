@@ -13,9 +13,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, BinaryIO, Literal, ParamSpec, Self, TypeVar
 
 from uring.client.arguments import TTL_SECONDS, check_flag, check_number, check_text
-from uring.client.blocks import can_await, end_block
 from uring.client.cluster_calls import ClusterCalls
 from uring.client.context import Context, process_name
+from uring.client.context_managers import can_await, end_block
 from uring.client.key_calls import KeyCalls
 from uring.client.values import Decoded, Value
 

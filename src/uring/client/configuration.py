@@ -14,7 +14,7 @@ from uring.client.transport.requests import authorization
 from uring.inputs.addresses import split_list
 from uring.inputs.environment import getenv, unquote
 from uring.inputs.files import expand, read_secret
-from uring.inputs.names import mistaken_variables
+from uring.inputs.misspellings import mistaken_variables
 from uring.inputs.units import parse_duration
 from uring.runtime.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
 

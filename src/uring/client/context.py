@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 from weakref import WeakKeyDictionary
 
 from uring.client import redirection
+from uring.client.abandoned_leases import FormerLeases, LeaseCalls
 from uring.client.configuration import Configuration
-from uring.client.former_leases import FormerLeases, LeaseCalls
 from uring.client.key_calls import KeyCalls
 from uring.client.transport.failover import Transport
 from uring.client.transport.nodes import NodeTransport

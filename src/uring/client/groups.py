@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
 from uring.client.arguments import check_flag, check_length, check_text, check_ttl
-from uring.client.blocks import InLoop, end_block
+from uring.client.context_managers import InLoop, end_block
 from uring.client.locks.followed_queue import FollowedQueue
 from uring.client.locks.queue import check_name, read_queue
 from uring.client.session import Session

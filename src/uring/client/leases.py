@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Literal
 
 from attrs import define, field
 
-from uring.client.former_leases import LeaseCalls
+from uring.client.abandoned_leases import LeaseCalls
 from uring.client.values import Value
 from uring.client.witness.program import BY_WITNESS, BY_WORKER, KILL_AT, MARGIN
 from uring.errors import NotFound, UringError

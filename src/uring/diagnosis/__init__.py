@@ -3,6 +3,6 @@
 ``uring doctor`` and the page GET /cluster/findings share this package.  It depends only on what
 nodes report, and asks no node itself.
 
-Start with ``conclusions.py``, which derives the findings from the view of ``cluster_view.py``.
+Start with ``diagnose.py``, which derives the findings from the view of ``cluster_view.py``.
 ``findings.py`` has every kind of finding, and each other file checks one topic.
 """

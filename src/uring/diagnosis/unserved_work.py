@@ -96,7 +96,8 @@ def _check_owners(found: Mapping[str, Any]) -> Iterator[Finding]:
         yield Finding(
             Kind.SEVERAL_OWNERS,
             subject,
-            f"{count_in(conflicts)} of {found['count']} have several owners: their keys were changed",
+            f"{count_in(conflicts)} of {found['count']} have several owners: "
+            "their keys were changed",
             next=[f"{look}  # they are assigned anew when all of these owners have stopped"],
         )
 

@@ -29,8 +29,8 @@ from uring.etcd_engine.cluster import Cluster, Permit
 from uring.etcd_engine.grpc.channel import TIMEOUT_SECONDS, Channel
 from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.health import Health
+from uring.etcd_engine.idempotency import KEEP_SECONDS, MarkerLeases
 from uring.etcd_engine.leases import Leases
-from uring.etcd_engine.markers import KEEP_SECONDS, MarkerLeases
 from uring.etcd_engine.reads import Reads
 from uring.etcd_engine.translation import Translation
 from uring.etcd_engine.watches import EtcdWatch

@@ -19,7 +19,7 @@ from uring.errors import UringError
 from uring.keyspace.commands import Compare, Grant, KeepAlive, Put, Range, Revoke, Txn
 from uring.partitions.keeper import Keeper
 from uring.partitions.model import KEEPER_KEY, leader_value
-from uring.ring.take_over import CHECK_SECONDS, TakeOver
+from uring.ring.takeover import CHECK_SECONDS, TakeOver
 
 TTL_MS = 2000
 """The shortest lease of etcd."""

@@ -16,7 +16,7 @@ from uring.etcd_engine.cluster import Cluster, Permit
 from uring.etcd_engine.grpc import errors, methods
 from uring.etcd_engine.grpc.channel import ATTEMPT_SECONDS
 from uring.etcd_engine.grpc.errors import Refusal
-from uring.etcd_engine.markers import is_marker_lease
+from uring.etcd_engine.idempotency import is_marker_lease
 from uring.etcd_engine.reads import Reads
 from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.messages import signed, unsigned

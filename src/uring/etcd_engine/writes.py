@@ -19,7 +19,7 @@ from uring.etcd_engine.cluster import Cluster, Permit
 from uring.etcd_engine.grpc import errors, methods
 from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.health import Health
-from uring.etcd_engine.markers import Marker, MarkerLeases, replay
+from uring.etcd_engine.idempotency import Marker, MarkerLeases, replay
 from uring.etcd_engine.reads import Reads
 from uring.etcd_protocol import messages as m
 from uring.keyspace.commands import (

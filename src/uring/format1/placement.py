@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from uring.placement.clashes import PlacementState
 from uring.placement.local_search import Budget, reduce_clashes
 from uring.placement.minimal_moves import rearrange
+from uring.placement.replica_conflicts import PlacementState
 from uring.placement.shares import Moves, NodeShare, Owners
 from uring.ring.model import Definition, Node, count_vnodes
 from uring.ring.plans import contiguous

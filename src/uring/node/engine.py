@@ -39,7 +39,7 @@ from uring.keyspace.records import KeyValue
 from uring.keyspace.state import Readable
 from uring.keyspace.state_machine import RULES
 from uring.keyspace.validation import only_reads
-from uring.node.backup.running import Backup
+from uring.node.backup.streaming import Backup
 from uring.node.components import Components
 from uring.node.context import Context
 from uring.node.members import joins

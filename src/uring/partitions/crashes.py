@@ -2,7 +2,8 @@
 
 The key of a worker is gone when it has crashed, so the keeper notes all running workers in
 ``keeper/crashes``.  It changes this key in the transaction that moves the partitions, so that each
-crash counts once, whichever keeper sees it.  :mod:`uring.partitions.suspects` judges partitions.
+crash counts once, whichever keeper sees it.  :mod:`uring.partitions.crash_isolation` judges
+partitions.
 """
 
 from __future__ import annotations
@@ -16,8 +17,8 @@ from msgspec.json import Decoder
 from msgspec.structs import replace
 
 from uring.keyspace.commands import Compare, Put
+from uring.partitions.crash_isolation import Suspect, Suspects
 from uring.partitions.model import Partitions, Ranges, Worker, elapsed, numbers_in, stored
-from uring.partitions.suspects import Suspect, Suspects
 from uring.recipes.partitions import ranges
 
 YOUNG_SECONDS = 30.0

@@ -9,9 +9,9 @@ from itertools import cycle
 
 from attrs import define, field
 
+from uring.partitions.crash_isolation import Suspects
 from uring.partitions.loads import IDLE_SHARE, Loads
 from uring.partitions.model import Owned, Partitions, elapsed
-from uring.partitions.suspects import Suspects
 from uring.placement.by_load import Distribution
 from uring.placement.minimal_moves import rearrange
 from uring.placement.shares import NodeShare, interleaved

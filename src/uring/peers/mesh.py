@@ -23,9 +23,9 @@ from uring.errors import stops_node_on_error
 from uring.peers.codec import PeerMessage
 from uring.peers.connection import PeerConnection
 from uring.peers.connection_problems import ConnectionProblems
-from uring.peers.dialler import Dialler
 from uring.peers.framing import PeerLimits
 from uring.peers.hello import Hello, HelloRefused
+from uring.peers.reconnect import Dialler
 from uring.peers.shared_secret import Secret
 
 if TYPE_CHECKING:

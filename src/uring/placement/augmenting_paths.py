@@ -14,7 +14,7 @@ from typing import TypeAlias
 
 from attrs import frozen
 
-from uring.placement.clashes import PlacementState
+from uring.placement.replica_conflicts import PlacementState
 from uring.placement.shares import owned
 
 Steps: TypeAlias = tuple[tuple[int, int], ...]

@@ -16,8 +16,8 @@ from collections.abc import Mapping, Sequence
 from itertools import chain
 from operator import itemgetter
 
-from uring.placement.clashes import PlacementState
 from uring.placement.pseudorandom import Sequence64
+from uring.placement.replica_conflicts import PlacementState
 from uring.placement.shares import (
     NodeShare,
     Owners,

@@ -18,8 +18,8 @@ from itertools import chain, islice
 from attrs import define, field, frozen
 
 from uring.placement.augmenting_paths import PathFinder, Steps
-from uring.placement.clashes import PlacementState
 from uring.placement.pseudorandom import Sequence64
+from uring.placement.replica_conflicts import PlacementState
 from uring.placement.shares import NOBODY, Moves, Owners, owned
 
 _PARTNERS_MAX = 600

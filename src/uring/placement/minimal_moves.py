@@ -12,9 +12,9 @@ from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
 from itertools import chain, takewhile
 
-from uring.placement.clashes import PlacementState, Rebalance, chromatic
 from uring.placement.initial import initial_owners
 from uring.placement.local_search import reduce_clashes
+from uring.placement.replica_conflicts import PlacementState, Rebalance, chromatic
 from uring.placement.shares import (
     NOBODY,
     Moves,

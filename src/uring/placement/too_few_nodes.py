@@ -15,8 +15,8 @@ from collections.abc import Iterable, Sequence
 from itertools import chain, product
 from typing import TypeAlias
 
-from uring.placement.clashes import Rebalance, chromatic
 from uring.placement.initial import deal
+from uring.placement.replica_conflicts import Rebalance, chromatic
 from uring.placement.shares import Owners
 
 Members: TypeAlias = dict[tuple[int, int], list[int]]

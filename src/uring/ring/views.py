@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any
 
-from uring.placement.clashes import windows_spoiled
+from uring.placement.replica_conflicts import windows_spoiled
 from uring.placement.shares import NOBODY, NodeShare, fewest_moves, runs
 from uring.ring.handoffs import check_vnode
 from uring.ring.model import NODES_MAX, Node, Ring, count_vnodes

@@ -13,8 +13,8 @@ from typing import Any
 
 from uring.runtime import sigterm
 from uring.runtime.base import Cancellable, Ended, Future, Runtime
+from uring.runtime.monkey_patching import is_time_frozen
 from uring.runtime.network import Receiver, Stream
-from uring.runtime.patching import is_time_frozen
 from uring.runtime.socket_network import SocketNetwork
 from uring.runtime.standard_log import StandardLog
 

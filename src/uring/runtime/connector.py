@@ -17,7 +17,7 @@ from uring.runtime.race import race
 if TYPE_CHECKING:
     import ssl
 
-    from uring.inputs.renewal import Renewable
+    from uring.inputs.reloading import Renewable
 
 Address: TypeAlias = tuple[int, Any]
 """The family of a socket, and the address to connect it to."""

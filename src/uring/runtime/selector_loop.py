@@ -30,8 +30,8 @@ from selectors import EVENT_READ, EVENT_WRITE
 from typing import Any, TypeVar
 
 from uring.runtime.base import Log, monotonic
+from uring.runtime.monkey_patching import has_gevent_without_threads, new_selector
 from uring.runtime.network import Receiver
-from uring.runtime.patching import has_gevent_without_threads, new_selector
 
 T = TypeVar("T")
 

@@ -10,8 +10,8 @@ from typing import Any, TypeVar
 
 from uring.runtime.base import Future
 from uring.runtime.connector import Address, Connector
+from uring.runtime.monkey_patching import for_threads
 from uring.runtime.network import Receiver, Stream
-from uring.runtime.patching import for_threads
 
 T = TypeVar("T")
 

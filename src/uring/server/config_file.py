@@ -15,7 +15,7 @@ from attrs import frozen
 from uring.inputs.addresses import split_list
 from uring.inputs.environment import clean
 from uring.inputs.files import InputError
-from uring.inputs.names import PREFIX, quoted, suggestion
+from uring.inputs.misspellings import PREFIX, quoted, suggestion
 from uring.inputs.toml_file import TomlFile
 
 _BOOLEANS = {

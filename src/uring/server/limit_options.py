@@ -9,7 +9,7 @@ import attrs
 from attrs import field, frozen
 
 from uring.api.client_limits import Limits
-from uring.inputs.names import suggestion
+from uring.inputs.misspellings import suggestion
 from uring.inputs.units import parse_duration, parse_size
 from uring.peers.framing import PeerLimits
 

@@ -15,7 +15,7 @@ from uring.keyspace.state import Readable, Transaction
 from uring.keyspace.state_machine import StateMachine
 from uring.node.members.member import MemberRecord
 from uring.raft.types import ConfState, HardState
-from uring.server.former_owners import replace_owners
+from uring.server.restored_owners import replace_owners
 from uring.store.directory import DataDirectory
 from uring.store.failures import DirectoryError
 from uring.store.identity import ID_BYTES

@@ -15,7 +15,7 @@ from twisted.python.usage import UsageError
 
 from uring.inputs.addresses import without_scheme
 from uring.inputs.files import expand
-from uring.inputs.names import quoted
+from uring.inputs.misspellings import quoted
 from uring.inputs.units import parse_duration, parse_size
 from uring.peers.address import ENDPOINT_KINDS, WILDCARDS, parse
 

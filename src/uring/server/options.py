@@ -18,7 +18,7 @@ from uring.api.client_limits import Limits
 from uring.inputs.addresses import split_list
 from uring.inputs.environment import getenv, unquote
 from uring.inputs.files import InputError
-from uring.inputs.names import quoted, unknown_variables
+from uring.inputs.misspellings import quoted, unknown_variables
 from uring.inputs.units import format_size
 from uring.node.settings import HISTORY_CAP_BYTES
 from uring.peers.address import canonical

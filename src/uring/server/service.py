@@ -32,7 +32,7 @@ from uring.peers.hello import NEWEST, OLDEST, Hello
 from uring.peers.mesh import Mesh
 from uring.raft.rawnode import RawNode
 from uring.raft.settings import RaftSettings
-from uring.ring.take_over import CHECK_SECONDS, TakeOver
+from uring.ring.takeover import CHECK_SECONDS, TakeOver
 from uring.server import admin_token, initial_cluster
 from uring.server.api_service import ApiService
 from uring.server.cluster_options import initial_members, token_digest

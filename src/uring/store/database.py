@@ -14,9 +14,9 @@ from typing import NamedTuple
 from attrs import define, field
 
 from uring.store.failures import Health
-from uring.store.gaps import Gaps
 from uring.store.leveldb import MIB, Cursor, LevelDB, Readable, open_cursor, read, seek_all
 from uring.store.records import APPENDED_END, COVERED, DATA
+from uring.store.tombstones import Gaps
 from uring.store.value_log import Files, ValueLog, resolve
 
 SEEK_KEYS, SEEK_SECONDS = 4, 0.1

@@ -24,8 +24,8 @@ from uring.store.disk import Job
 from uring.store.failures import StoreDamaged
 from uring.store.journal import Extent, Journal, Position, Record
 from uring.store.leveldb import LevelDB, open_cursor, walk
+from uring.store.log_cache import EntryWindow
 from uring.store.records import CHECKPOINT, ENTRY, ENTRY_END, Checkpoint, encode, entry_key
-from uring.store.window import EntryWindow
 
 WINDOW_BYTES = 6 << 20
 """The memory for the newest entries, including their encoded form."""

@@ -20,10 +20,10 @@ from uring.store.cache import RecordCache
 from uring.store.database import Database, iterate_state, range_of
 from uring.store.disk import Job
 from uring.store.failures import Health, StoreDamaged, StoreFailed
-from uring.store.held_files import HeldFiles
 from uring.store.identity import Identity
 from uring.store.leveldb import LevelDB, read
 from uring.store.log import STORED_BYTES, LogStore
+from uring.store.open_files import HeldFiles
 from uring.store.overlay import Item
 from uring.store.pending import PENDING_BYTES, Generation, Pending
 from uring.store.records import COVERED, DATA, DATA_END, IDENTITY, INSTALLED, Covered, encode, load

@@ -12,11 +12,11 @@ from attrs import define, field
 
 from uring.store.cache import RECORD_OVERHEAD, size_of
 from uring.store.database import Database
-from uring.store.gaps import Gaps
-from uring.store.held_files import HeldFiles
 from uring.store.leveldb import LevelDB, end_of_part, flush, open_cursor, open_database
+from uring.store.open_files import HeldFiles
 from uring.store.pending import Generation
 from uring.store.records import COVERED, DATA, DATA_END, encode
+from uring.store.tombstones import Gaps
 from uring.store.value_log import open_values
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Awaitable, Callable
 
-from uring.client.blocks import InLoop
+from uring.client.context_managers import InLoop
 from uring.client.jobs import time_travel
 from uring.client.jobs.time_travel import Worker
 from uring.client.key_calls import KeyCalls

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from tests.long.sim.actors import spawn
 from tests.support.callbacks import single
 from tests.support.commands import get, put
-from uring.api.guard import Guard
+from uring.api.authorization import Guard
 from uring.auth import tokens
 from uring.auth.tokens import Token
 from uring.engine.interface import Engine

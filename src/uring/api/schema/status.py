@@ -91,7 +91,7 @@ class GetFindings(Task, frozen=True):
     async def run(self, engine: Engine) -> Outcome:
         # Imported when needed, to save memory.
         from uring.diagnosis.cluster_view import SECURE
-        from uring.diagnosis.conclusions import diagnose_from_node
+        from uring.diagnosis.diagnose import diagnose_from_node
 
         scheme = SECURE if self.is_secure else ""
         found = diagnose_from_node(engine.status(), engine.cluster(), scheme)

@@ -11,8 +11,8 @@ from twisted.logger import Logger, LogPublisher
 from zope.interface import implementer
 
 from uring.api.authentication import Authenticator
+from uring.api.authorization import Guard
 from uring.api.client_limits import Limits
-from uring.api.guard import Guard
 from uring.api.http.connection import ABORT_SECONDS
 from uring.api.schema import replies
 from uring.api.websocket.fast_frames import parse_text_frames, text_frames

@@ -13,8 +13,8 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from uring.api.authorization import Guard
 from uring.api.client_limits import Limits
-from uring.api.guard import Guard
 from uring.api.schema import kv, messages, replies
 from uring.api.schema.arguments import ChangingTask, Consistency, Read, Task, Write
 from uring.api.schema.calls import run_once
@@ -24,9 +24,9 @@ from uring.api.schema.locks import Lock, Unlock
 from uring.api.schema.messages import Commands
 from uring.api.schema.values import dumps
 from uring.api.websocket import fast_commands
+from uring.api.websocket.backpressure import PacedReads
 from uring.api.websocket.locks import Contender
 from uring.api.websocket.order import CommandOrder
-from uring.api.websocket.paced_reads import PacedReads
 from uring.api.websocket.subscriptions import Send, Subscriptions
 from uring.auth.permissions import Permission
 from uring.engine.callbacks import Done

@@ -15,7 +15,7 @@ from uring.cli.probe import probe_again, probe_all
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_settings
 from uring.diagnosis.cluster_view import ClusterView
-from uring.diagnosis.conclusions import diagnose
+from uring.diagnosis.diagnose import diagnose
 from uring.diagnosis.findings import Finding, ordered
 from uring.diagnosis.procfs import Machine
 

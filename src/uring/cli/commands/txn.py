@@ -17,7 +17,7 @@ from uring.cli.with_client import with_client
 from uring.client.sync import Client
 from uring.errors import BadRequest
 from uring.inputs.files import InputError
-from uring.inputs.names import quoted, suggestion
+from uring.inputs.misspellings import quoted, suggestion
 
 _PARTS = ("compare", "then", "else")
 

@@ -13,7 +13,7 @@ from click.core import ParameterSource
 from uring.cli.output import fields, one_line, show_json, show_table
 from uring.cli.settings import Settings
 from uring.diagnosis.cluster_view import NEVER, Cluster, ClusterView, MemberView, plain
-from uring.diagnosis.conclusions import clocks
+from uring.diagnosis.diagnose import clocks
 from uring.diagnosis.findings import Finding
 
 GIB = 2**30

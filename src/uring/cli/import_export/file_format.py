@@ -12,7 +12,7 @@ from uring.cli.json_input import Place, read_objects
 from uring.client.arguments import TTL_SECONDS_MAX, TTL_SECONDS_MIN
 from uring.client.values import Value, key_bytes, key_to_json, to_json
 from uring.inputs.files import InputError
-from uring.inputs.names import quoted, suggestion
+from uring.inputs.misspellings import quoted, suggestion
 from uring.inputs.units import format_duration, format_size, parse_duration
 from uring.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 from uring.recipes import locks, running_keys

@@ -17,7 +17,7 @@ from uring.api.websocket.session import Session
 from uring.client.etcd.engine import EngineHost
 from uring.client.transport.json_text import encode
 from uring.client.transport.multiplexer import Multiplexer
-from uring.etcd_engine.hosted import await_in
+from uring.etcd_engine.reactor_adapter import await_in
 from uring.runtime.base import Cancellable, Condition
 
 UNGATHERED_MAX = 2

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from uring.api.authentication import Authenticator
+from uring.api.authorization import Guard
 from uring.api.client_limits import Limits
-from uring.api.guard import Guard
 from uring.api.rest.keys import Keys
 from uring.client.configuration import Configuration
 from uring.client.transport.requests import authorization
@@ -15,9 +15,9 @@ from uring.errors import Unauthorized
 from uring.etcd_engine.address import EtcdAddress
 from uring.etcd_engine.engine import EtcdEngine
 from uring.etcd_engine.grpc.errors import LoginFailed
-from uring.etcd_engine.hosted import await_in, runtime_in
+from uring.etcd_engine.idempotency import KEEP_SECONDS
 from uring.etcd_engine.keepers import TTL_MS, Keepers
-from uring.etcd_engine.markers import KEEP_SECONDS
+from uring.etcd_engine.reactor_adapter import await_in, runtime_in
 from uring.etcd_engine.translation import Translation
 from uring.keyspace.keys import AUTH
 from uring.runtime.base import Runtime, Task

@@ -20,7 +20,7 @@ from uring.client.values import from_json
 from uring.errors import TooLarge, Unavailable, UringError
 from uring.etcd_engine.address import EtcdAddress, parse
 from uring.etcd_engine.engine import WithoutMembers
-from uring.etcd_engine.hosted import await_in
+from uring.etcd_engine.reactor_adapter import await_in
 from uring.keyspace.limits import VALUE_BYTES_MAX
 from uring.runtime.base import Runtime, Task
 from uring.runtime.tls_contexts import authorities

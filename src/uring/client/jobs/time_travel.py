@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Protocol
 from weakref import WeakKeyDictionary
 
-from uring.client.blocks import InLoop
+from uring.client.context_managers import InLoop
 from uring.client.key_calls import KeyCalls
 from uring.runtime.base import Runtime
 

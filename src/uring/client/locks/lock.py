@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Self
 from attrs import define, field, setters
 
 from uring.client.arguments import check_timeout, check_ttl
-from uring.client.blocks import InLoop, end_block
+from uring.client.context_managers import InLoop, end_block
 from uring.client.fencing import FencedKey, LockLost
 from uring.client.leases import HeldLease
 from uring.client.locks.errors import LockTimeout, LockUnavailable, SelfDeadlock, Unanswered

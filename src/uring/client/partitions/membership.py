@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from attrs import define, field
 
-from uring.client.former_leases import LeaseCalls
+from uring.client.abandoned_leases import LeaseCalls
 from uring.client.leases import RENEWALS, HeldLease
 from uring.client.partitions.loads import LoadMeter
 from uring.client.partitions.options import State, Worker
@@ -186,7 +186,7 @@ class Membership:
         """Let the partitions move at once, now that the lease is lost and all work has ended.
 
         A new leader may have given the lease its whole time again.  After a restore, the partitions
-        wait for this worker for as long (see ``uring.server.former_owners``).
+        wait for this worker for as long (see ``uring.server.restored_owners``).
         """
         await self.leave(0.0)
         waiting = self._keys.former_worker(self._lease.id)

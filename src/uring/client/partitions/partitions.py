@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any, Self
 
 from attrs import define, field
 
+from uring.client.abandoned_leases import LeaseCalls
 from uring.client.arguments import check_length, check_seconds, check_text, check_timeout
-from uring.client.blocks import InLoop, end_block
+from uring.client.context_managers import InLoop, end_block
 from uring.client.errors import InvalidValue
 from uring.client.fencing import LockLost
-from uring.client.former_leases import LeaseCalls
 from uring.client.partitions import counting
 from uring.client.partitions.counting import check_count, partition_number
 from uring.client.partitions.membership import RETRY_SECONDS, Membership

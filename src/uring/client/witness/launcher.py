@@ -19,7 +19,7 @@ from uring.client.transport.requests import authorization
 from uring.client.witness import program as witness_program
 from uring.client.witness.program import MEMORY_BYTES, RELEASED, VARIABLE, WAKE, receive
 from uring.runtime.base import Runtime
-from uring.runtime.patching import has_gevent_without_threads
+from uring.runtime.monkey_patching import has_gevent_without_threads
 
 
 @define(eq=False)

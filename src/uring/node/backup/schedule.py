@@ -22,7 +22,7 @@ from uring.engine.metrics import BackupStatus, OtherCluster
 from uring.errors import UringError
 from uring.keyspace.counters import clock_revision
 from uring.node.backup.directory import Archive, ArchiveError, Kept
-from uring.node.backup.running import PATIENCE_SECONDS, Backup
+from uring.node.backup.streaming import PATIENCE_SECONDS, Backup
 from uring.node.context import Context
 from uring.node.interfaces import Thread
 

@@ -34,7 +34,7 @@ from uring.node.context import Context
 from uring.node.members.admission import Admission, other_data_directory
 from uring.node.members.cluster_version import ClusterVersion
 from uring.node.members.member import MemberRecord, encode_member
-from uring.node.requests.serving import ServingStatus
+from uring.node.requests.availability import ServingStatus
 from uring.peers.messages import AdminReply, AdminRequest
 from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle, ProposalDropped
 

@@ -10,10 +10,10 @@ from msgspec import Struct
 
 from uring.engine.metrics import BackupStatus
 from uring.node.context import Context
-from uring.node.members.older_copies import AppliedByPeers
+from uring.node.members.rollback_detection import AppliedByPeers
 from uring.node.monitoring.timeline import Seen, Timeline
+from uring.node.requests.availability import ServingStatus
 from uring.node.requests.command_batches import Proposals
-from uring.node.requests.serving import ServingStatus
 from uring.node.upkeep.disk_space import DiskSpace
 from uring.peers.messages import Report
 from uring.watch import Hub

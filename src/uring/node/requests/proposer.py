@@ -10,8 +10,8 @@ from attrs import define, field
 from uring.errors import NotLeader, NotMember, Overloaded
 from uring.node.context import Context
 from uring.node.outbox import Outbox
+from uring.node.requests.availability import ServingStatus
 from uring.node.requests.command_batches import Proposals
-from uring.node.requests.serving import ServingStatus
 from uring.peers.messages import Forward, ForwardRefused
 from uring.raft.types import ProposalDropped
 

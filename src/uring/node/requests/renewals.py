@@ -23,8 +23,8 @@ from uring.engine.callbacks import Check, Done, call_back
 from uring.keyspace.commands import KeepAlive, Lease
 from uring.keyspace.leases import ID_END
 from uring.node.context import Context
+from uring.node.requests.availability import ServingStatus
 from uring.node.requests.command_batches import Proposals
-from uring.node.requests.serving import ServingStatus
 from uring.node.upkeep.lease_expiry import LeaseExpiry
 from uring.peers.messages import RenewalReply, RenewalRequest
 

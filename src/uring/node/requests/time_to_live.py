@@ -12,7 +12,7 @@ from twisted.internet.defer import Deferred, fail, succeed
 from uring.errors import Overloaded
 from uring.keyspace import leases
 from uring.node.context import Context
-from uring.node.requests.serving import ServingStatus
+from uring.node.requests.availability import ServingStatus
 from uring.node.upkeep.lease_expiry import LeaseExpiry
 from uring.node.upkeep.lease_times import LeaseTimes
 from uring.peers.messages import LeaseTimeReply, LeaseTimeRequest

@@ -12,8 +12,8 @@ from tests.support.commands import get, put, value, values
 from tests.support.node import ELECTION, TICK, Bench, make_bench
 from tests.support.watching import Recorder
 from uring.api.authentication import Authenticator
+from uring.api.authorization import Guard
 from uring.api.client_limits import Limits
-from uring.api.guard import Guard
 from uring.auth import tokens
 from uring.auth.tokens import Token
 from uring.errors import NotMember, Unauthorized, Unavailable

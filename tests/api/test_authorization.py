@@ -6,7 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import put
 from tests.support.fake_engine import FakeEngine
-from uring.api.guard import Guard
+from uring.api.authorization import Guard
 from uring.api.schema.locks import Unlock
 from uring.auth import tokens
 from uring.auth.tokens import Token

@@ -6,9 +6,9 @@ from pathlib import Path
 
 from tests.store.base import DirectoryTestCase, commit, merge
 from tests.support.disk import JOURNAL_BYTES
-from uring.store import held_files
-from uring.store.held_files import HeldFiles
+from uring.store import open_files
 from uring.store.leveldb import flush
+from uring.store.open_files import HeldFiles
 
 
 class HeldFilesTests(DirectoryTestCase):
@@ -51,8 +51,8 @@ class HeldFilesTests(DirectoryTestCase):
 
     def test_limit(self):
         """Large files come first, and then new ones."""
-        self.patch(held_files, "FILES_MAX", 3)
-        self.patch(held_files, "LARGE_BYTES", 2)
+        self.patch(open_files, "FILES_MAX", 3)
+        self.patch(open_files, "LARGE_BYTES", 2)
         (self.path / "db").mkdir(parents=True)
         sizes = {
             "000001.ldb": 2,

@@ -16,7 +16,7 @@ from uring.keyspace.commands import Put, Revoke
 from uring.ring.model import Ring, decode_definition, decode_owners
 from uring.ring.plans import NewNode
 from uring.ring.rings import Rings
-from uring.ring.take_over import TakeOver
+from uring.ring.takeover import TakeOver
 
 
 class TakeOverTests(SynchronousTestCase):

@@ -3,7 +3,7 @@
 from twisted.internet.defer import Deferred
 
 from tests.client.locks.test_locks import TTL, NearbyTestCase
-from uring.client import former_leases, put_op
+from uring.client import abandoned_leases, put_op
 from uring.client.key_calls import KeyCalls
 from uring.client.locks.lock import RELEASE_SECONDS
 
@@ -131,7 +131,7 @@ class FormerLeaseTests(NearbyTestCase):
         self.assertEqual(self.keys(), [key])
 
     def test_bounded(self):
-        self.patch(former_leases, "LEASES_MAX", 2)
+        self.patch(abandoned_leases, "LEASES_MAX", 2)
         self.released_in_outage("a", "b", "c")
         self.recover()
         self.assertEqual(len(self.keys()), 1)
