@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from uring.keyspace.commands import Compare, Put
 from uring.partitions.crash_isolation import Suspect, Suspects
-from uring.partitions.model import Partitions, Ranges, Worker, elapsed, numbers_in, stored
+from uring.partitions.model import Partitions, Ranges, WorkerRecord, elapsed, numbers_in, stored
 from uring.recipes.partitions import ranges
 
 YOUNG_SECONDS = 30.0
@@ -69,7 +69,7 @@ class _Note(Struct, frozen=True, omit_defaults=True):
 _NOTE = Decoder(_Note)
 
 
-def program_of(worker: Worker) -> str:
+def program_of(worker: WorkerRecord) -> str:
     if worker.name:
         return f"name {worker.name}"
     return f"host {worker.host} {worker.command}" if worker.host else ""
@@ -190,7 +190,7 @@ class Crashes:
 
     # -- probation -------------------------------------------------------------------------------
 
-    def count_of(self, worker: Worker) -> int:
+    def count_of(self, worker: WorkerRecord) -> int:
         """Return the number of recent crashes of a worker's program."""
         crashed = self.programs.get(program_of(worker))
         return 0 if crashed is None else crashed.count

@@ -33,7 +33,7 @@ Ranges: TypeAlias = list[tuple[Number, Number]]
 """Partitions, as the first and the last number of each range."""
 
 
-class Worker(Struct, frozen=True):
+class WorkerRecord(Struct, frozen=True):
     """The value of a key ``workers/ID``."""
 
     name: str = ""
@@ -119,7 +119,7 @@ class Owned(Struct, frozen=True, gc=False):
     """The mod revision of the key."""
 
 
-_OWNERSHIP, _WORKER, _STOPPED = Decoder(Ownership), Decoder(Worker), Decoder(Stopped)
+_OWNERSHIP, _WORKER, _STOPPED = Decoder(Ownership), Decoder(WorkerRecord), Decoder(Stopped)
 _REPORT, _COUNT, _PAUSED = Decoder(Report), Decoder(int), Decoder(Paused)
 
 
@@ -131,7 +131,7 @@ class Partitions:
     count: int = 0
     revision: int = 0
     """The revision of the last assignment; 0 if there are no partitions with this name."""
-    workers: dict[int, Worker] = field(factory=dict)
+    workers: dict[int, WorkerRecord] = field(factory=dict)
     """The running workers in the order in which they joined."""
     worker_keys: dict[int, KeyValue] = field(factory=dict)
     reports: dict[int, Report] = field(factory=dict)

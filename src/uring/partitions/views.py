@@ -13,7 +13,7 @@ from uring.keyspace.records import KeyValue
 from uring.partitions.crash_isolation import Suspects
 from uring.partitions.crashes import Crashes
 from uring.partitions.loads import Evenness, Loads, evenness, read_loads, read_samples, rounded
-from uring.partitions.model import Owned, Partitions, Worker, load, name_of
+from uring.partitions.model import Owned, Partitions, WorkerRecord, load, name_of
 from uring.partitions.moves import read_moves
 from uring.recipes.partitions import ranges
 
@@ -97,7 +97,7 @@ def gauges(found: Partitions, crashes: Crashes, loads: Loads | None) -> dict[str
     return values
 
 
-def _state(worker: Worker, parts: list[int]) -> str:
+def _state(worker: WorkerRecord, parts: list[int]) -> str:
     if worker.weight > 0:
         return "active"
     if not worker.drained:
