@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.etcd_engine.paging import FIRST_KEYS, PAGE_BYTES, PAGE_KEYS, read
+from uring.etcd_engine.reads import FIRST_KEYS, PAGE_BYTES, PAGE_KEYS, read_paged
 from uring.keyspace.commands import Range, RangeResult
 from uring.keyspace.records import KeyValue, make_record
 
@@ -23,7 +23,7 @@ class PagingTests(SynchronousTestCase):
             more = len(found) > part.limit
             return RangeResult(1, tuple(found[: part.limit]), 0, more)
 
-        reading = read(Range(b"k", b"l", size=1 << 62), read_part)
+        reading = read_paged(Range(b"k", b"l", size=1 << 62), read_part)
         found = self.successResultOf(Deferred.fromCoroutine(reading))
         self.assertEqual((found.revision, found.items), (1, items))
         return counts

@@ -23,7 +23,7 @@ from uring.errors import (
     Unavailable,
     UringError,
 )
-from uring.etcd_engine import paging
+from uring.etcd_engine import reads
 from uring.etcd_engine.address import EtcdAddress
 from uring.etcd_engine.cluster import Cluster, Permit
 from uring.etcd_engine.grpc.channel import TIMEOUT_SECONDS, Channel
@@ -421,7 +421,7 @@ def _no_warnings(last: float) -> dict[str, Any]:
 
 def _is_present_range(query: Query) -> bool:
     """If one revision is not available, etcd refuses all reads that are sent with it."""
-    return isinstance(query, Range) and not query.revision and not paging.is_paged(query)
+    return isinstance(query, Range) and not query.revision and not reads.is_paged(query)
 
 
 def _only_check(command: Command) -> Compare | None:

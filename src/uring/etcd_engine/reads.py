@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeAlias
 
-from attrs import define
+from attrs import define, field
 from msgspec.structs import replace
 
-from uring.etcd_engine import paging
 from uring.etcd_engine.cluster import Cluster, Permit
 from uring.etcd_engine.grpc import errors, methods
 from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.health import Health
 from uring.etcd_protocol import messages as m
 from uring.keyspace.commands import Compare, DeleteRange, Range, RangeResult, Txn, TxnResult
-from uring.keyspace.keys import AUTH
+from uring.keyspace.keys import AUTH, after
+from uring.keyspace.limits import RANGE_BYTES_MAX
+from uring.keyspace.records import KeyValue
 
 PAGED_ATTEMPTS = 5
 """How often a read of several pages begins, if etcd compacts its revision in between."""
@@ -33,12 +35,12 @@ class Reads:
         self, query: Range, permit: Permit | None = None, is_stale: bool = False
     ) -> RangeResult:
         """Return the keys of any range."""
-        if not paging.is_paged(query):
+        if not is_paged(query):
             return await self._part(query, permit, is_stale)
         attempts = 1 if query.revision else PAGED_ATTEMPTS
         while True:
             try:
-                return await paging.read(query, lambda part: self._part(part, permit))
+                return await read_paged(query, lambda part: self._part(part, permit))
             except Refusal as refusal:
                 attempts -= 1
                 if not attempts or not refusal.says(errors.COMPACTED):
@@ -110,3 +112,75 @@ class Reads:
         if cluster.tokens_valid_at < revision:  # another member has answered
             await cluster.catch_up()
         permit.renew()
+
+
+# -- paging: etcd cannot limit the size of a range, nor list folders -------------------------------
+
+FIRST_KEYS, PAGE_KEYS = 16, 250
+"""The number of keys that are read first, and later at most."""
+PAGE_BYTES = 1 << 20
+"""The size of the other parts if their values are as large as those before.  etcd itself can only
+limit the number of keys, and many large values would not arrive in time."""
+
+ReadPart: TypeAlias = Callable[[Range], Awaitable[RangeResult]]
+
+
+def is_paged(query: Range) -> bool:
+    return bool(query.end and (query.size or query.delimiter))
+
+
+async def read_paged(query: Range, read_part: ReadPart) -> RangeResult:
+    """Return the result of ``query``, all at the same revision."""
+    if not is_paged(query):
+        return await read_part(query)
+    page, start, revision, count = _Page(query), query.key, query.revision, FIRST_KEYS
+    while True:
+        part = await read_part(Range(start, query.end, count, revision=revision))
+        revision = revision or part.revision
+        start = page.add(part.items)
+        if page.is_full or not part.more or start >= query.end:
+            result = page.items, page.count, page.is_full, page.folders
+            return RangeResult(revision, tuple(result[0]), *result[1:3], tuple(result[3]))
+        size = sum(len(item.record) for item in part.items)
+        count = min(PAGE_KEYS, PAGE_BYTES * len(part.items) // size + 1)
+
+
+@define
+class _Page:
+    """The keys and folders of the result so far."""
+
+    query: Range
+    items: list[KeyValue] = field(factory=list, init=False)
+    folders: list[bytes] = field(factory=list, init=False)
+    is_full: bool = field(default=False, init=False)
+    """Whether there are more keys than the result can have."""
+    _left: int = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._left = self.query.size or RANGE_BYTES_MAX
+
+    @property
+    def count(self) -> int:
+        return len(self.items) + len(self.folders)
+
+    def add(self, items: Sequence[KeyValue]) -> bytes:
+        """Add keys until the page is full; return the name to continue from."""
+        start = self.query.key
+        for item in items:
+            if item.name < start:
+                continue  # it is in the last folder
+            self._left -= len(item.name) + len(item.record)
+            if self.count and (self.count == self.query.limit or self._left < 0):
+                self.is_full = True
+                break
+            start = self._add(item)
+        return start
+
+    def _add(self, item: KeyValue) -> bytes:
+        query = self.query
+        end = item.name.find(query.delimiter, query.prefix) + 1 if query.delimiter else 0
+        if not end:
+            self.items.append(item)
+            return item.name + b"\0"
+        self.folders.append(item.name[:end])
+        return after(item.name[:end])

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+from enum import IntEnum
 from typing import Literal, TypeAlias
 
 from uring.etcd_protocol.encoding import Message, Unsigned, Unsigned32
@@ -17,6 +18,25 @@ EventType: TypeAlias = Literal["PUT", "DELETE"]
 Filter: TypeAlias = Literal["NOPUT", "NODELETE"]
 AlarmAction: TypeAlias = Literal["GET", "ACTIVATE", "DEACTIVATE"]
 AlarmType: TypeAlias = Literal["NONE", "NOSPACE", "CORRUPT"]
+
+
+class Code(IntEnum):
+    """The status codes of gRPC.
+
+    The status codes that etcd uses.
+    """
+
+    UNKNOWN = 2
+    INVALID_ARGUMENT = 3
+    NOT_FOUND = 5
+    PERMISSION_DENIED = 7
+    RESOURCE_EXHAUSTED = 8
+    FAILED_PRECONDITION = 9
+    OUT_OF_RANGE = 11
+    UNIMPLEMENTED = 12
+    INTERNAL = 13
+    UNAVAILABLE = 14
+    UNAUTHENTICATED = 16
 
 
 class ResponseHeader(Message, frozen=True):

@@ -8,16 +8,9 @@ from __future__ import annotations
 
 from uring.errors import Conflict, NotFound
 from uring.keyspace.commands import Put, Txn
+from uring.ring import plans
 from uring.ring.model import Ring, RingWorker, encode_moved
-from uring.ring.plans import (
-    NewNode,
-    RingChange,
-    check_exists,
-    check_name,
-    commit,
-    plan,
-    store_owners,
-)
+from uring.ring.plans import NewNode, RingChange
 
 MOVED_MAX = 1000
 """Keys of single vnodes, after which all owners are stored again."""
@@ -30,8 +23,8 @@ def join(ring: Ring, node: NewNode, worker: RingWorker, add: bool = True) -> Txn
 
     A node that was taken over is always added.  No other process of the node may be running.
     """
-    check_exists(ring)
-    present = ring.nodes.get(check_name(node.name))
+    plans.check_exists(ring)
+    present = ring.nodes.get(plans.check_name(node.name))
     put = ring.put_worker(node.name, worker)
     if present is not None and present.is_worker:
         return Txn((ring.is_unchanged(), ring.is_worker(node.name)), (put,))
@@ -40,7 +33,7 @@ def join(ring: Ring, node: NewNode, worker: RingWorker, add: bool = True) -> Txn
         puts = (ring.put_definition(ring.definition), put)
         return Txn((ring.is_unchanged(), ring.is_worker(node.name)), puts)
     change = RingChange(add=(node,)) if present is None else RingChange(workers=(node.name,))
-    txn = commit(plan(ring, change))
+    txn = plans.commit(plans.plan(ring, change))
     return Txn((*txn.compares, ring.is_worker(node.name)), (*txn.then, put))
 
 
@@ -73,8 +66,8 @@ def abandon(ring: Ring, name: str) -> tuple[Txn, int]:
 
     The process of the node must have ended.
     """
-    check_exists(ring)
-    slots = [slot for slot, each in ring.names.items() if each == check_name(name)]
+    plans.check_exists(ring)
+    slots = [slot for slot, each in ring.names.items() if each == plans.check_name(name)]
     if not slots:
         raise NotFound(f"the ring has no node {name!r}")
     if name in ring.workers:
@@ -84,14 +77,14 @@ def abandon(ring: Ring, name: str) -> tuple[Txn, int]:
     for vnode in given:
         owners[vnode] = ring.targets[vnode]
     # A plan that was computed before must not be stored: it may remove a node that gets vnodes now.
-    txn = store_owners(ring, owners, (ring.put_definition(ring.definition),))
+    txn = plans.store_owners(ring, owners, (ring.put_definition(ring.definition),))
     txn = Txn((*txn.compares, ring.is_worker(name)), txn.then, label=ABANDON + name)
     return txn, len(given)
 
 
 def check_vnode(ring: Ring, vnode: int) -> None:
     """Raise an error if the ring has no such vnode."""
-    check_exists(ring)
+    plans.check_exists(ring)
     if not 0 <= vnode < ring.definition.size:
         last = ring.definition.size - 1
         raise NotFound(f"this vnode does not exist; the ring has the vnodes 0 to {last}")

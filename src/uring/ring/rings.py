@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from twisted.internet.defer import DeferredLock
 
 from uring.engine.interface import Engine
-from uring.engine.requests import ATTEMPTS, read, write
+from uring.engine.requests import ATTEMPTS, compute, read, write
 from uring.errors import Conflict, NotFound, Overloaded, UringError
 from uring.keyspace.commands import Grant, Lease, Revoke, Txn
 from uring.ring import handoffs, plans
@@ -33,15 +33,12 @@ class Rings:
 
     async def read(self, name: str = DEFAULT, stale: bool = False) -> Ring:
         (found,) = await read(self.engine, ring_range(name), stale=stale)
-        if sum(len(each.record) for each in found.items) < LARGE_BYTES:
-            return load(name, found.revision, found.items)
-        return await self.engine.compute(lambda: load(name, found.revision, found.items))
+        is_large = sum(len(each.record) for each in found.items) >= LARGE_BYTES
+        return await compute(self.engine, lambda: load(name, found.revision, found.items), is_large)
 
     async def compute(self, ring: Ring, work: Callable[[Ring], T]) -> T:
         """Return ``work(ring)``, computed in a thread if the ring is large."""
-        if ring.definition.size < LARGE_VNODES:
-            return work(ring)
-        return await self.engine.compute(lambda: work(ring))
+        return await compute(self.engine, lambda: work(ring), ring.definition.size >= LARGE_VNODES)
 
     async def change(self, work: Callable[[Ring], Txn | None], name: str = DEFAULT) -> None:
         """Commit the transaction that ``work`` computes, or nothing if that is None.
@@ -49,9 +46,7 @@ class Rings:
         If the ring has changed in the meantime, it is computed again.  A node makes one change of a
         ring at a time, because several would only conflict with each other.
         """
-        lock = self.engine.locks.setdefault(f"ring/{name}", DeferredLock())
-        await lock.acquire()
-        try:
+        async with self.engine.locks.setdefault(f"ring/{name}", DeferredLock()):
             for _ in range(ATTEMPTS):
                 txn = await self.compute(await self.read(name), work)
                 if txn is None:
@@ -60,8 +55,6 @@ class Rings:
                 if result.succeeded:
                     return
             raise Overloaded("the ring changes too often at the moment; try again later")
-        finally:
-            lock.release()
 
     # -- changes -----------------------------------------------------------------------------------
 

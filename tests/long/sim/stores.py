@@ -28,11 +28,11 @@ from tests.long.sim.leveldb import Database, DatabaseFiles
 from tests.long.sim.values import ValueOs, ValuePath
 from uring.store import database as database_module
 from uring.store import directory as directory_module
-from uring.store import gaps as gaps_module
 from uring.store import journal as journal_module
 from uring.store import leveldb as leveldb_module
 from uring.store import overlay as overlay_module
 from uring.store import snapshots as snapshots_module
+from uring.store import tombstones
 from uring.store import value_log as value_log_module
 from uring.store.binding import plyvel
 from uring.store.directory import DataDirectory, _open, explained
@@ -248,12 +248,12 @@ def simulated_files(random: Random) -> Iterator[None]:
         patch.object(plyvel, "DB", _open_database),
         patch.object(database_module, "ThreadPoolExecutor", lambda threads: _Executor()),
         # Iterators find gaps by the time of their steps: here, at every step or at none.
-        patch.object(gaps_module, "SLOW_SECONDS", slow_seconds),
-        patch.object(gaps_module, "GAP_KEYS", 2),
+        patch.object(tombstones, "SLOW_SECONDS", slow_seconds),
+        patch.object(tombstones, "GAP_KEYS", 2),
         patch.object(value_log_module, "INLINE_BYTES", 1000),
         patch.object(overlay_module, "HIDDEN_KEYS", 2),
-        patch.object(gaps_module, "perf_counter", itertools.count().__next__),
-        patch.object(gaps_module, "thread_time", itertools.count().__next__),
+        patch.object(tombstones, "perf_counter", itertools.count().__next__),
+        patch.object(tombstones, "thread_time", itertools.count().__next__),
         patch.object(journal_module, "os", JournalOs()),
         patch.object(leveldb_module, "sync_directory", _sync_directory),
         patch.object(directory_module, "sync_directory", _sync_directory),

@@ -8,8 +8,8 @@ from twisted.logger import Logger
 
 from uring import errors
 from uring.errors import UringError
-from uring.etcd_protocol.codes import Code
 from uring.etcd_protocol.encoding import DecodingError, TooManyFields
+from uring.etcd_protocol.messages import Code
 
 _log = Logger(namespace="uring.etcd")
 

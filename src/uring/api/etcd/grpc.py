@@ -34,9 +34,8 @@ from uring.api.etcd.ranges import LargeRange
 from uring.api.etcd.streams import LOST_ELECTIONS, Receiver
 from uring.engine.interface import Engine
 from uring.errors import Conflict, NoLeader, UringError
-from uring.etcd_protocol.codes import Code
 from uring.etcd_protocol.encoding import Message, decode_request, encode
-from uring.etcd_protocol.messages import RangeRequest, RangeResponse, TxnResponse
+from uring.etcd_protocol.messages import Code, RangeRequest, RangeResponse, TxnResponse
 from uring.keyspace.commands import Range, RangeResult, Refused
 from uring.keyspace.limits import RANGE_BYTES_MAX
 

@@ -12,8 +12,7 @@ from uring.api.etcd.streams import Stream
 from uring.api.schema.replies import Response
 from uring.engine.interface import Engine
 from uring.errors import UringError
-from uring.etcd_protocol.codes import Code
-from uring.etcd_protocol.messages import HealthCheckRequest, HealthCheckResponse
+from uring.etcd_protocol.messages import Code, HealthCheckRequest, HealthCheckResponse
 
 TEXT = b"text/plain; charset=utf-8"
 _LINEARIZABLE = "linearizable_read"

@@ -18,9 +18,8 @@ from uring.engine.interface import Engine
 from uring.engine.requests import read, write
 from uring.errors import BadRequest, Conflict, TooLarge
 from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.codes import Code
 from uring.etcd_protocol.encoding import LongList
-from uring.etcd_protocol.messages import signed, unsigned
+from uring.etcd_protocol.messages import Code, signed, unsigned
 from uring.keyspace import commands, validation
 from uring.keyspace.commands import IMPORT, KEEP_LEASE, Command, GetLease, Op, OpResult
 from uring.keyspace.keys import after

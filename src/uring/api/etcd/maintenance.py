@@ -18,7 +18,7 @@ from uring.engine.interface import BackupSource, Engine
 from uring.engine.requests import read, write
 from uring.errors import NotFound, Unavailable, UringError
 from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.codes import Code
+from uring.etcd_protocol.messages import Code
 from uring.keyspace.commands import RAISE_COUNTERS_VERSION, DeleteRange, Put, RaiseCounters, Range
 from uring.keyspace.counters import clock_revision
 from uring.keyspace.keys import after

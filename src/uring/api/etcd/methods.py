@@ -14,8 +14,8 @@ from uring.api.etcd.streams import Receiver, Stream
 from uring.api.etcd.watch import WatchStream
 from uring.engine.interface import Engine
 from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.codes import Code
 from uring.etcd_protocol.encoding import Message
+from uring.etcd_protocol.messages import Code
 
 Call: TypeAlias = Callable[[Engine, Any], Awaitable[Message | ranges.LargeRange]]
 

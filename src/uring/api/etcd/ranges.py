@@ -22,8 +22,7 @@ from uring.auth.permissions import ADMIN
 from uring.engine.interface import Engine
 from uring.engine.requests import read
 from uring.errors import Compacted
-from uring.etcd_protocol.codes import Code
-from uring.etcd_protocol.messages import RangeRequest, RangeResponse
+from uring.etcd_protocol.messages import Code, RangeRequest, RangeResponse
 from uring.keyspace.commands import Range, RangeResult
 from uring.keyspace.records import SYSTEM
 

@@ -23,7 +23,7 @@ from uring.api.etcd.watch_events import (
 from uring.engine.interface import Engine
 from uring.errors import Forbidden, Unavailable, UringError
 from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.codes import Code
+from uring.etcd_protocol.messages import Code
 from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT
 from uring.watch import Notification, Subscription, Watch

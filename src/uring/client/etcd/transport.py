@@ -16,7 +16,7 @@ from uring.client.transport.commands import Command
 from uring.client.transport.nodes import COMMAND_BYTES_MAX
 from uring.client.transport.operations import Operation
 from uring.client.transport.requests import Answer, Call
-from uring.client.values import from_json
+from uring.client.values import from_json, value_bytes
 from uring.errors import TooLarge, Unavailable, UringError
 from uring.etcd_engine.address import EtcdAddress, parse
 from uring.etcd_engine.engine import WithoutMembers
@@ -154,4 +154,4 @@ def _is_too_large(command: Command) -> bool:
     if command.name != "Put":
         return len(command.text) > Limits().body_bytes
     value = from_json(command.fields["store"])
-    return len(value.encode() if isinstance(value, str) else value) > VALUE_BYTES_MAX
+    return len(value_bytes(value)) > VALUE_BYTES_MAX

@@ -10,7 +10,7 @@ from enum import Enum
 
 from uring import errors
 from uring.errors import Unavailable, UringError
-from uring.etcd_protocol.codes import Code
+from uring.etcd_protocol.messages import Code
 
 
 class Kind(Enum):
