@@ -19,30 +19,8 @@ from uring.api.client_limits import Limits
 from uring.api.etcd.http2_headers import HeaderDecoder, Headers
 from uring.api.etcd.http2_stream import Connection, Stream
 from uring.api.site import UringSite
-from uring.etcd_protocol.http2_frames import (
-    ACK,
-    END_HEADERS,
-    END_STREAM,
-    FRAME_BYTES,
-    HEAD,
-    HEAD_BYTES,
-    HEADER_BYTES_MAX,
-    INITIAL_WINDOW,
-    MAX_STREAMS,
-    NUMBER,
-    NUMBER_MAX,
-    PADDED,
-    PREFACE,
-    SETTING,
-    UPDATE_BYTES,
-    WINDOW_BYTES,
-    WITH_PRIORITY,
-    Http2Error,
-    Kind,
-    Reason,
-    frame,
-    without_padding,
-)
+from uring.etcd_protocol import http2_frames as h2
+from uring.etcd_protocol.http2_frames import Http2Error, Kind, Reason, frame, without_padding
 from uring.net.sockets import write_now
 
 TURN_BYTES = 4 << 20
@@ -105,9 +83,9 @@ class Http2Protocol(Protocol):
     def connectionMade(self) -> None:
         self.transport.registerProducer(self, True)
         self.site.channels.add(self)  # type: ignore[arg-type] # it only needs the same methods
-        settings = ((MAX_STREAMS, self.limits.in_flight), (INITIAL_WINDOW, WINDOW_BYTES))
-        payload = b"".join(SETTING.pack(*setting) for setting in settings)
-        more = NUMBER.pack(WINDOW_BYTES - 65_535)
+        settings = ((h2.MAX_STREAMS, self.limits.in_flight), (h2.INITIAL_WINDOW, h2.WINDOW_BYTES))
+        payload = b"".join(h2.SETTING.pack(*setting) for setting in settings)
+        more = h2.NUMBER.pack(h2.WINDOW_BYTES - 65_535)
         self.write(frame(Kind.SETTINGS, 0, 0, payload) + frame(Kind.WINDOW_UPDATE, 0, 0, more))
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
@@ -136,7 +114,7 @@ class Http2Protocol(Protocol):
         if not self._data:
             if not self._out:
                 self.site.websockets.flush_later(self)
-        elif number != self._data_number or self._data_size + len(data) > FRAME_BYTES:
+        elif number != self._data_number or self._data_size + len(data) > h2.FRAME_BYTES:
             self._end_frame()
         self._data.append(data)
         self._data_number = number
@@ -193,7 +171,7 @@ class Http2Protocol(Protocol):
     def _close(self, code: Reason, reason: str) -> None:
         if not self._is_closing:
             self._is_closing = True
-            payload = NUMBER.pack(self._last) + NUMBER.pack(code) + reason.encode()
+            payload = h2.NUMBER.pack(self._last) + h2.NUMBER.pack(code) + reason.encode()
             self.write(frame(Kind.GOAWAY, 0, 0, payload))
             self._flush()
             self.transport.unregisterProducer()  # with TLS, the connection would wait for this
@@ -255,22 +233,22 @@ class Http2Protocol(Protocol):
         """Handle complete frames.  Return whether further ones must wait for the next turn."""
         data, position, turns = self._buffer, 0, self.site.turns
         if not self._is_greeted:
-            if len(data) < len(PREFACE):
+            if len(data) < len(h2.PREFACE):
                 return False
-            if not data.startswith(PREFACE):
+            if not data.startswith(h2.PREFACE):
                 raise Http2Error(Reason.PROTOCOL_ERROR, "this is not HTTP/2")
-            self._is_greeted, position = True, len(PREFACE)
+            self._is_greeted, position = True, len(h2.PREFACE)
         received, handlers = len(data), self._HANDLERS
         try:
-            while position + HEAD_BYTES <= received:
-                high, low, kind, flags, number = HEAD.unpack_from(data, position)
-                start, size = position + HEAD_BYTES, high << 8 | low
-                if size > FRAME_BYTES:
+            while position + h2.HEAD_BYTES <= received:
+                high, low, kind, flags, number = h2.HEAD.unpack_from(data, position)
+                start, size = position + h2.HEAD_BYTES, high << 8 | low
+                if size > h2.FRAME_BYTES:
                     raise Http2Error(Reason.FRAME_SIZE_ERROR, "the frame is too large")
                 if start + size > received:
                     break
                 position = start + size
-                number &= NUMBER_MAX
+                number &= h2.NUMBER_MAX
                 if self._headers is not None:
                     self._check_continuation(kind, number, self._headers[0])
                 if kind in handlers:  # others are extensions, which are ignored
@@ -288,30 +266,30 @@ class Http2Protocol(Protocol):
             raise Http2Error(Reason.PROTOCOL_ERROR, "headers are interrupted by another frame")
 
     def _on_headers(self, flags: int, number: int, payload: bytes) -> None:
-        if flags & PADDED:
+        if flags & h2.PADDED:
             payload = without_padding(payload)
-        if flags & WITH_PRIORITY:
+        if flags & h2.WITH_PRIORITY:
             payload = payload[5:]
-        if not flags & END_HEADERS:
+        if not flags & h2.END_HEADERS:
             self._headers = (number, flags, payload)
             return
         self._empty_frames = 0
         # They are decoded even if they are not used, because they may change the table.
         headers = self._decoder.decode(payload)
         if number in self._streams:  # these are trailers
-            self._on_data(END_STREAM, number, b"")
+            self._on_data(h2.END_STREAM, number, b"")
         elif number <= self._last or number % 2 == 0:
             raise Http2Error(Reason.PROTOCOL_ERROR, "the number of the stream is wrong")
         else:
             self._last = number
             if max(len(self._streams), self.running) >= self.limits.in_flight:
-                self.write(frame(Kind.RST_STREAM, 0, number, NUMBER.pack(Reason.REFUSED_STREAM)))
+                self.write(frame(Kind.RST_STREAM, 0, number, h2.NUMBER.pack(Reason.REFUSED_STREAM)))
                 return
             stream = self._make_stream(self, number, headers)
             if not stream.is_ended:  # it may have been refused already
                 self._streams[number] = stream
-                if flags & END_STREAM:
-                    self._on_data(END_STREAM, number, b"")
+                if flags & h2.END_STREAM:
+                    self._on_data(h2.END_STREAM, number, b"")
 
     def _on_continuation(self, flags: int, number: int, payload: bytes) -> None:
         if self._headers is None:
@@ -321,25 +299,27 @@ class Http2Protocol(Protocol):
         self._empty_frames += not payload
         if self._empty_frames > EMPTY_FRAMES_MAX:
             raise Http2Error(Reason.PROTOCOL_ERROR, "the headers have too many empty frames")
-        if len(begun) + len(payload) > HEADER_BYTES_MAX:
+        if len(begun) + len(payload) > h2.HEADER_BYTES_MAX:
             raise Http2Error(Reason.ENHANCE_YOUR_CALM, "the headers are too long")
-        self._on_headers(flags & END_HEADERS | first_flags & END_STREAM, number, begun + payload)
+        self._on_headers(
+            flags & h2.END_HEADERS | first_flags & h2.END_STREAM, number, begun + payload
+        )
 
     def _on_data(self, flags: int, number: int, payload: bytes) -> None:
         if number > self._last or not number:
             raise Http2Error(Reason.PROTOCOL_ERROR, "data for a stream that does not exist")
         size = len(payload)
         self._taken += size
-        if self._taken > UPDATE_BYTES:
-            self.write(frame(Kind.WINDOW_UPDATE, 0, 0, NUMBER.pack(self._taken)))
+        if self._taken > h2.UPDATE_BYTES:
+            self.write(frame(Kind.WINDOW_UPDATE, 0, 0, h2.NUMBER.pack(self._taken)))
             self._taken = 0
         stream = self._streams.get(number)
         if stream is not None:
-            if flags & END_STREAM:
+            if flags & h2.END_STREAM:
                 stream.is_received = True
             else:
                 stream.open_window(size)
-            stream.received(without_padding(payload) if flags & PADDED else payload)
+            stream.received(without_padding(payload) if flags & h2.PADDED else payload)
 
     def _on_reset(self, flags: int, number: int, payload: bytes) -> None:
         stream = self._streams.pop(number, None)
@@ -348,22 +328,22 @@ class Http2Protocol(Protocol):
             stream.closed()
 
     def _on_settings(self, flags: int, number: int, payload: bytes) -> None:
-        if flags & ACK:
+        if flags & h2.ACK:
             return
-        for name, value in SETTING.iter_unpack(payload):
-            if name == INITIAL_WINDOW:
+        for name, value in h2.SETTING.iter_unpack(payload):
+            if name == h2.INITIAL_WINDOW:
                 change, self.initial_window = value - self.initial_window, value
                 for stream in self._streams.values():
                     stream.window += change
                 self._check_window(value)
             elif name == HEADER_TABLE_SIZE:
                 self.table_update = NO_TABLE
-        self.write(frame(Kind.SETTINGS, ACK, 0))
+        self.write(frame(Kind.SETTINGS, h2.ACK, 0))
         self._send_more(list(self._streams.values()))
 
     def _on_ping(self, flags: int, number: int, payload: bytes) -> None:
-        if not flags & ACK:
-            self._pongs.append(frame(Kind.PING, ACK, 0, payload))
+        if not flags & h2.ACK:
+            self._pongs.append(frame(Kind.PING, h2.ACK, 0, payload))
             wait = self._next_pong - self.site.clock.seconds()
             if wait <= 0:
                 self._answer_pings()
@@ -378,7 +358,7 @@ class Http2Protocol(Protocol):
         self.write(b"".join(pongs))
 
     def _on_window_update(self, flags: int, number: int, payload: bytes) -> None:
-        (more,) = NUMBER.unpack(payload)
+        (more,) = h2.NUMBER.unpack(payload)
         if not number:
             self.window += more
             self._check_window(self.window)
@@ -391,7 +371,7 @@ class Http2Protocol(Protocol):
             self._send_more([stream])
 
     def _check_window(self, window: int) -> None:
-        if window > NUMBER_MAX:
+        if window > h2.NUMBER_MAX:
             raise Http2Error(Reason.FLOW_CONTROL_ERROR, "the window is too large")
 
     def _send_more(self, streams: list[Stream]) -> None:

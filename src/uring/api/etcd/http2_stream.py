@@ -6,16 +6,8 @@ from collections import deque
 from typing import Protocol
 
 from uring.api.client_limits import Limits
-from uring.etcd_protocol.http2_frames import (
-    END_HEADERS,
-    END_STREAM,
-    FRAME_BYTES,
-    NUMBER,
-    UPDATE_BYTES,
-    Kind,
-    Reason,
-    frame,
-)
+from uring.etcd_protocol import http2_frames as h2
+from uring.etcd_protocol.http2_frames import Kind, Reason, frame
 
 _HEADERS, _DATA = int(Kind.HEADERS), int(Kind.DATA)  # members of an enum are slow to look up
 
@@ -103,7 +95,10 @@ class Stream:
         if headers:
             self.connection.write(
                 frame(
-                    Kind.HEADERS, END_HEADERS, self.number, self.connection.table_update + headers
+                    Kind.HEADERS,
+                    h2.END_HEADERS,
+                    self.number,
+                    self.connection.table_update + headers,
                 )
             )
         if data:
@@ -117,15 +112,15 @@ class Stream:
     def _write_whole(self, headers: bytes, data: bytes, trailers: bytes) -> bool:
         """Send a whole response at once if that is possible, as it is for most."""
         connection, number, size = self.connection, self.number, len(data)
-        fits = size <= self.window and size <= connection.window and size <= FRAME_BYTES
+        fits = size <= self.window and size <= connection.window and size <= h2.FRAME_BYTES
         if not (fits and self.is_received) or connection.table_update:
             return False
         self.is_ended = True
         connection.window -= size
         connection.write(
-            frame(_HEADERS, END_HEADERS, number, headers)
+            frame(_HEADERS, h2.END_HEADERS, number, headers)
             + frame(_DATA, 0, number, data)
-            + frame(_HEADERS, END_HEADERS | END_STREAM, number, trailers)
+            + frame(_HEADERS, h2.END_HEADERS | h2.END_STREAM, number, trailers)
         )
         connection.forget(self)
         return True
@@ -133,7 +128,7 @@ class Stream:
     def write_data(self, data: bytes) -> None:
         """Do the same as ``write(b"", data)``, faster, and with fewer frames for small parts."""
         connection, size = self.connection, len(data)
-        fits = size <= self.window and size <= connection.window and size <= FRAME_BYTES
+        fits = size <= self.window and size <= connection.window and size <= h2.FRAME_BYTES
         if self._unsent or self.is_ended or not fits:
             self.write(b"", data)
         else:
@@ -146,7 +141,7 @@ class Stream:
         connection, unsent = self.connection, self._unsent
         while unsent:
             data = unsent[0]
-            size = min(len(data), self.window, connection.window, FRAME_BYTES)
+            size = min(len(data), self.window, connection.window, h2.FRAME_BYTES)
             if size <= 0 or connection.allowance <= 0:
                 return
             if size == len(data):
@@ -161,9 +156,9 @@ class Stream:
             connection.write(frame(Kind.DATA, 0, self.number, data))
         if self._trailers:
             trailers = connection.table_update + self._trailers
-            end = frame(Kind.HEADERS, END_HEADERS | END_STREAM, self.number, trailers)
+            end = frame(Kind.HEADERS, h2.END_HEADERS | h2.END_STREAM, self.number, trailers)
             if not self.is_received:
-                end += frame(Kind.RST_STREAM, 0, self.number, NUMBER.pack(Reason.NO_ERROR))
+                end += frame(Kind.RST_STREAM, 0, self.number, h2.NUMBER.pack(Reason.NO_ERROR))
             connection.write(end)
             connection.forget(self)
 
@@ -178,7 +173,7 @@ class Stream:
     def open_window(self, size: int) -> None:
         """Let the client send as much again as it has sent since the last call with ``size``."""
         self._taken += size
-        if self._taken > UPDATE_BYTES:
-            more = NUMBER.pack(self._taken)
+        if self._taken > h2.UPDATE_BYTES:
+            more = h2.NUMBER.pack(self._taken)
             self.connection.write(frame(Kind.WINDOW_UPDATE, 0, self.number, more))
             self._taken = 0
