@@ -10,17 +10,20 @@ from uring.api.http.connection import ABORT_SECONDS
 from uring.api.schema import holders
 from uring.api.schema import timers as timer_views
 from uring.api.schema.arguments import PAGE_BYTES, PAGE_MAX
+from uring.api.schema.sets import SETS_MAX
 from uring.api.websocket.subscriptions import PROGRESS_SECONDS_MAX
 from uring.auth import tokens
 from uring.cli import json_input
 from uring.cli.import_export import importer
+from uring.client.arguments import DATA_BYTES_MAX
+from uring.client.assignments.runner import TASKS_MAX, THREADS_MAX
 from uring.client.jobs.timers.timers import CONCURRENCY_MAX
 from uring.etcd_protocol.http2_frames import HEADER_BYTES_MAX
 from uring.inputs.toml_file import TOML_BYTES_MAX
 from uring.keyspace import limits as keyspace
 from uring.node.monitoring.timeline import EVENTS_MAX
 from uring.peers.hello import HELLO_BYTES_MAX
-from uring.recipes import partitions, timers
+from uring.recipes import assignments, partitions, timers
 from uring.recipes.schedules.keys import HISTORY_LENGTH
 from uring.ring import model as ring
 from uring.ring import plans, transfers
@@ -84,8 +87,13 @@ _FIXED = {
     "Recipes": {
         "partitions with one name": number(partitions.COUNT_MAX),
         "the weight of a worker": number(partitions.WEIGHT_MAX),
+        "the partitions of a set of items": number(assignments.COUNT_MAX),
+        "the name of an item": size(assignments.NAME_BYTES_MAX),
+        "the name of a set of items": size(assignments.SET_NAME_BYTES_MAX),
+        "the default `max_items` of a blocking worker": number(THREADS_MAX),
+        "the default `max_items` in asyncio and Twisted": number(TASKS_MAX),
         "the attempts in the history of a schedule": number(HISTORY_LENGTH),
-        "the data of a timer, as JSON": size(timers.DATA_BYTES_MAX),
+        "the data of a timer or an item, as JSON": size(DATA_BYTES_MAX),
         "the name of a timer": size(timers.NAME_BYTES_MAX),
         "the name of a set of timers": size(timers.SET_NAME_BYTES_MAX),
         "the `concurrency` of a worker of timers": number(CONCURRENCY_MAX),
@@ -105,7 +113,7 @@ _FIXED = {
         ),
         "the keys of a lease that these pages examine": number(keyspace.LEASE_KEYS_SHOWN),
         "the part of a lock's value that they show": size(holders.LOCK_VALUE_BYTES),
-        "the sets in `GET /timers`": number(timer_views.SETS_MAX),
+        "the sets in `GET /timers` and `GET /assignments`": number(SETS_MAX),
         "the failed timers of a set that it examines": number(timer_views.EXAMINED_MAX),
         "the events in `GET /cluster/timeline`": number(EVENTS_MAX),
         "the entries in `GET /warnings`": number(WARNINGS_MAX),

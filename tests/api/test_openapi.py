@@ -17,6 +17,7 @@ from uring.api.authentication import PUBLIC
 from uring.api.rest.keys import PREFIXES
 from uring.api.rest.resource import Rest, openapi
 from uring.keyspace.commands import Grant
+from uring.recipes import assignments
 from uring.ring.plans import NewNode
 from uring.ring.rings import Rings
 
@@ -175,6 +176,15 @@ CASES: dict[tuple[str, str], list[Case]] = {
         for method, actions in (("get", ["history"]), ("post", ["pause", "resume", "trigger"]))
         for action in actions
     },
+    ("get", "/assignments/{name}"): [
+        case(200, "/assignments/bots"),
+        case(404, "/assignments/none"),
+    ],
+    ("get", "/assignments/{name}/owner"): [
+        case(200, "/assignments/bots/owner?item=acme"),
+        case(404, "/assignments/bots/owner?item=none"),
+        case(400, "/assignments/bots/owner"),
+    ],
     ("get", "/timers/{name}"): [case(200, "/timers/mail"), case(404, "/timers/none")],
     ("post", "/lease"): [case(201, "/lease", {"ttl": 5})],
     ("get", "/lease/{id}"): [case(200, "/lease/1"), case(404, "/lease/9")],
@@ -250,6 +260,9 @@ class ResponseTests(SiteTestCase):
             await Rings(self.engine).add(NewNode("n1"))
             if operation[1].startswith("/partitions"):
                 self.engine.submit([put("partitions/jobs/count", "8")], lambda results: None)
+            if operation[1].startswith("/assignments"):
+                item = put(assignments.Keys("bots").item("acme"), '{"data":1}')
+                self.engine.submit([item], lambda results: None)
             if operation[1].startswith(("/schedules", "/timers")):
                 keys = schedule_keys("nightly", 60) | timer_keys("mail", "a", 60)
                 self.engine.submit([put(*each) for each in keys.items()], lambda results: None)

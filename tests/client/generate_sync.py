@@ -25,6 +25,8 @@ CLASSES = (
     "uring.client.locks.elections.Election",
     "uring.client.partitions.partition.Partition",
     "uring.client.partitions.partitions.Partitions",
+    "uring.client.assignments.assignment.Assignment",
+    "uring.client.assignments.assignments.Assignments",
     "uring.client.groups.Member",
     "uring.client.groups.Group",
     "uring.client.jobs.run.Run",
@@ -47,7 +49,10 @@ LEFT_OUT = {
 }
 HELD = {"is_held": False, "is_current": False, "now": ()}
 """The attributes that have another value in a forked child."""
-CONSTANT = {"Run": {"name", "id", "due", "attempt", "token", "timer", "data", "is_last_attempt"}}
+CONSTANT = {
+    "Assignment": {"name", "data", "token"},
+    "Run": {"name", "id", "due", "attempt", "token", "timer", "data", "is_last_attempt"},
+}
 """The fields that never change, so that a job reads them without waiting for a busy loop."""
 LOADING = {
     "Partitions": {"count", "number"},

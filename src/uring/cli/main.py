@@ -45,6 +45,7 @@ COMMANDS: dict[str, dict[str, str]] = {
         "timers": "List, set, or cancel the timers of programs.",
         "run": "Run a worker whose partitions move at once if it is killed.",
         "lease": "Delete keys when their owner no longer renews them.",
+        "assignments": "List, add, or remove the items that workers share.",
         "partitions": "Show the work that programs share.",
         "ring": "Divide work, and its data, among nodes.",
     },

@@ -10,6 +10,7 @@ from functools import partial
 from typing import IO, Any, TypeVar
 
 import click
+import msgspec
 
 from uring.cli.progress import warn
 from uring.inputs.files import expand
@@ -69,6 +70,13 @@ def literal_prefix(prefix: str) -> str:
     return prefix
 
 
+def _parse_data(text: str) -> Any:
+    try:
+        return msgspec.json.decode(text)
+    except (msgspec.DecodeError, RecursionError) as error:
+        raise ValueError(f"this is not JSON ({error}); a text needs quotes: '\"text\"'") from None
+
+
 class UserPath(click.Path):
     """A click.Path that expands ``~``, which shells leave alone in ``--option=~/file``."""
 
@@ -100,4 +108,5 @@ def name_of(file: IO[Any]) -> str:
     return name if isinstance(name, str) and name != "<stdin>" else "standard input"
 
 
+JSON_DATA = Parsed("json", _parse_data)
 KEY_PREFIX = Parsed("text", literal_prefix)

@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from uring.client.twisted import Client as Client
 
 _MODULES = {
+    "assignments.assignment": ("Assignment",),
+    "assignments.assignments": ("AssignmentInfo", "Assignments"),
     "fencing": ("LockLost",),
     "groups": ("Group", "Member"),
     "locks.elections": ("Election", "Leader", "Leadership"),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from uring.client.errors import InvalidType, InvalidValue
+from uring.client.transport import json_text
 
 TTL_SECONDS = 10.0
 """The default time for which a lock outlives its holder."""
@@ -12,6 +13,7 @@ TTL_SECONDS_MIN, TTL_SECONDS_MAX = 1, 30 * 24 * 3600
 CONCURRENCY = 8
 """The default number of jobs that a worker for timers runs at a time."""
 KEY_BYTES_MAX = 4096
+DATA_BYTES_MAX = 64 << 10
 _NEGATIONS = frozenset({"0", "f", "false", "n", "no", "none", "off"})
 
 
@@ -28,6 +30,32 @@ def check_length(what: str, name: str, added: int) -> str:
     if size > most:
         raise InvalidValue(f"{what} can have at most {most} bytes, not {size}: {name[:40]!r}...")
     return name
+
+
+def check_name(what: str, name: str, most: int) -> str:
+    """Return ``name``, which must be a text of 1 to ``most`` bytes."""
+    if not check_text(what, name):
+        raise InvalidValue(f"{what} must not be empty")
+    if name.encode(errors="replace").decode() != name:
+        raise InvalidValue(f"{what} must be valid Unicode, not {name!r}")
+    return check_length(what, name, KEY_BYTES_MAX - most)
+
+
+def encode_data(data: Any) -> bytes:
+    """msgspec would accept dates, sets and NaN, which the job then gets as something else."""
+    try:
+        encoded = json_text.encode(data)
+    except InvalidType:
+        raise InvalidType(
+            "data must be JSON: dictionaries, lists, texts, finite numbers, True, False and None; "
+            f"{data!r:.100} is not"
+        ) from None
+    if len(encoded) > DATA_BYTES_MAX:
+        raise InvalidValue(
+            f"data can have at most {DATA_BYTES_MAX >> 10} KiB as JSON, not {len(encoded)} bytes; "
+            "store it elsewhere, and pass only its ID"
+        )
+    return encoded
 
 
 def check_flag(name: str, value: Any) -> bool:

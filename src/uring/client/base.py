@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from datetime import timedelta
     from zoneinfo import ZoneInfo
 
+    from uring.client.assignments.assignments import Assignments
     from uring.client.groups import Group
     from uring.client.health import Health
     from uring.client.jobs.retry_options import Backoff
@@ -329,6 +330,33 @@ class BaseClient(KeyCalls, ClusterCalls):
         from uring.client.groups import Group
 
         return Group(self._context, name, ttl, witness)
+
+    def assignments(
+        self,
+        assignments: str,
+        /,
+        count: int = 256,
+        *,
+        name: str | None = None,
+        grace: float = 30.0,
+        ttl: float = TTL_SECONDS,
+        weight: int = 1,
+        zone: str = "",
+        value: str = "",
+        silent_for: float | None = None,
+        on_stuck: Literal["kill"] | None = None,
+    ) -> Assignments:
+        """Return the set of items with the name ``assignments``; one worker serves each item.
+
+        Workers share the items in ``count`` partitions, rounded up to a power of two.  The other
+        options describe this worker, as for :meth:`partitions`.  Raises ValueError or TypeError for
+        an invalid argument.
+        """
+        from uring.client.assignments.assignments import Assignments
+        from uring.client.partitions.options import Worker
+
+        worker = Worker(name or "", weight, zone, value, ttl, silent_for, on_stuck)
+        return Assignments(self._context, assignments, count, worker, grace)
 
     def partitions(
         self,

@@ -240,6 +240,13 @@ class ClusterCalls:
         except NotFound:
             raise NotFound("this node has an older release, which cannot count timers") from None
 
+    async def all_assignments(self, stale: bool = False) -> list[dict[str, Any]]:
+        """Return all sets of items by name, with the numbers of items, errors and workers."""
+        try:
+            return await self._do("GetAllAssignments", stale=stale)
+        except NotFound:
+            raise NotFound("this node has an older release, which cannot count items") from None
+
     async def all_partitions(self, stale: bool = False) -> list[dict[str, Any]]:
         """Return all partitions by name, with their workers and the unserved ones."""
         return await self._do("GetAllPartitions", stale=stale)

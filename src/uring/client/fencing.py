@@ -11,8 +11,8 @@ from attrs import define, field
 from uring.client.arguments import check_timeout
 from uring.client.key_calls import KeyCalls
 from uring.client.results import TxnResult
-from uring.client.transactions import as_list, compare, get_op, put_op
-from uring.client.values import Value
+from uring.client.transactions import as_list, compare, get_op, holds, put_op
+from uring.client.values import Value, key_from_json
 from uring.errors import Conflict
 from uring.runtime.base import Condition, Future, Runtime, resolve
 
@@ -57,6 +57,9 @@ class FencedKey:
         """The comparison that lets a transaction succeed only while the key is held."""
         return compare(self.key, "created", self.token)
 
+    def _fences(self) -> list[dict[str, Any]]:
+        return [self.fence]
+
     def when_lost(self) -> Awaitable[LockLost]:
         """Return a Deferred or future that fires when the key may be lost, never after release."""
         return self._when_lost()
@@ -90,13 +93,12 @@ class FencedKey:
         """
         if not self.token:
             raise LockLost(f"{self.title} is not held")
-        done = await self._calls.txn(
-            [self.fence, *as_list("compare", compare)], then, [get_op(self.key)]
-        )
+        fences = self._fences()
+        reads = [get_op(key_from_json(each["key"])) for each in fences]
+        done = await self._calls.txn([*fences, *as_list("compare", compare)], then, reads)
         if done.succeeded:
             return done
-        own = done.results[0]
-        if own is None or own.created != self.token:
+        if not all(map(holds, fences, done.results)):
             self._lose("its key is gone")
             raise LockLost(f"{self.title} is no longer held, and nothing was written")
         return TxnResult(False, done.revision, ())

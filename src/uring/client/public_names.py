@@ -1,5 +1,8 @@
 """The names that the clients for Twisted and asyncio share; only type checkers read this."""
 
+from uring.client.assignments.assignment import Assignment as Assignment
+from uring.client.assignments.assignments import AssignmentInfo as AssignmentInfo
+from uring.client.assignments.assignments import Assignments as Assignments
 from uring.client.fencing import LockLost as LockLost
 from uring.client.groups import Group as Group
 from uring.client.groups import Member as Member

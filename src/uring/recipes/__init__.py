@@ -1,4 +1,4 @@
-"""The keys and the rules of locks, groups, schedules, timers and partitions, without I/O.
+"""The keys and the rules of locks, groups, jobs, partitions and assignments, without I/O.
 
 Start with ``locks.py``.  Clients, nodes and tools share this package.  It is also part of the wheel
 uring-client, and so imports nothing of the node.

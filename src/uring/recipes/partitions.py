@@ -19,6 +19,7 @@ For the partitions with the name ``jobs``, they begin with ``partitions/jobs/``:
 
 from __future__ import annotations
 
+import hashlib
 import re
 from collections.abc import Sequence
 
@@ -51,6 +52,11 @@ class Keys:
     def former_worker(self, worker: int) -> str:
         """Return the key that reserves a worker's partitions after a restore, until it stops."""
         return f"{self.stopped}former-worker-{worker}"
+
+
+def partition_number(key: str, count: int) -> int:
+    """Return the number of the partition of ``key``; see docs/reference/partitions.md."""
+    return int.from_bytes(hashlib.sha256(key.encode()).digest()[:8]) % count
 
 
 def kind_of(key: bytes) -> str | None:

@@ -25,7 +25,6 @@ from uring.recipes.timetable import Timetable, latest_due
 
 PREFIX = "timers/"
 SET_NAME_BYTES_MAX, NAME_BYTES_MAX = 200, 1024
-DATA_BYTES_MAX = 64 << 10
 _TIME_DIGITS = 15
 
 

@@ -1,5 +1,6 @@
 """The recipes with the data in etcd."""
 
+from tests.client.all_classes import test_assignments as assignments
 from tests.client.all_classes import test_jobs as jobs
 from tests.client.all_classes import test_partitions as partitions
 from tests.client.all_classes import test_recipes as recipes
@@ -38,4 +39,9 @@ class RecipeTests(recipes.SeveralHoldersTests, recipes.ElectionRunTests, recipes
 
 @for_all_classes(base=OnEtcd)
 class TimerTests(jobs.TimerTests):
+    pass
+
+
+@for_all_classes(base=OnEtcd)
+class AssignmentTests(assignments.AssignmentTests):
     pass

@@ -10,12 +10,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.client.partitions.test_partitions import TTL, PartitionsTestCase
 from uring.client import Client
-from uring.client.partitions.counting import partition_number
 from uring.client.partitions.owners import OwnerMap
 from uring.client.watches import followed_keys
 from uring.client.watches.subscription import Subscription
 from uring.client.watches.watch import News, Snapshot
 from uring.errors import NotFound
+from uring.recipes.partitions import partition_number
 from uring.runtime.base import Condition
 
 

@@ -93,7 +93,7 @@ class Faults:
             if not self.workers.pids:
                 continue
             if self.random.random() < 1 / LEADER_SECONDS / rate:
-                self._begin("kill the leader", self._kill_leader())
+                self._begin("kill the leader", self.workers.kill_leader(self.random.uniform(0, 1)))
             victim = self.random.choice([*self.workers.pids])
             (kind,) = self.random.choices(list(KINDS), list(KINDS.values()))
             self._begin(kind, self._fault(kind, victim))
@@ -127,18 +127,6 @@ class Faults:
                 self.workers.signal(victim, signal.SIGUSR1)
             case "set back":
                 self.workers.signal(victim, signal.SIGUSR2)
-
-    async def _kill_leader(self) -> None:
-        cluster = self.workers.cluster
-        nodes = [node for node in cluster.servers if node.running]
-        if len(nodes) < len(cluster.servers):
-            return  # the last one has not been started again
-        async with Client(*(node.address for node in nodes)) as client:
-            status = await client.status()
-        (leader,) = [node for node in nodes if node.node_id == status["leader"]] or nodes[:1]
-        await leader.die()
-        await self.workers.sleep(self.random.uniform(0, 1))
-        leader.start()
 
 
 def _kill_children(pid: int) -> None:

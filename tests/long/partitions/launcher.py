@@ -16,7 +16,6 @@ from twisted.internet.defer import Deferred
 from twisted.internet.protocol import ProcessProtocol
 
 import uring.client
-from tests.long.partitions import worker
 from tests.long.partitions.worker import Options
 
 
@@ -64,12 +63,13 @@ def _serve() -> None:
     _import_client()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel removes ended workers
     for line in sys.stdin:
+        options = Options(**json.loads(line))
         pid = os.fork()
         if not pid:
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
             os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
             os.dup2(2, 1)
-            worker.main(Options(**json.loads(line)))
+            import_module(options.program).main(options)
             os._exit(0)
         os.write(1, b"%d\n" % pid)
     os.killpg(0, signal.SIGKILL)

@@ -60,6 +60,8 @@ class Options:
     """The time between two samples of the load; three of them make a report."""
     skew: float = 0.0
     """If not 0, the partitions have loads by Zipf's law with this exponent."""
+    program: str = __name__
+    """The module whose ``main`` is called with these options."""
     bad: int | None = None
     """The partition whose work ends the process."""
 

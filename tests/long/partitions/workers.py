@@ -18,6 +18,7 @@ from tests.long.partitions.launcher import Launcher
 from tests.long.partitions.worker import Options
 from tests.support.nodes import form
 from tests.support.waiting import until
+from uring.client import Client
 
 PATIENCE_SECONDS = 60.0
 
@@ -77,6 +78,21 @@ class Workers:
         await until(
             lambda: not os.path.exists(f"/proc/{pid}"), f"the end of {name}", PATIENCE_SECONDS
         )
+
+    async def leader(self) -> Any:
+        """Return the leading node; None if a node is down, so that no other one may fail."""
+        nodes = self.cluster.servers
+        if not all(node.running for node in nodes):
+            return None
+        async with Client(*(node.address for node in nodes)) as client:
+            status = await client.status()
+        return next((node for node in nodes if node.node_id == status["leader"]), nodes[0])
+
+    async def kill_leader(self, down_seconds: float) -> None:
+        if leader := await self.leader():
+            await leader.die()
+            await self.sleep(down_seconds)
+            leader.start()
 
     # -- waiting ---------------------------------------------------------------------------------
 

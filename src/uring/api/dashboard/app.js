@@ -1,6 +1,7 @@
 // The dashboard: asks its node once a second, and hears of changes over the WebSocket.
 // No build step, and nothing from elsewhere.  Each panel registers itself when it is imported.
 
+import "./assignments.js";
 import "./leases.js";
 import "./locks.js";
 import "./partitions.js";

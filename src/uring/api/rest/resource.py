@@ -16,6 +16,7 @@ from twisted.web.http import Request
 from werkzeug import exceptions
 
 from uring.api.dashboard import Dashboard, page, wants_page
+from uring.api.rest.assignments import AssignmentRoutes
 from uring.api.rest.cluster import ClusterRoutes
 from uring.api.rest.keyspace import KeyspaceRoutes
 from uring.api.rest.metrics import CONTENT_TYPE, JobCollector, make_registry
@@ -51,7 +52,15 @@ def openapi() -> bytes:
 
 
 @define(eq=False, slots=False)
-class Rest(KeyspaceRoutes, RingRoutes, PartitionRoutes, ScheduleRoutes, ClusterRoutes, Dashboard):
+class Rest(
+    KeyspaceRoutes,
+    RingRoutes,
+    PartitionRoutes,
+    AssignmentRoutes,
+    ScheduleRoutes,
+    ClusterRoutes,
+    Dashboard,
+):
     """All routes except those of single keys."""
 
     version: str

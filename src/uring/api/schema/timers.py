@@ -16,17 +16,16 @@ from typing import Any
 from msgspec.structs import replace
 
 from uring.api.schema.arguments import Outcome, ReadingTask
+from uring.api.schema.sets import prefix_range, set_names
 from uring.engine.interface import Engine
 from uring.engine.requests import compute, read
 from uring.errors import NotFound
 from uring.keyspace.commands import Range, RangeResult
-from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT, KeyValue
 from uring.recipes.retries import INTERRUPTED, SUSPECT_CRASHES, TIMED_OUT
 from uring.recipes.schedules.views import OVERDUE_SECONDS
 from uring.recipes.timers import PREFIX, ClaimInfo, Failure, Keys, Record, WorkerInfo
 
-SETS_MAX = 1000
 EXAMINED_MAX = 10_000
 """The number of failures and of claims that are read for each set.  Further ones are counted."""
 EXAMPLES_MAX = 5
@@ -36,13 +35,9 @@ FEW_KEYS = 100
 
 class GetAllTimers(ReadingTask, frozen=True):
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
-        everything = _range(PREFIX, limit=SETS_MAX, keys_only=True, delimiter=b"/")
-        folders = replace(everything, prefix=len(everything.key))
-        (found,) = await read(engine, folders, stale=is_stale)
         views = []
-        for folder in found.folders:
-            with suppress(UnicodeError, NotFound):  # programs may keep other keys there
-                name = folder[len(everything.key) : -1].decode()
+        for name in await set_names(engine, PREFIX, is_stale):
+            with suppress(NotFound):  # programs may keep other keys there
                 views.append(await _view(engine, name, is_stale))
         return 200, views, None
 
@@ -54,25 +49,20 @@ class GetTimers(ReadingTask, frozen=True):
         return 200, await _view(engine, self.name, is_stale), None
 
 
-def _range(prefix: str, **options: Any) -> Range:
-    key = CLIENT + prefix.encode()
-    return Range(key, after(key), **options)
-
-
 async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
     """Raises NotFound if the set has neither timers nor workers."""
     keys, now = Keys(name), int(time.time() * 1000)
     late_end = CLIENT + keys.due_before(now - OVERDUE_SECONDS * 1000).encode()
-    due = _range(keys.due, count_only=True)
+    due = prefix_range(keys.due, count_only=True)
     first, late, indexed, workers, runs, failed, all_failed = await read(
         engine,
-        _range(keys.due, limit=EXAMPLES_MAX, keys_only=True),
+        prefix_range(keys.due, limit=EXAMPLES_MAX, keys_only=True),
         replace(due, end=late_end),
         due,
-        _range(keys.worker),
-        _range(keys.run, limit=EXAMINED_MAX, count_all=True),
-        _range(keys.failed, limit=EXAMINED_MAX),
-        _range(keys.failed, count_only=True),
+        prefix_range(keys.worker),
+        prefix_range(keys.run, limit=EXAMINED_MAX, count_all=True),
+        prefix_range(keys.failed, limit=EXAMINED_MAX),
+        prefix_range(keys.failed, count_only=True),
         stale=is_stale,
     )
     is_large = len(runs.items) + len(failed.items) > FEW_KEYS

@@ -22,7 +22,15 @@ from uring.cli.output import (
     show_table,
     timetable_text,
 )
-from uring.cli.parameters import KEY_PREFIX, Duration, Parsed, UserFile, literal_prefix, name_of
+from uring.cli.parameters import (
+    JSON_DATA,
+    KEY_PREFIX,
+    Duration,
+    Parsed,
+    UserFile,
+    literal_prefix,
+    name_of,
+)
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client import Timer
@@ -115,13 +123,6 @@ def _parse_time(text: str) -> datetime:
         raise ValueError(f"{text!r} is not a time such as 2030-01-31T08:00+01:00") from None
 
 
-def _parse_data(text: str) -> Any:
-    try:
-        return msgspec.json.decode(text)
-    except (msgspec.DecodeError, RecursionError) as error:
-        raise ValueError(f"this is not JSON ({error}); a text needs quotes: '\"text\"'") from None
-
-
 @timers.command("set")
 @_set
 @_name
@@ -141,7 +142,7 @@ def _parse_data(text: str) -> Any:
     show_default=True,
     help="Which of the times at which nobody could run are run later.",
 )
-@click.option("--data", type=Parsed("json", _parse_data), help="The value of run.data.")
+@click.option("--data", type=JSON_DATA, help="The value of run.data.")
 @_replace
 @with_client
 def set_(

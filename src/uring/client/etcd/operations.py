@@ -8,6 +8,7 @@ import uring
 from uring.api.client_limits import Limits
 from uring.api.schema import holders, members, partitions, replies, ring, status, tokens, transfers
 from uring.api.schema.arguments import Outcome, ReadingTask, Task
+from uring.api.schema.assignments import GetAllAssignments
 from uring.api.schema.decode import convert, decode
 from uring.api.schema.schedules import GetSchedules
 from uring.api.schema.timers import GetAllTimers
@@ -40,6 +41,7 @@ TASKS = (
         *(ring.Commit, ring.Abandon, transfers.GetVnode, transfers.GetHandoffs),
         *(holders.ListLocks, holders.BreakLock, holders.ListLeases, GetSchedules, GetAllTimers),
         *(partitions.GetAllPartitions, partitions.GetPartitions, partitions.Steer),
+        GetAllAssignments,
     )
     | _ABOUT_THE_ENGINE
 )

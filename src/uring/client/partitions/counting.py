@@ -1,19 +1,13 @@
-"""The number of partitions, and the partition of each key."""
+"""The number of partitions."""
 
 from __future__ import annotations
-
-import hashlib
 
 from uring.client.arguments import check_number
 from uring.client.key_calls import KeyCalls
 from uring.client.transactions import compare, get_op, put_op
 from uring.errors import BadRequest, Conflict, NotFound
+from uring.recipes import assignments
 from uring.recipes.partitions import COUNT_MAX, Keys
-
-
-def partition_number(key: str, count: int) -> int:
-    """Return the number of the partition of ``key``; see docs/reference/partitions.md."""
-    return int.from_bytes(hashlib.sha256(key.encode()).digest()[:8]) % count
 
 
 def check_count(count: int | None) -> int | None:
@@ -43,10 +37,9 @@ async def resize(calls: KeyCalls, name: str, count: int) -> None:
     present = await calls.get(key, detail=True)
     if present is None:
         raise NotFound(f"there are no partitions {name!r}; the first worker creates them")
-    if not 1 <= count <= COUNT_MAX or count % int(present.value):
-        raise BadRequest(
-            f"the number must be a multiple of {int(present.value)}, up to {COUNT_MAX}"
-        )
+    most = assignments.COUNT_MAX if name.startswith(assignments.PARTITIONS_PREFIX) else COUNT_MAX
+    if not 1 <= count <= most or count % int(present.value):
+        raise BadRequest(f"the number must be a multiple of {int(present.value)}, up to {most}")
     done = await calls.txn([compare(key, "value", present.value)], [put_op(key, str(count))])
     if not done.succeeded:
         raise Conflict("another client has just changed the number of partitions; try again")

@@ -8,11 +8,10 @@ from typing import TYPE_CHECKING
 import msgspec
 from attrs import define, field, frozen
 
-from uring.client.partitions.counting import partition_number
 from uring.client.results import Item
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import NotFound, Unavailable
-from uring.recipes.partitions import Keys
+from uring.recipes.partitions import Keys, partition_number
 from uring.runtime.base import Condition, Task
 
 if TYPE_CHECKING:

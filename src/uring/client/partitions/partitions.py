@@ -15,13 +15,13 @@ from uring.client.context_managers import InLoop, end_block
 from uring.client.errors import InvalidValue
 from uring.client.fencing import LockLost
 from uring.client.partitions import counting
-from uring.client.partitions.counting import check_count, partition_number
+from uring.client.partitions.counting import check_count
 from uring.client.partitions.membership import RETRY_SECONDS, Membership
 from uring.client.partitions.options import Worker
 from uring.client.partitions.owners import Owner, OwnerMap
 from uring.client.partitions.partition import Partition
 from uring.errors import NotFound, UringError
-from uring.recipes.partitions import COUNT_MAX, Keys
+from uring.recipes.partitions import COUNT_MAX, Keys, partition_number
 from uring.runtime.base import Cancellable, Condition, Runtime, Task
 
 if TYPE_CHECKING:
@@ -239,6 +239,10 @@ class Partitions:
         self._is_stopping = True
         self._changed.notify()
 
+    def _stop_and_exit(self, error: SystemExit) -> None:
+        self._exit = error
+        self.stop()
+
     async def drain(self, timeout: float | None = None) -> bool:
         """Hand all partitions of this worker over to others, and get none until :meth:`undrain`.
 
@@ -276,6 +280,12 @@ class Partitions:
         fails is started again after a pause.
         """
         self._runtime.check_work(work)
+        await self._run(partial(self._runtime.call_work, work), stop_within)
+
+    async def _run(
+        self, work: Callable[[Partition], Awaitable[Any]], stop_within: float | None
+    ) -> None:
+        """Do as :meth:`run` does, with work that runs in the event loop in every client."""
         stop_within = check_timeout("stop_within", stop_within)
         with self._runtime.stopped_by_sigterm(self.stop):
             async with self:
@@ -293,11 +303,10 @@ class Partitions:
             recover = partial(part._set_failing, False)
             recovered = runtime.call_later(PAUSE_SECONDS_MAX, recover) if failures else None
             try:
-                await part.run(runtime.call_work(work, part))
+                await part.run(work(part))
                 pause, failures = PAUSE_SECONDS, 0
             except SystemExit as error:  # it would only end the thread of blocking work
-                self._exit = error
-                self.stop()
+                self._stop_and_exit(error)
                 break
             except (Exception, runtime.Cancelled) as error:
                 is_stop = isinstance(error, runtime.Cancelled | LockLost) and not part.is_held

@@ -18,6 +18,8 @@ from uring.client import base
 from uring.client.configuration import Configuration, configure
 from uring.client.context import Context
 from uring.client.sync.facade import Facade, present
+from uring.client.sync.generated import Assignment as Assignment
+from uring.client.sync.generated import Assignments as Assignments
 from uring.client.sync.generated import BaseClient
 from uring.client.sync.generated import Election as Election
 from uring.client.sync.generated import Group as Group
@@ -35,6 +37,7 @@ from uring.client.sync.generated import Watch as Watch
 from uring.runtime.threaded import ThreadedRuntime
 
 if TYPE_CHECKING:
+    from uring.client import AssignmentInfo as AssignmentInfo
     from uring.client import Change as Change
     from uring.client import GiveUp as GiveUp
     from uring.client import Health as Health

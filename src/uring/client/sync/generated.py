@@ -15,6 +15,9 @@ if TYPE_CHECKING:
     from datetime import datetime, timedelta
     from zoneinfo import ZoneInfo
 
+    from uring.client.assignments.assignment import Assignment as CoreAssignment
+    from uring.client.assignments.assignments import AssignmentInfo
+    from uring.client.assignments.assignments import Assignments as CoreAssignments
     from uring.client.base import BaseClient as CoreBaseClient
     from uring.client.base import Hook
     from uring.client.fencing import P
@@ -480,6 +483,153 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
         fails is started again after a pause.
         """
         self._wait(self._core.run, work, stop_within)
+
+
+class Assignment(Facade, core="uring.client.assignments.assignment.Assignment"):
+    """An item that this worker holds, with ``is_held``, ``wait_lost`` and ``txn`` of a lock.
+
+    It is lost when it is removed, gets new data, or moves to another worker.
+    """
+
+    _core: CoreAssignment
+
+    @property
+    def token(self) -> int:
+        """The fencing token, greater than those of all previous holders; 0 if it is not held."""
+        return self._get(lambda: self._core.token)
+
+    @property
+    def is_held(self) -> bool:
+        """Whether this worker certainly owns the item: False before another can get it.
+
+        A removal or a change is noticed a moment later; only :meth:`txn` is refused immediately.
+        """
+        return self._get_held(lambda: self._core.is_held, in_child=False)
+
+    @property
+    def key(self) -> str:
+        """The item's key."""
+        return self._get(lambda: self._core.key)
+
+    @property
+    def title(self) -> str:
+        """The name of the item in messages."""
+        return self._get(lambda: self._core.title)
+
+    @property
+    def fence(self) -> dict[str, Any]:
+        """One comparison cannot protect an item; use :attr:`fences`."""
+        return self._get(lambda: self._core.fence)
+
+    def wait_lost(self, timeout: float | None = None) -> bool:
+        """Wait until the key is lost or released, but for at most ``timeout`` seconds.
+
+        Return True if it is not held any more, so that the work must stop.
+        """
+        return self._wait(self._core.wait_lost, timeout)
+
+    def txn(
+        self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
+    ) -> TxnResult:
+        """Run ``then`` if every comparison holds and the key is still held.
+
+        Raises LockLost, without any effect, if the key is not held.  For a transaction with an else
+        branch, use :attr:`fence`.
+        """
+        return self._wait(self._core.txn, compare, then)
+
+    def put(self, key: str, value: Value) -> int:
+        """Store ``value``, and return its revision.  Raises LockLost if nothing was stored."""
+        return self._wait(self._core.put, key, value)
+
+    def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+        """Call blocking code in a thread of its own, and return its result.
+
+        A thread cannot be cancelled, so this returns or raises only after the thread has ended; the
+        code should look at :attr:`is_held` from time to time.  Raises LockLost as :meth:`run` does.
+        """
+        return self._wait(self._core.to_thread, function, *args, **kwargs)
+
+    @property
+    def name(self) -> str:
+        return self._core.name
+
+    @property
+    def data(self) -> Any:
+        """The JSON data with which the item was added."""
+        return self._core.data
+
+    @property
+    def fences(self) -> list[dict[str, Any]]:
+        """The comparisons that let a transaction succeed only while the item is held."""
+        return self._get(lambda: self._core.fences)
+
+
+class Assignments(Facade, core="uring.client.assignments.assignments.Assignments"):
+    """The set of items ``name``, made by :meth:`Client.assignments`."""
+
+    _core: CoreAssignments
+    _can_fork = True
+
+    @property
+    def name(self) -> str:
+        return self._get(lambda: self._core.name)
+
+    @property
+    def partitions(self) -> Partitions:
+        """The partitions that the items belong to, for ``drain``, ``number`` and ``resize``."""
+        return self._get(lambda: self._core.partitions)
+
+    def add(self, name: str, data: Any = None) -> bool:
+        """Add the item ``name``, or replace its ``data``, which restarts its work.
+
+        Return False if it exists with the same data; its work is then not disturbed.  ``data`` is
+        JSON of a limited size (docs/reference/limits.md).  Raises ValueError or TypeError for an
+        invalid argument.
+        """
+        return self._wait(self._core.add, name, data)
+
+    def remove(self, name: str) -> bool:
+        """Remove the item ``name``, and return whether there was one.
+
+        This does not wait for its work to stop, but the work's ``txn`` fails from now on.
+        """
+        return self._wait(self._core.remove, name)
+
+    def get(self, name: str) -> AssignmentInfo | None:
+        """Return the item ``name``, or None."""
+        return self._wait(self._core.get, name)
+
+    def list(self, prefix: str = "", *, failing: bool = False) -> list[AssignmentInfo]:
+        """Return the items whose names begin with ``prefix``, by name.
+
+        With ``failing``, return only those that have an error.
+        """
+        return self._wait(self._core.list, prefix, failing=failing)
+
+    def owner(self, name: str) -> Owner | None:
+        """Return the owner of the item ``name``; None if it has none, or does not exist."""
+        return self._wait(self._core.owner, name)
+
+    def run(
+        self,
+        work: Callable[[Assignment], Any],
+        stop_within: float | None = None,
+        *,
+        max_items: int | None = None,
+    ) -> None:
+        """Run ``work(item)`` for each item that this worker owns, until SIGTERM or :meth:`stop`.
+
+        Work that returns or raises is restarted with backoff.  When its item is removed, changed or
+        moved, it is told to stop, and must finish.  If that takes longer than ``stop_within``
+        seconds, this process is killed.  Items beyond ``max_items`` get an error, and wait until
+        there is room; docs/reference/limits.md has the default.
+        """
+        self._wait(self._core.run, work, stop_within, max_items=max_items)
+
+    def stop(self) -> None:
+        """Let :meth:`run` stop all work, hand the items over to other workers, and return."""
+        self._call(self._core.stop)
 
 
 class Member(Facade, core="uring.client.groups.Member"):
@@ -1129,6 +1279,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """Return all sets of timers by name, with how many wait, are late or have failed."""
         return self._wait(self._core.all_timers, stale)
 
+    def all_assignments(self, stale: bool = False) -> list[dict[str, Any]]:
+        """Return all sets of items by name, with the numbers of items, errors and workers."""
+        return self._wait(self._core.all_assignments, stale)
+
     def all_partitions(self, stale: bool = False) -> list[dict[str, Any]]:
         """Return all partitions by name, with their workers and the unserved ones."""
         return self._wait(self._core.all_partitions, stale)
@@ -1480,13 +1634,49 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
 
         ``decode``, such as ``json.loads``, converts each value.  If it raises, the setting keeps
         its previous value.  In the blocking client, ``lazy`` settings need no start: their first
-        read connects, and raises Unavailable if no node answers.
+        read connects, and raises Unavailable if no node answers.  In the other clients, they start
+        without a cluster, and reads raise Unavailable until they are loaded.
         """
         return self._call(self._core.settings, prefix, decode=decode, lazy=lazy)
 
     def group(self, name: str, ttl: float = TTL_SECONDS, *, witness: bool = True) -> Group:
         """Return the group ``name``, for service discovery.  The options are those of a lock."""
         return self._call(self._core.group, name, ttl, witness=witness)
+
+    def assignments(
+        self,
+        assignments: str,
+        /,
+        count: int = 256,
+        *,
+        name: str | None = None,
+        grace: float = 30.0,
+        ttl: float = TTL_SECONDS,
+        weight: int = 1,
+        zone: str = "",
+        value: str = "",
+        silent_for: float | None = None,
+        on_stuck: Literal["kill"] | None = None,
+    ) -> Assignments:
+        """Return the set of items with the name ``assignments``; one worker serves each item.
+
+        Workers share the items in ``count`` partitions, rounded up to a power of two.  The other
+        options describe this worker, as for :meth:`partitions`.  Raises ValueError or TypeError for
+        an invalid argument.
+        """
+        return self._call(
+            self._core.assignments,
+            assignments,
+            count,
+            name=name,
+            grace=grace,
+            ttl=ttl,
+            weight=weight,
+            zone=zone,
+            value=value,
+            silent_for=silent_for,
+            on_stuck=on_stuck,
+        )
 
     def partitions(
         self,

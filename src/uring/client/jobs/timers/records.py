@@ -11,11 +11,10 @@ from zoneinfo import ZoneInfo
 import msgspec
 from attrs import frozen
 
-from uring.client.arguments import KEY_BYTES_MAX, check_length, check_seconds, check_text
-from uring.client.errors import InvalidType, InvalidValue
+from uring.client.arguments import check_seconds, encode_data
+from uring.client.errors import InvalidValue
 from uring.client.jobs.timetable import check_time, check_zone, make_timetable
-from uring.client.transport import json_text
-from uring.recipes.timers import DATA_BYTES_MAX, Record
+from uring.recipes.timers import Record
 from uring.recipes.timetable import TIME_MAX, Timetable
 
 
@@ -73,15 +72,6 @@ def as_timer(name: str, record: Record) -> Timer:
     )
 
 
-def check_name(what: str, name: str, most: int) -> str:
-    """Return ``name``, which must be a text of 1 to ``most`` bytes."""
-    if not check_text(what, name):
-        raise InvalidValue(f"{what} must not be empty")
-    if name.encode(errors="replace").decode() != name:
-        raise InvalidValue(f"{what} must be valid Unicode, not {name!r}")
-    return check_length(what, name, KEY_BYTES_MAX - most)
-
-
 def make_record(
     now: float,
     after: float | timedelta | None,
@@ -106,21 +96,4 @@ def make_record(
     else:
         timetable = make_timetable(cron, every, zone, int(now * 1000))
         due = timetable.after(int(now * 1000))
-    return Record(os.urandom(12).hex(), due, due, timetable, missed, encode_data(data))
-
-
-def encode_data(data: Any) -> msgspec.Raw:
-    """msgspec would accept dates, sets and NaN, which the job then gets as something else."""
-    try:
-        encoded = json_text.encode(data)
-    except InvalidType:
-        raise InvalidType(
-            "data must be JSON: dictionaries, lists, texts, finite numbers, True, False and None; "
-            f"{data!r:.100} is not"
-        ) from None
-    if len(encoded) > DATA_BYTES_MAX:
-        raise InvalidValue(
-            f"data can have at most {DATA_BYTES_MAX >> 10} KiB as JSON, not {len(encoded)} bytes; "
-            "store it elsewhere, and give the timer its ID"
-        )
-    return msgspec.Raw(encoded)
+    return Record(os.urandom(12).hex(), due, due, timetable, missed, msgspec.Raw(encode_data(data)))

@@ -9,7 +9,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 from zoneinfo import ZoneInfo
 
-from uring.client.arguments import CONCURRENCY, check_flag, check_number, check_text, check_ttl
+from uring.client.arguments import (
+    CONCURRENCY,
+    check_flag,
+    check_name,
+    check_number,
+    check_text,
+    check_ttl,
+)
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.jobs.job import Job
 from uring.client.jobs.lifecycle import Service, Waiter
@@ -29,7 +36,6 @@ from uring.client.jobs.timers.records import (
     Timer,
     TimerArguments,
     as_timer,
-    check_name,
     make_record,
 )
 from uring.client.jobs.timers.worker import TimerWorker

@@ -1,0 +1,32 @@
+"""Reads the keys of recipes that have one folder for each named set."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any
+
+from msgspec.structs import replace
+
+from uring.engine.interface import Engine
+from uring.engine.requests import read
+from uring.keyspace.commands import Range
+from uring.keyspace.keys import after
+from uring.keyspace.records import CLIENT
+
+SETS_MAX = 1000
+
+
+def prefix_range(prefix: str, **options: Any) -> Range:
+    key = CLIENT + prefix.encode()
+    return Range(key, after(key), **options)
+
+
+async def set_names(engine: Engine, prefix: str, is_stale: bool) -> list[str]:
+    """Return the names of the folders below ``prefix``."""
+    everything = prefix_range(prefix, limit=SETS_MAX, keys_only=True, delimiter=b"/")
+    (found,) = await read(engine, replace(everything, prefix=len(everything.key)), stale=is_stale)
+    names = []
+    for folder in found.folders:
+        with suppress(UnicodeError):  # programs may keep other keys there
+            names.append(folder[len(everything.key) : -1].decode())
+    return names

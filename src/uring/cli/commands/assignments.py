@@ -1,0 +1,127 @@
+"""The command ``uring assignments``."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any
+
+import click
+import msgspec
+from attrs import asdict
+
+from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop
+from uring.cli.output import one_line, show, show_json, show_list, show_table
+from uring.cli.parameters import JSON_DATA, KEY_PREFIX
+from uring.cli.settings import Settings
+from uring.cli.with_client import with_client
+from uring.client import AssignmentInfo
+from uring.client.partitions import steering
+from uring.client.sync import Client
+from uring.errors import NotFound
+from uring.recipes.assignments import Keys, placement
+from uring.runtime import threaded
+
+_set = click.argument("set_name", metavar="SET")
+_name = click.argument("name")
+
+
+@click.group(invoke_without_command=True)
+@click.pass_context
+def assignments(context: click.Context) -> None:
+    """List, add and remove the items of client.assignments(SET), and show their owners.
+
+    To drain a worker or to resize, use "uring partitions" with the name assignments:SET.
+    """
+    context.obj.accepts_etcd = True
+    if context.invoked_subcommand is None:
+        context.invoke(list_)
+
+
+@assignments.command("list")
+@click.argument("set_name", metavar="[SET]", required=False)
+@click.argument("prefix", default="", type=KEY_PREFIX)
+@click.option("--failing", is_flag=True, help="Only items whose work fails or does not stop.")
+@click.option("--partition", type=click.IntRange(0), metavar="N", help="Only those of partition N.")
+@with_client
+def list_(
+    client: Client,
+    settings: Settings,
+    set_name: str | None,
+    prefix: str,
+    failing: bool,
+    partition: int | None,
+) -> None:
+    """List the items of SET whose names begin with PREFIX, or count those of all sets."""
+    if set_name is None:
+        if failing or partition is not None:
+            raise click.UsageError("--failing and --partition need a SET")
+        sets, counts = client.all_assignments(), ("items", "failing", "workers")
+        rows = [(each["name"], *(each[count] for count in counts)) for each in sets]
+        show_list(settings, sets, rows, "set", *counts)
+        return
+    found = client.assignments(set_name).list(prefix, failing=failing)
+    items = _with_owners(client, set_name, found)
+    items = [each for each in items if partition in (None, each["partition"])]
+    if settings.json:
+        for each in items:
+            show_json(each)
+        return
+    columns = ("name", "partition", "state", "owner", "error")
+    show_table([[each[it] for it in columns] for each in map(_as_text, items)], *columns)
+
+
+@assignments.command("show")
+@_set
+@_name
+@with_client
+def show_(client: Client, settings: Settings, set_name: str, name: str) -> None:
+    """Show the item NAME of SET, with its data, its owner and its last error."""
+    found = client.assignments(set_name).get(name)
+    if found is None:
+        raise _missing(set_name, name)
+    (item,) = _with_owners(client, set_name, [found])
+    lines = (f"{label:10} {one_line(value)}" for label, value in _as_text(item).items())
+    show(settings, item, "\n".join(lines))
+
+
+@assignments.command()
+@_set
+@_name
+@click.option("--data", type=JSON_DATA, help="The value of item.data.")
+@with_client
+def add(client: Client, settings: Settings, set_name: str, name: str, data: Any) -> None:
+    """Add the item NAME to SET, or replace its data, which restarts its work.
+
+    For example: uring assignments add bots acme --data '{"team": 7}'
+    """
+    show(settings, {"name": name, "changed": client.assignments(set_name).add(name, data)})
+
+
+@assignments.command()
+@_set
+@_name
+@with_client
+def remove(client: Client, settings: Settings, set_name: str, name: str) -> None:
+    """Remove the item NAME from SET.  Its work is told to stop."""
+    if not client.assignments(set_name).remove(name):
+        raise _missing(set_name, name)
+    show(settings, {"name": name})
+
+
+def _missing(set_name: str, name: str) -> Stop:
+    return Stop(exit_codes.NOT_FOUND, f"the set {set_name!r} has no item {name!r}")
+
+
+def _with_owners(
+    client: Client, set_name: str, items: list[AssignmentInfo]
+) -> list[dict[str, Any]]:
+    partitions = None
+    with suppress(NotFound):  # no worker has started yet
+        partitions = threaded.run(steering.look(client._core, Keys(set_name).partitions))
+    return [asdict(each, recurse=False) | placement(partitions, each.name) for each in items]
+
+
+def _as_text(item: dict[str, Any]) -> dict[str, Any]:
+    owner = item["owner"] and "{name} ({host}:{pid})".format_map(item["owner"])
+    return item | {"owner": owner, "data": msgspec.json.encode(item["data"]).decode()}

@@ -1,0 +1,190 @@
+"""A set of items, which any process can change, and any number of workers serve."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Hashable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+from attrs import evolve, frozen
+
+from uring.client.arguments import check_flag, check_name, check_number, check_text, encode_data
+from uring.client.assignments.assignment import Assignment
+from uring.client.assignments.follower import Follower
+from uring.client.assignments.runner import TASKS_MAX, THREADS_MAX, Work
+from uring.client.errors import InvalidValue
+from uring.client.partitions.options import Worker
+from uring.client.partitions.owners import Owner
+from uring.client.partitions.partitions import Partitions
+from uring.client.results import Item
+from uring.client.transactions import compare, delete_op, put_op
+from uring.client.transport import json_text
+from uring.errors import NotFound
+from uring.recipes.assignments import (
+    COUNT_MAX,
+    NAME_BYTES_MAX,
+    SET_NAME_BYTES_MAX,
+    Failure,
+    Keys,
+    Record,
+)
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+
+@frozen
+class AssignmentInfo:
+    """An item as it is stored, whether or not a worker serves it."""
+
+    name: str
+    data: Any
+    error: str | None
+    """The last error of its work, until that has run for 30 seconds without one."""
+
+
+class Assignments:
+    """The set of items ``name``, made by :meth:`uring.client.Client.assignments`."""
+
+    _can_fork = True
+    name: str
+
+    def __init__(
+        self, context: Context, name: str, count: int, worker: Worker, grace: float
+    ) -> None:
+        check_name("the name of a set of items", name, SET_NAME_BYTES_MAX)
+        if "/" in name or not name.isprintable():
+            raise InvalidValue(f"{name!r}: the name of a set has printable characters, and no /")
+        self.name, self._context, self._keys = name, context, Keys(name)
+        # With any other number, each partition would have to watch the items of many others.
+        self._count = 1 << (check_number("count", count, 1, COUNT_MAX) - 1).bit_length()
+        self._worker, self._grace = worker, grace
+        self._partitions = self._new_partitions()
+        self._running_in: Hashable | None = None
+        self._is_running = False
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """A copy is the same set, and is not running."""
+        return Assignments, (self._context, self.name, self._count, self._worker, self._grace)
+
+    def _new_partitions(self) -> Partitions:
+        name = self._keys.partitions
+        return Partitions(self._context, name, self._count, self._worker, self._grace, False)
+
+    @property
+    def partitions(self) -> Partitions:
+        """The partitions that the items belong to, for ``drain``, ``number`` and ``resize``."""
+        if self._is_running and self._context.runtime.has_ended(self._running_in):  # after a fork
+            self._partitions, self._is_running = self._new_partitions(), False
+        return self._partitions
+
+    # -- from any process ------------------------------------------------------------------------
+
+    async def add(self, name: str, data: Any = None) -> bool:
+        """Add the item ``name``, or replace its ``data``, which restarts its work.
+
+        Return False if it exists with the same data; its work is then not disturbed.  ``data`` is
+        JSON of a limited size (docs/reference/limits.md).  Raises ValueError or TypeError for an
+        invalid argument.
+        """
+        key, record = self._keys.item(_check_name(name)), _encode(data)
+        store = [put_op(key, record), delete_op(self._keys.error(name))]
+        done = await self._context.calls.txn([compare(key, "value", record)], [], store)
+        return not done.succeeded
+
+    async def remove(self, name: str) -> bool:
+        """Remove the item ``name``, and return whether there was one.
+
+        This does not wait for its work to stop, but the work's ``txn`` fails from now on.
+        """
+        key = self._keys.item(_check_name(name))
+        delete = [delete_op(key), delete_op(self._keys.error(name))]
+        done = await self._context.calls.txn([compare(key, "created", 0, ">")], delete)
+        return done.succeeded
+
+    async def get(self, name: str) -> AssignmentInfo | None:
+        """Return the item ``name``, or None."""
+        calls = self._context.calls
+        item = await calls.get(self._keys.item(_check_name(name)), detail=True)
+        if item is None:
+            return None
+        return _as_info(name, item, await calls.get(self._keys.error(name), detail=True))
+
+    async def list(self, prefix: str = "", *, failing: bool = False) -> list[AssignmentInfo]:
+        """Return the items whose names begin with ``prefix``, by name.
+
+        With ``failing``, return only those that have an error.
+        """
+        check_text("prefix", prefix)
+        check_flag("failing", failing)
+        items, errors = await self._read(self._keys.items), await self._read(self._keys.errors)
+        names = sorted(name for name in items if name.startswith(prefix))
+        found = (_as_info(name, items[name], errors.get(name)) for name in names)
+        return [each for each in found if each.error or not failing]
+
+    async def _read(self, prefix: str) -> dict[str, Item]:
+        stored = self._context.calls.keys(prefix)
+        return {name: each async for each in stored if (name := self._keys.name_in(each.key))}
+
+    async def owner(self, name: str) -> Owner | None:
+        """Return the owner of the item ``name``; None if it has none, or does not exist."""
+        item = await self._context.calls.get(self._keys.item(_check_name(name)), detail=True)
+        with suppress(NotFound):  # no worker has started yet
+            if item is not None and (owner := await self.partitions.owner(name)):
+                return evolve(owner, token=max(owner.token, item.revision))
+        return None
+
+    # -- as a worker -----------------------------------------------------------------------------
+
+    async def run(
+        self,
+        work: Callable[[Assignment], Awaitable[Any]],
+        stop_within: float | None = None,
+        *,
+        max_items: int | None = None,
+    ) -> None:
+        """Run ``work(item)`` for each item that this worker owns, until SIGTERM or :meth:`stop`.
+
+        Work that returns or raises is restarted with backoff.  When its item is removed, changed or
+        moved, it is told to stop, and must finish.  If that takes longer than ``stop_within``
+        seconds, this process is killed.  Items beyond ``max_items`` get an error, and wait until
+        there is room; docs/reference/limits.md has the default.
+        """
+        runtime = self._context.runtime
+        runtime.check_work(work)
+        if max_items is None:
+            max_items = THREADS_MAX if runtime.has_blocking_work else TASKS_MAX
+        check_number("max_items", max_items, 1)
+        partitions = self.partitions
+        if self._is_running:
+            raise RuntimeError(f"{self.name!r} is running already; call stop() first")
+        if partitions._joining is not None:  # it has run before
+            partitions = self._partitions = self._new_partitions()
+        shared = Work(runtime, work, max_items, partitions._stop_and_exit)
+        self._running_in, self._is_running = runtime.current_loop(), True
+        try:
+            await partitions._run(
+                lambda part: Follower(self._context, self._keys, shared, part).serve(), stop_within
+            )
+        finally:
+            self._is_running = False
+
+    def stop(self) -> None:
+        """Let :meth:`run` stop all work, hand the items over to other workers, and return."""
+        self.partitions.stop()
+
+
+def _check_name(name: str) -> str:
+    return check_name("the name of an item", name, NAME_BYTES_MAX)
+
+
+def _encode(data: Any) -> str:
+    """Return the same text for equal data, in whichever order its dictionaries were built."""
+    record = Record(json_text.decode(encode_data(data)))
+    return msgspec.json.encode(record, order="deterministic").decode()
+
+
+def _as_info(name: str, item: Item, error: Item | None) -> AssignmentInfo:
+    record, failure = Record.of(item), Failure.of(error)
+    return AssignmentInfo(name, record.data if record else None, failure.error if failure else None)

@@ -1,0 +1,74 @@
+"""Stores the last errors of the items of one partition, where other processes can see them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from uring.client.errors import is_transient
+from uring.client.partitions.partition import Partition
+from uring.client.results import Item
+from uring.client.transactions import compare, delete_op, put_op
+from uring.errors import UringError
+from uring.recipes.assignments import Failure, Keys, group
+from uring.runtime.base import Cancellable, Condition
+
+RETRY_SECONDS = 1.0
+
+
+class ErrorStore:
+    """Writes one error at a time, so that many failing items cannot delay the worker's lease."""
+
+    def __init__(self, keys: Keys, part: Partition) -> None:
+        self._keys, self._part = keys, part
+        self._calls, self._runtime = part._calls, part._runtime
+        self._pending: dict[str, tuple[Item, str | None]] = {}
+        self._stored: set[str] | None = None
+        """The keys that may exist, including those of previous owners; None until they are read."""
+        self._changed = Condition(self._runtime)
+        self._writing: Cancellable | None = None
+
+    def report(self, name: str, item: Item, error: str | None) -> None:
+        """Store or delete the error of ``item``, unless the item has changed by then."""
+        self._pending[self._keys.error(name)] = item, error
+        self._changed.notify()
+
+    def start(self) -> None:
+        if self._writing is None:
+            self._writing = self._runtime.spawn(self._keep_writing())
+
+    def stop(self) -> None:
+        if self._writing is not None:
+            self._writing.cancel()
+
+    async def _keep_writing(self) -> None:
+        while True:
+            try:
+                await self._write_next()
+            except UringError as error:
+                log = self._runtime.log
+                (log.info if is_transient(error) else log.warn)(
+                    "the errors of {part} are not stored: {error}",
+                    part=self._part.title,
+                    error=error,
+                )
+                if not is_transient(error):
+                    return
+                await self._runtime.sleep(RETRY_SECONDS)
+
+    async def _write_next(self) -> None:
+        if self._stored is None:
+            prefix = self._keys.errors + group(self._part.number, self._part.count)
+            self._stored = {each.key async for each in self._calls.keys(prefix)}
+        await self._changed.until(lambda: self._pending)
+        key, (item, error) = next(iter(self._pending.items()))
+        if error is not None:
+            self._stored.add(key)
+            await self._write(item, put_op(key, Failure(error).encode()))
+        elif key in self._stored and await self._write(item, delete_op(key)):
+            self._stored.discard(key)
+        if self._pending[key] == (item, error):  # no newer one has come meanwhile
+            del self._pending[key]
+
+    async def _write(self, item: Item, operation: dict[str, Any]) -> bool:
+        fences = [self._part.fence, compare(item.key, "revision", item.revision)]
+        return (await self._calls.txn(fences, [operation], repeatable=True)).succeeded

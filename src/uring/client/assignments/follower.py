@@ -1,0 +1,99 @@
+"""Follows the items of one partition, and keeps one runner for each."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from uring.client.assignments.error_store import ErrorStore
+from uring.client.assignments.runner import Runner, Work
+from uring.client.errors import RETRY_SECONDS
+from uring.client.partitions.partition import Partition
+from uring.client.results import Item
+from uring.client.watches.followed_keys import FollowedKeys
+from uring.recipes.assignments import Keys, group
+from uring.recipes.partitions import partition_number
+from uring.runtime.base import Condition
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+
+class Follower:
+    def __init__(self, context: Context, keys: Keys, work: Work, part: Partition) -> None:
+        self._context, self._runtime = context, context.runtime
+        self._keys, self._work, self._part = keys, work, part
+        self._errors = ErrorStore(keys, part)
+        self._items: dict[str, Item] = {}
+        self._runners: dict[str, Runner] = {}
+        """A runner stays here until its work has finished, and the item's next one waits."""
+        self._is_stopping = False
+        self._changed = Condition(self._runtime)
+
+    async def serve(self) -> None:
+        """Serve the items until this is cancelled, and return only when all work has finished."""
+        try:
+            await self._follow()
+        except (Exception, self._runtime.Cancelled):  # after GeneratorExit, nothing can be awaited
+            await self._stop()
+            raise
+        else:
+            await self._stop()
+        finally:
+            self._errors.stop()
+
+    async def _follow(self) -> None:
+        prefix = self._keys.items + group(self._part.number, self._part.count)
+        while True:
+            async with FollowedKeys(self._context, prefix) as changes:
+                async for found, changed in changes:
+                    # A node that is behind would show items that the previous owner saw removed or
+                    # changed.  Catching up would then restart them without a greater token.
+                    if changes.revision < self._part.token:
+                        break
+                    for key in changed:
+                        self._update(key, found.get(key))
+                    if self._part._loss is not None:
+                        return  # Twisted cannot cancel a coroutine while it is running
+                else:
+                    return  # the client was closed
+            await self._runtime.sleep(RETRY_SECONDS)
+
+    def _update(self, key: str, item: Item | None) -> None:
+        name = self._keys.name_in(key)
+        if name is None or partition_number(name, self._part.count) != self._part.number:
+            return
+        before = self._items.pop(name, None)
+        if item is not None:
+            self._items[name] = item
+            if before is not None and before.revision == item.revision:
+                return  # all keys were read again
+        if name in self._runners:
+            self._runners[name].item._lose("it was removed" if item is None else "it has changed")
+        elif item is not None:
+            self._start(name, item)
+
+    def _start(self, name: str, item: Item) -> None:
+        self._errors.start()  # only now, because many partitions have no item
+        runner = Runner(self._work, self._part, name, item, partial(self._report, name))
+        self._runners[name] = runner
+        self._runtime.start(runner.serve(), partial(self._finished, name))
+
+    def _finished(self, name: str) -> None:
+        runner, item = self._runners.pop(name), self._items.get(name)
+        runner.close()
+        if item is not None and item.revision != runner.stored.revision and not self._is_stopping:
+            self._start(name, item)
+        self._changed.notify()
+
+    def _report(self, name: str, error: str | None) -> None:
+        if name in self._items:
+            self._errors.report(name, self._items[name], error)
+
+    async def _stop(self) -> None:
+        """Stop all work, and wait for it even if this is cancelled: the partition moves next."""
+        self._is_stopping = True
+        reason = str(self._part._loss or "its changes cannot be watched")
+        for runner in list(self._runners.values()):
+            runner.item._lose(reason)
+        await self._runtime.start(self._changed.until(lambda: not self._runners)).finish()

@@ -1,0 +1,161 @@
+"""Runs the user's work for one item, and restarts it until the item is lost."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import ExitStack
+from typing import Any
+
+from attrs import define, field
+
+from uring.client.assignments.assignment import Assignment
+from uring.client.errors import InvalidValue
+from uring.client.fencing import LockLost
+from uring.client.jobs.errors import describe_error
+from uring.client.partitions.partition import Partition
+from uring.client.partitions.partitions import PAUSE_SECONDS, PAUSE_SECONDS_MAX
+from uring.client.results import Item
+from uring.recipes.assignments import Record
+from uring.runtime.base import Runtime
+
+THREADS_MAX, TASKS_MAX = 2000, 50_000
+"""The default ``max_items`` for blocking work, and for coroutines."""
+RECOVERED_SECONDS = PAUSE_SECONDS_MAX
+"""Work that has run for this long has recovered from its errors."""
+STUCK_SECONDS = 3.0
+"""Work that continues for this long after its loss is reported."""
+RETURNED = "the work has returned, although it still holds the item"
+STUCK = "the work does not stop, although it has lost the item"
+
+
+class _NoRoom(Exception):
+    """The worker serves ``max_items`` items."""
+
+
+@define(eq=False)
+class Work:
+    """The user's function, which all items of a worker share."""
+
+    runtime: Runtime
+    function: Callable[[Assignment], Any]
+    max_items: int
+    on_exit: Callable[[SystemExit], None]
+    _running: int = field(default=0, init=False)
+    _has_warned: bool = field(default=False, init=False)
+
+    async def call(self, item: Assignment) -> None:
+        if self._running >= self.max_items:
+            raise self._refusal()
+        self._running += 1
+        try:
+            await self.runtime.call_work(self.function, item)
+        finally:
+            self._running -= 1
+
+    def _refusal(self) -> _NoRoom:
+        """Return the error for an item beyond the limit.  There may be many, so log only one."""
+        remedy = "start more workers, or raise max_items"
+        if self.runtime.has_blocking_work:
+            remedy = f"each needs a thread, so use the asyncio client, {remedy}"
+        text = f"this worker already serves {self.max_items} items; {remedy}"
+        if not self._has_warned:
+            self._has_warned = True
+            self.runtime.log.error("some items are not served: {error}", error=text)
+        return _NoRoom(text)
+
+
+class Runner:
+    """Serves one revision of an item.  ``report`` gets its last error, or None after a recovery."""
+
+    def __init__(
+        self,
+        work: Work,
+        part: Partition,
+        name: str,
+        stored: Item,
+        report: Callable[[str | None], None],
+    ) -> None:
+        self.item, self.stored = Assignment(part, name, stored, self._limit_stop), stored
+        self._work, self._runtime, self._part, self._report = work, work.runtime, part, report
+        self._is_confirmed = False
+        self._backoff = PAUSE_SECONDS
+        self._error: str | None = None
+        self._stop_limits = ExitStack()
+
+    async def serve(self) -> None:
+        item, runtime = self.item, self._runtime
+        while item._loss is None:
+            recovery = runtime.call_later(RECOVERED_SECONDS, self._recover)
+            try:
+                await item.run(self._attempt())
+                self._fail(RETURNED)
+            except _NoRoom as error:
+                self._store(str(error))
+            except GeneratorExit:
+                raise
+            except SystemExit as error:
+                self._work.on_exit(error)
+                return
+            except BaseException as error:
+                if runtime.is_cancelling():
+                    raise
+                if item.is_held or not isinstance(error, runtime.Cancelled | LockLost):
+                    self._fail(describe_error(error), error)
+            finally:
+                recovery.cancel()
+            backoff, self._backoff = self._backoff, min(2 * self._backoff, PAUSE_SECONDS_MAX)
+            await item._changed.until(lambda: item._loss, backoff)
+
+    def close(self) -> None:
+        """Clean up after :meth:`serve`, which may have been cancelled before it began."""
+        self.item._lose("the worker stops")
+        self._stop_limits.close()
+
+    async def _attempt(self) -> None:
+        if not self._is_confirmed:
+            await self.item._confirm()
+            self._is_confirmed = True
+        record = Record.decode(self.stored.value)
+        if record is None:
+            raise InvalidValue(f"{self.stored.key} has an invalid value; add the item again")
+        self.item.data = record.data
+        await self._work.call(self.item)
+
+    def _fail(self, text: str | None, error: BaseException | None = None) -> None:
+        """Report an error.  Thousands of items may keep failing, so a recurring one is quieter."""
+        log, title = self._runtime.log, self.item.title
+        if text == self._error:
+            log.info("the work on {item} has failed again: {error}", item=title, error=text)
+        elif error is None:
+            log.warn("{item} is restarted: {error}", item=title, error=text)
+        else:
+            self._runtime.log_error("the work on {item} has failed", error, item=title)
+        self._store(text)
+
+    def _store(self, error: str | None) -> None:
+        if error != self._error and self.item._loss is None:
+            self._error = error
+            self._report(error)
+
+    def _recover(self) -> None:
+        if self.item._loss is None:
+            self._backoff, self._error = PAUSE_SECONDS, None
+            self._report(None)
+
+    def _limit_stop(self) -> None:
+        """Name work that ignores its loss, before ``stop_within`` kills the process."""
+        part, seconds = self._part, STUCK_SECONDS
+        if part.stop_within is not None:
+            seconds = min(seconds, part.stop_within / 2)
+            if part._loss is None:  # otherwise, the partition has set this limit
+                self._stop_limits.enter_context(part._killed_after(part.stop_within))
+        self._stop_limits.callback(self._runtime.call_later(seconds, self._report_stuck).cancel)
+
+    def _report_stuck(self) -> None:
+        self._runtime.log.warn(
+            "{item}: {error}; {part} cannot move until it does",
+            item=self.item.title,
+            error=STUCK,
+            part=self._part.title,
+        )
+        self._report(STUCK)

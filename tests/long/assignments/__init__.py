@@ -1,0 +1,1 @@
+"""Many items on real workers, with the harness of the partitions."""
