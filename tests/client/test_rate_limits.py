@@ -1,14 +1,17 @@
 """Rate limits that several processes share, on a simulated clock."""
 
+import contextlib
 import pickle
 from collections import Counter
+from random import Random
 
 from twisted.internet.defer import Deferred
 
 from tests.client.jobs.test_timers import TimersTestCase
 from tests.selection import slow
 from uring.client import RateLimited
-from uring.recipes.rate_limits import PREFIX
+from uring.recipes import rate_limits
+from uring.recipes.rate_limits import PREFIX, State
 
 
 class RateLimitTestCase(TimersTestCase):
@@ -33,6 +36,34 @@ class RateLimitTests(RateLimitTestCase):
             self.ask(limit)
         self.clock.run_for(5)
         self.assertEqual(self.rounded(), [0, 0, 0, 0.5, 1, 1.5])
+
+    @slow
+    def test_round_trips_longer_than_the_interval_do_not_lower_the_rate(self):
+        async def call(limit, wait):
+            while self.clock.seconds() < end:
+                with contextlib.suppress(RateLimited):
+                    await limit.acquire(wait=wait)
+                    self.grants.append(self.clock.seconds())
+
+        random = Random(1)
+        for burst, wait in ((1, None), (10, 0)):
+            self.grants, end = [], self.clock.seconds() + 2
+            for _ in range(8):
+                limit = self.limit(
+                    rate=100, burst=burst, delay=lambda: random.uniform(0.015, 0.025)
+                )
+                Deferred.fromCoroutine(call(limit, wait))
+            self.clock.run_for(3)
+            in_last_second = [each for each in self.grants if end - 1 < each <= end]
+            self.assertApproximates(len(in_last_second), 100, 3)
+
+    def test_limit_holds_when_the_version_of_its_key_stops_counting(self):
+        self.patch(rate_limits, "VERSION_MAX", 3)
+        for limit in [self.limit() for _ in range(3)] * 2:
+            self.ask(limit)
+        self.clock.run_for(6)
+        self.assertEqual(self.rounded(), [0, 1, 2, 3, 4, 5])
+        self.assertEqual(State.decode(self.done(self.admin.client.get(PREFIX + "api"))).interval, 0)
 
     def test_refused_call_reserves_nothing(self):
         limit = self.limit(burst=3)

@@ -15,7 +15,7 @@ from uring.client.arguments import (
     check_timeout,
 )
 from uring.client.errors import InvalidType, InvalidValue
-from uring.client.rate_limits.storage import Storage
+from uring.client.rate_limits.storage import Now, Storage
 from uring.errors import UringError
 from uring.recipes.rate_limits import PREFIX, State
 
@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 
 LATE_SECONDS = 0.5
 """A caller that misses its time by more, as during a failover, reserves another one."""
+BACKDATE_SECONDS_MAX = 0.1
+"""After a conflict, a caller can still reserve a time that has passed since its call."""
 REFILL_SECONDS_MAX = 100 * 366 * 24 * 3600
 
 
@@ -79,7 +81,7 @@ class RateLimit:
         runtime, storage = self._runtime, Storage.of(self._context)
         deadline, was_late = math.inf if wait is None else runtime.seconds() + wait, False
         while True:
-            time, is_delayed = await self._reserve(storage, cost * self._interval, deadline)
+            time, is_delayed = await self._reserve(storage, cost, deadline)
             if is_delayed:
                 await runtime.sleep(time - runtime.seconds())
                 if await storage.is_paused(self.name):
@@ -88,33 +90,35 @@ class RateLimit:
                 return
             was_late = True  # only once, or a slow network would grant nothing
 
-    async def _reserve(self, storage: Storage, cost: float, deadline: float) -> tuple[float, bool]:
+    async def _reserve(self, storage: Storage, cost: int, deadline: float) -> tuple[float, bool]:
         """Return the reserved time on the monotonic clock, and whether it was in the future."""
+        asked = self._runtime.seconds()
 
-        def reserve(state: State, now: float) -> tuple[State, tuple[float, float, bool]]:
-            reserved, time = state.reserve(now, cost, self._burst * self._interval)
-            delay, monotonic = time - now, self._runtime.seconds()
-            is_granted = not delay or monotonic + delay <= deadline
-            return reserved if is_granted else state, (monotonic + delay, delay, is_granted)
+        def reserve(state: State, now: Now) -> tuple[State, tuple[float, float, bool]]:
+            earliest = now.wall - min(now.monotonic - asked, BACKDATE_SECONDS_MAX)
+            reserved, time = state.reserve(earliest, cost, self._burst, self._interval)
+            delay = time - now.wall
+            is_granted = delay <= 0 or now.monotonic + delay <= deadline
+            return reserved if is_granted else state, (now.monotonic + delay, delay, is_granted)
 
         time, delay, is_granted = await storage.update(self.name, reserve)
         if not is_granted:
-            raise RateLimited(self.name, delay, cost)
+            raise RateLimited(self.name, delay, cost * self._interval)
         return time, delay > 0
 
     async def pause(self, seconds: float | timedelta) -> None:
         """Grant no calls to any process for ``seconds``, as after the HTTP status 429."""
         duration = _check_duration("the pause", seconds, 0)
         storage = Storage.of(self._context)
-        await storage.update(self.name, lambda state, now: (state.pause(now + duration), None))
+        await storage.update(self.name, lambda state, now: (state.pause(now.wall + duration), None))
 
 
 async def join_queue(context: Context, refusal: RateLimited) -> float:
     """Return the seconds after which a refused job should run again, behind the other ones."""
 
-    def enqueue(state: State, now: float) -> tuple[State, float]:
-        queued, time = state.enqueue(now + refusal.retry_after, refusal._interval)
-        return queued, time - now
+    def enqueue(state: State, now: Now) -> tuple[State, float]:
+        queued, time = state.enqueue(now.wall + refusal.retry_after, refusal._interval)
+        return queued, time - now.wall
 
     with suppress(UringError):
         return await Storage.of(context).update(refusal.name, enqueue)

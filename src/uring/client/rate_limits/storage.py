@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from copy import copy
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
 
 from attrs import define
 from msgspec.structs import replace
 
 from uring.client.arguments import TTL_SECONDS_MAX
 from uring.client.cluster_time import read_origin, trusts_own_clock
+from uring.client.errors import parsing
 from uring.client.key_calls import KeyCalls
-from uring.client.results import Item
 from uring.client.transactions import compare, get_op, put_op
+from uring.client.transport.commands import Command
+from uring.client.values import Value, from_json
 from uring.errors import Conflict
 from uring.recipes.rate_limits import PREFIX, State
 from uring.runtime.base import Future, resolve
@@ -23,8 +25,8 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 T = TypeVar("T")
-Update: TypeAlias = Callable[[State, float], tuple[State, T]]
-"""Gets the state and the time; returns the new state, and a result.  It may be called again."""
+Update: TypeAlias = Callable[[State, "Now"], tuple[State, T]]
+"""Returns the new state, and a result.  It is called repeatedly, and must have no side effects."""
 
 IDLE_SECONDS = 4
 """A key outlives its state by at least this time, so that a busy limit needs few new leases."""
@@ -32,6 +34,31 @@ CLOCK_ERROR_SECONDS_MAX = 1.0
 """A process whose clock differs more from the cluster's uses the cluster's time."""
 RECHECK_SECONDS = 10
 CACHED_MAX = 1000
+OVERTAKING_MAX = 16
+"""The number of reservations by other processes that a write can tolerate."""
+
+
+class Now(NamedTuple):
+    wall: float
+    monotonic: float
+
+
+class _Key(NamedTuple):
+    """The key of a limit; its version is 0 if it does not exist."""
+
+    value: Value = ""
+    version: int = 0
+
+    @classmethod
+    def parse(cls, found: Any) -> _Key:
+        with parsing(found, "a key"):
+            return cls(from_json(found["value"]), int(found["version"])) if found else cls()
+
+
+class _Plan(NamedTuple):
+    state: State | None
+    """The state to store; None if the requests change nothing."""
+    results: list[Any]
 
 
 @define(eq=False)
@@ -46,7 +73,7 @@ class Storage:
     def __init__(self, context: Context) -> None:
         self._context, self._runtime = context, context.runtime
         self._waiting: dict[str, list[_Request]] = {}
-        self._cached: dict[str, Item] = {}
+        self._cached: dict[str, _Key] = {}
         self._leases: dict[int, tuple[int, float]] = {}
         """By their TTL: leases that are never renewed, and the times until which they last."""
         self._origin: float | None = None
@@ -66,10 +93,9 @@ class Storage:
         return await request.future
 
     async def is_paused(self, name: str) -> bool:
-        item = await self._context.calls.get(PREFIX + name, detail=True)
-        self._remember(name, item)
-        now = self._now()
-        return (State.of(item) or State()).as_of(now).paused_until > now
+        key = await self._read(self._context.calls, name)
+        now = self._now().wall
+        return (State.decode(key.value) or State()).as_of(now).paused_until > now
 
     async def _serve(self, name: str) -> None:
         try:
@@ -86,42 +112,56 @@ class Storage:
 
     async def _apply(self, name: str, batch: list[_Request]) -> None:
         await self._compare_clocks()
-        key, is_read = PREFIX + name, False
+        is_read = False
         for calls in self._context.calls._tries(f"the rate limit {name!r}"):
-            item, now = self._cached.get(name), self._now()
-            stored = State.of(item) or State()
-            state, results = stored.as_of(now), {}
-            for each in batch:
-                if not each.future.done():  # it was not cancelled
-                    state, results[each] = each.update(state, now)
-            if state != stored:
-                is_done = await self._write(calls, name, item, replace(state, written=now))
-            elif not (is_done := is_read):  # a refusal must not rest on a stale copy
-                self._remember(name, await calls.get(key, detail=True))
-            if is_done:
-                for each, result in results.items():
+            batch = [each for each in batch if not each.future.done()]  # the others were cancelled
+            key, now = self._cached.get(name, _Key()), self._now()
+            plans = _plan(key, [each.update for each in batch], now)
+            done: _Plan | None = None
+            if plans[0].state is not None:
+                done = await self._write(calls, name, key, plans, now)
+            elif is_read:
+                done = plans[0]
+            else:  # a refusal must not rest on a stale copy
+                await self._read(calls, name)
+            if done is not None:
+                for each, result in zip(batch, done.results, strict=True):
                     resolve(each.future, result)
                 return
             is_read = True
 
-    async def _write(self, calls: KeyCalls, name: str, read: Item | None, state: State) -> bool:
-        key, value = PREFIX + name, state.encode()
-        lease = await self._lease(calls, state.idle_from - state.written)
-        is_same = compare(key, "revision", 0 if read is None else read.revision)
+    async def _read(self, calls: KeyCalls, name: str) -> _Key:
+        answer = (await calls._run(Command("Look", {"key": PREFIX + name}))).expect(200, 404)
+        key = _Key.parse(answer.data) if answer.code == 200 else _Key()
+        self._remember(name, key)
+        return key
+
+    async def _write(
+        self, calls: KeyCalls, name: str, read: _Key, plans: list[_Plan], now: Now
+    ) -> _Plan | None:
+        """Return the plan that has applied, or None after a conflict."""
+        key, state, end = PREFIX + name, plans[0].state, read.version + len(plans)
+        assert state is not None
+        lease = await self._lease(calls, state.at_version(end).idle_from - now.wall)
+        conditions = [compare(key, "version", end, "<")]
+        if read.version:
+            conditions.append(compare(key, "version", read.version - 1, ">"))
+            conditions.append(compare(key, "value", read.value))
+        value = state.encode()
         try:
-            done = await calls.txn([is_same], [put_op(key, value, lease)], [get_op(key)])
+            done = await calls._txn(conditions, [put_op(key, value, lease)], [get_op(key)])
         except Conflict:  # somebody has revoked the lease, or this is another cluster
             self._leases.clear()
-            return False
-        self._remember(
-            name, Item(key, value, 0, done.revision) if done.succeeded else done.results[0]
-        )
-        return done.succeeded
+            return None
+        with parsing(done, "the result of a transaction"):
+            succeeded, found = done["succeeded"], _Key.parse(done["results"][0])
+        self._remember(name, _Key(value, found.version + 1) if succeeded else found)
+        return plans[found.version - read.version] if succeeded else None
 
-    def _remember(self, name: str, item: Item | None) -> None:
+    def _remember(self, name: str, key: _Key) -> None:
         self._cached.pop(name, None)
-        if item is not None:
-            self._cached[name] = item
+        if key.version:
+            self._cached[name] = key
         if len(self._cached) > CACHED_MAX:
             del self._cached[next(iter(self._cached))]
 
@@ -152,5 +192,30 @@ class Storage:
         is_wrong = abs(behind) > CLOCK_ERROR_SECONDS_MAX and not trusts_own_clock(self._context)
         return behind if is_wrong else 0
 
-    def _now(self) -> float:
-        return self._runtime.wall_time() + self._correction()
+    def _now(self) -> Now:
+        return Now(self._runtime.wall_time() + self._correction(), self._runtime.seconds())
+
+
+def _plan(key: _Key, updates: Sequence[Update[Any]], now: Now) -> list[_Plan]:
+    """Return a plan for the known version of the key, and for the next ones that store the same."""
+    stored = State.decode(key.value) or State()
+
+    def plan(version: int) -> _Plan:
+        before = stored.at_version(version)
+        state, results = before.as_of(now.wall), []
+        for update in updates:
+            state, result = update(state, now)
+            results.append(result)
+        return _Plan(None if state == before else state.for_version(version + 1), results)
+
+    state, results = plan(key.version)
+    if state is None:
+        return [_Plan(None, results)]
+    new = stored if state.is_like(stored) else replace(state, written=now.wall)
+    plans = [_Plan(new, results)]
+    for version in range(key.version + 1, key.version + 1 + OVERTAKING_MAX) if key.version else ():
+        later = plan(version)
+        if later.state is None or not later.state.is_like(state):
+            break
+        plans.append(_Plan(new, later.results))
+    return plans
