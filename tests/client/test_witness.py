@@ -7,7 +7,7 @@ import socket
 import subprocess
 import sys
 from pathlib import Path
-from threading import Event
+from threading import Event, Timer
 from typing import Any, cast
 
 from twisted.internet.defer import Deferred
@@ -48,6 +48,18 @@ class Lease(Resource):
         elif len(self.requests) == 1:
             request.setResponseCode(503)
         return b"{}"
+
+
+class ServeTests(TestCase):
+    def test_witness_waits_for_further_leases_if_the_worker_has_a_default_timeout(self) -> None:
+        self.addCleanup(socket.setdefaulttimeout, socket.getdefaulttimeout())
+        socket.setdefaulttimeout(30)
+        own, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        socket.setdefaulttimeout(None)
+        with own, socket.socket(fileno=other.detach()) as control:
+            Timer(0.1, own.shutdown, [socket.SHUT_WR]).start()
+            witness_program.serve(control)
+            self.assertEqual(control.recv(1), b"")
 
 
 class WatcherTests(TestCase):

@@ -361,6 +361,7 @@ def _find_package() -> None:
 
 def serve(control: socket.socket) -> None:
     """Watch each lease that a worker sends, until all processes of the worker are gone."""
+    control.setblocking(True)  # it is not if the worker has a default timeout, as Celery's beat has
     while True:
         order, descriptors, _, _ = socket.recv_fds(control, 2**18, 3)
         if not order:
