@@ -75,9 +75,16 @@ FRAMEWORKS = {
 
 BRIDGE = (
     "uring.integrations.celery.configuration imports uring.integrations.django",
+    "uring.integrations.celery.database.rows imports django",
+    "uring.integrations.celery.database.scheduler imports django",
+    "uring.integrations.celery.delayed imports uring.integrations.django",
+    "uring.integrations.celery.delayed_sender imports uring.integrations.django",
     "uring.integrations.celery.django_project imports django",
 )
 """Beat uses the client and the database of a Django project, and imports them only in one."""
+
+SCHEDULER = ("uring", "uring.integrations.celery.database")
+"""The only import from a higher package: it happens when Celery looks up ``uring.database``."""
 
 FILES = ("uring.service",)
 """Names of files that look like modules."""
@@ -223,6 +230,7 @@ def graph() -> dict[str, set[str]]:
     for module, path in paths.items():
         package = module if path.name == "__init__.py" else module.rpartition(".")[0]
         found[module] = set(imports(path.read_text("utf-8"), package, known)) - {module}
+    found[SCHEDULER[0]].remove(SCHEDULER[1])
     return found
 
 

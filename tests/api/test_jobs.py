@@ -9,6 +9,7 @@ from uring.api.schema import timers as timer_tasks
 from uring.diagnosis.schedules import check_schedules, check_timers
 from uring.engine.requests import write
 from uring.keyspace.commands import Grant
+from uring.recipes.celery_names import ACTIVE_BEAT, delayed_tasks
 from uring.recipes.retries import GIVEN_UP, INTERRUPTED, TIMED_OUT
 from uring.recipes.schedules.keys import CRASHES, RUN, history_key
 from uring.recipes.schedules.state import Attempt, Crashes, encode
@@ -194,6 +195,13 @@ class TimerTests(JobsTestCase):
             (it.kind, it.subject) for it in (*check_timers(timers), *check_schedules(schedules))
         ]
         self.assertEqual(found, [("clock far off", "worker host 7")] * 2)
+
+    async def test_doctor_reports_that_no_celery_beat_sends(self):
+        await self.store(timer_keys(delayed_tasks("celery/shop/"), "a", -60))
+        await self.store(schedule_keys(f"celery/shop/{ACTIVE_BEAT}", -60))
+        timers, schedules = await self.read("/timers"), await self.read("/schedules")
+        found = (*check_timers(timers), *check_schedules(schedules))
+        self.assertEqual(["no Celery beat" in str(each) for each in found], [True, True])
 
     async def test_other_keys(self):
         """Programs may have used the prefix for something else."""

@@ -10,8 +10,8 @@ from .models import Letter, Order
 
 
 @shared_task
-def send_receipt(order_id: int) -> None:
-    Letter.objects.get_or_create(order_id=order_id, subject="Receipt")
+def send_letter(order_id: int, subject: str) -> None:
+    Letter.objects.get_or_create(order_id=order_id, subject=subject)
 
 
 @shared_task

@@ -32,6 +32,13 @@ class ShopTests(UringMixin, TestCase):
         self.assertEqual([answer.status_code for answer in answers], [200, 409])
         self.assertEqual((Customer.objects.get().owed_cents, reminders.list()), (0, []))
 
+    def test_payment_delays_a_survey(self) -> None:
+        order = place_order("ada", 600)
+        self.client.post(f"/orders/{order.pk}/payment")
+        self.apply_timer_changes()
+        (survey,) = client.timers("celery.shop.delayed-tasks").list("survey/")
+        self.assertGreater(survey.due, timezone.now() + timedelta(days=2))
+
     def test_unpaid_order_is_cancelled(self) -> None:
         place_order("ada", 600)
         Order.objects.update(placed=timezone.now() - timedelta(days=15))

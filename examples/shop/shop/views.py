@@ -1,17 +1,17 @@
 """The views, which answer in JSON."""
 
 from django import forms
-from django.db import transaction
 from django.http import HttpRequest, JsonResponse
 from django.shortcuts import get_object_or_404
 from django.views.decorators.http import require_GET, require_POST
 
 from uring.client.sync import LockTimeout
 from uring.errors import Unavailable
+from uring.integrations.celery import send_later
 
 from .accounts import NoCredit, close_order, place_order
 from .models import Customer, Letter, Order
-from .tasks import send_receipt
+from .tasks import send_letter
 
 
 class OrderForm(forms.Form):
@@ -47,5 +47,7 @@ def payment(request: HttpRequest, order_id: int) -> JsonResponse:
         return JsonResponse({"error": "try again later"}, status=503)
     if not was_open:
         return JsonResponse({"error": "the order is not open"}, status=409)
-    transaction.on_commit(lambda: send_receipt.delay(order_id))
+    # Unlike delay() in on_commit, these commit with the payment, so no crash can lose them.
+    send_later(send_letter.s(order_id, "Receipt"), name=f"receipt/{order_id}", after=0)
+    send_later(send_letter.s(order_id, "Survey"), name=f"survey/{order_id}", after=3 * 86400)
     return JsonResponse({"paid": order_id})

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from uring.diagnosis.findings import Finding, Kind
+from uring.recipes.celery_names import ACTIVE_BEAT, DELAYED_TASKS
 
 _WHY_IT_ENDS = "find the cause in the logs of these processes, and of their kernel (out of memory?)"
 _LIMIT = "time_limit= ends such runs, and on_stuck='kill' also their threads"
@@ -44,6 +45,12 @@ def _overdue_schedule(found: Mapping[str, Any]) -> Finding:
     elif found["processes"]:
         reason = "its processes do not start it"
         advice = [f"{look}  # read their logs, and check their clocks"]
+    elif found["name"].endswith(ACTIVE_BEAT):
+        reason = "no Celery beat is active, so django-celery-beat's tasks are not sent"
+        advice = [
+            "celery -A APP beat -S uring.database  # if beats are running, read their logs",
+            f"uring schedules remove {name}  # if you have switched to another scheduler",
+        ]
     else:
         reason = "no process runs it"
         advice = [f"uring schedules remove {name}  # if it is not needed; else start one"]
@@ -105,6 +112,9 @@ def _check_set(found: Mapping[str, Any]) -> Iterator[Finding]:
         if found["workers"]:
             reason = f"the workers run {found['running']}, the longest for {found['longest_run']} s"
             remedy = f"start more workers, or raise concurrency=; if jobs hang, {_LIMIT}"
+        elif found["name"].endswith(DELAYED_TASKS):
+            reason = "no Celery beat sends these delayed tasks"
+            remedy = "run celery beat with -S uring or -S uring.database, and a token for timers/"
         else:
             reason = "no worker is running"
             remedy = f"start the program that calls client.timers({found['name']!r}).run"

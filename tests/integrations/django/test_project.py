@@ -14,7 +14,7 @@ from uring.testbed.node import fresh_node
 @slow
 class ProjectTests(ProjectTestCase):
     def run_cases(self):
-        for cases in ("locks", "jobs", "outbox", "settings"):
+        for cases in ("locks", "jobs", "outbox", "settings", "delayed"):
             self.manage("test", f"{PROJECT}.cases_{cases}")
 
     def test_cases_pass_on_sqlite(self):
@@ -28,7 +28,7 @@ class ProjectTests(ProjectTestCase):
     def test_beat_uses_the_database(self):
         apps = ["uring.integrations.django", PROJECT, "django_celery_beat"]
         self.settings["INSTALLED_APPS"] = apps
-        self.manage("test", f"{PROJECT}.cases_beat")
+        self.manage("test", f"{PROJECT}.cases_beat", f"{PROJECT}.cases_database_beat")
 
     def test_real_cluster_is_untouched(self):
         node = self.enterContext(fresh_node())

@@ -1,1 +1,1 @@
-"""Real beats of Celery, which are killed while they send."""
+"""Real beats and workers of Celery, with Redis and PostgreSQL."""

@@ -1,153 +1,65 @@
-"""Kill beats while they send, and stop their broker and their cluster.  Needs redis-server."""
+"""Kill and pause Celery's beats, and restart its workers.  Needs redis-server and PostgreSQL."""
 
 import argparse
 import os
-import random
-import shutil
 import signal
-import subprocess
 import sys
-import time
-from collections import Counter
-from itertools import pairwise
+from contextlib import contextmanager
 
-from contrib.cluster import free_ports
-from tests.long.celery_beat.program import PERIOD, SENDING_SECONDS
-from tests.long.recipes.cluster import Site, spread
-from tests.support.programs import python
-from tests.support.waiting import wait_until
+import django
+from django.core.management import call_command
 
+from tests.long.celery_beat import schedule
+from tests.long.recipes.cluster import Site
+from tests.support.postgres import running_postgres
+from tests.support.programs import find
 
-class Beats:
-    """Redis, a worker, and beats by their process IDs."""
-
-    def __init__(self, site):
-        self.site, self.running = site, {}
-        (self.port,) = free_ports(1)
-        os.environ["CELERY_BROKER_URL"] = f"redis://127.0.0.1:{self.port}"
-        os.environ["TASK_LOG"] = str(site.directory / "tasks")
-        self.start_redis()
-        self.celery("worker", "--pool=solo", "--without-mingle", "--without-gossip")
-
-    def start_redis(self):
-        command = f"redis-server --bind 127.0.0.1 --port {self.port} --save 3600 1".split()
-        self.redis = self.site.start(*command, cwd=self.site.directory, stdout=subprocess.DEVNULL)
-
-    def celery(self, *words):
-        command = python("-m", "celery", "-q", "-A", "tests.long.celery_beat.program", *words)
-        return self.site.start(*command, stderr=self.site.errors)
-
-    def add(self):
-        beat = self.celery("beat", "-S", "uring")
-        self.running[beat.pid] = beat
-
-    def wait_joined(self):
-        def count():
-            return len(list(self.site.client.keys("schedules/live/worker/")))
-
-        wait_until(lambda: count() == len(self.running))
-
-    def events(self, kind, since=0):
-        """Return (kind, process, time, task ID) for each event."""
-        return [each for each in self.site.events("tasks", kind) if each[2] >= since]
-
-    def next(self, kind):
-        now = time.time()
-        return wait_until(lambda: self.events(kind, now))[0]
-
-    def signal_sender(self, number):
-        """Send a signal to a beat during a sending; return the beat, the time and the task ID."""
-        self.wait_joined()
-        time.sleep(SENDING_SECONDS)  # a repetition is over
-        _, process, _, task = self.next("sends")
-        time.sleep(random.uniform(0, SENDING_SECONDS * 0.8))
-        victim = self.running.pop(process)
-        victim.send_signal(number)
-        return victim, time.time(), task
-
-    def check_tasks(self, since):
-        """Check the tasks whose first sending began after ``since``."""
-        last = self.next("sends")
-        wait_until(lambda: last[3] in {each[3] for each in self.events("ran")})
-        first = {each[3]: each[2] for each in reversed(self.events("sends")) if each[2] <= last[2]}
-        tasks = {task: at // PERIOD for task, at in first.items() if at >= since}
-        runs = Counter(each[3] for each in self.events("ran") if each[3] in tasks)
-        self.copies = runs.total() - len(runs)
-        print(f"{len(tasks)} tasks, and {self.copies} copies with the same ID")
-        print("the first sending was late by", spread([first[each] % PERIOD for each in tasks]))
-        for before, at in pairwise(sorted(first[each] for each in tasks)):
-            if at // PERIOD - before // PERIOD != 1:
-                print(f"a task at {before:.3f} is followed by one at {at:.3f}")
-        steps = {b - a for a, b in pairwise(sorted(tasks.values()))}
-        yield "each due time has one ID", steps == {1}
-        yield "each ID has reached the worker", runs.keys() == tasks.keys()
+PARTS = ("schedule", "failover", "comparison", "delayed")
 
 
-def kills(beats, count):
-    began, delays = time.time(), []
-    for _ in range(count):
-        _, killed_at, task = beats.signal_sender(signal.SIGKILL)
-        following = wait_until(lambda at=killed_at: beats.events("sends", at))[0]
-        if following[3] == task:  # otherwise, the signal came after the sending
-            delays.append(following[2] - killed_at)
-        beats.add()
-    print(f"{count} kills; another beat repeated {len(delays)} sendings after {spread(delays)}")
-    yield "within a second", max(delays) < 1
-    yield from beats.check_tasks(began)
+@contextmanager
+def django_project(site):
+    with running_postgres() as postgres:
+        os.environ["POSTGRES_PORT"] = str(postgres.port)
+        os.environ["URING_ENDPOINTS"] = ",".join(site.addresses)
+        os.environ["DJANGO_SETTINGS_MODULE"] = f"{__package__}.settings"
+        django.setup()
+        call_command("migrate", verbosity=0)
+        yield
 
 
-def sigterm(beats):
-    began = time.time()
-    victims = [beats.signal_sender(signal.SIGTERM)[0].wait(30) for _ in range(2)]
-    yield "SIGTERM during a sending ends beat with the code 0", victims == [0, 0]
-    yield from beats.check_tasks(began)
-    yield "it causes no copy", not beats.copies
+def checks(site, parts, kills):
+    """Yield each promise, and whether it holds."""
+    if "schedule" in parts:
+        yield from schedule.run(site, kills)
+    if set(parts) == {"schedule"}:
+        return
+    with django_project(site):
+        from tests.long.celery_beat import database, delayed  # they import Django's models
 
-
-def outages(beats):
-    """The only beat starts during each outage."""
-    beats.running.popitem()[1].terminate()
-    beats.redis.terminate()
-    beats.redis.wait()
-    beats.add()
-    beats.wait_joined()
-    history = beats.site.client.schedule("celery/program/tick").history
-    wait_until(lambda: history()[0].error and history()[0].attempt > 1)
-    beats.start_redis()
-    wait_until(lambda: not history()[0].error)
-    yield (
-        "a beat that starts without a broker repeats its sending",
-        max(each.attempt for each in history()) > 2,
-    )
-    beats.next("ran")
-    for node in beats.site.nodes:
-        node.kill()
-    ended = beats.running.popitem()[1]
-    ended.terminate()
-    beats.add()
-    yield "SIGTERM ends beat without a cluster", ended.wait(30) == 0
-    for node in beats.site.nodes:
-        node.start()
-    sender = beats.next("sends")[1]
-    yield "a beat that starts without a cluster sends when that is back", sender in beats.running
+        if "failover" in parts:
+            yield from database.failover(site, kills)
+        if "comparison" in parts:
+            yield from database.comparison(site)
+        if "delayed" in parts:
+            yield from delayed.run(site)
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(PARTS))
     parser.add_argument("--kills", type=int, default=12)
     given, has_failed = parser.parse_args(), False
-    if shutil.which("redis-server") is None:
-        sys.exit("Install redis-server first.")
+    if unknown := set(given.parts) - set(PARTS):
+        parser.error(f"there is no part {min(unknown)}")
+    find("redis-server")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with Site() as site:
-        beats = Beats(site)
-        for _ in range(3):
-            beats.add()
-        beats.next("ran")
-        for run in (kills(beats, given.kills), sigterm(beats), outages(beats)):
-            for promise, holds in run:
-                print("ok:" if holds else "FAILED:", promise, flush=True)
-                has_failed |= not holds
+        for promise, holds in checks(site, given.parts or PARTS, given.kills):
+            print("ok:" if holds else "FAILED:", promise, flush=True)
+            has_failed |= not holds
+        if has_failed:
+            print((site.directory / "errors").read_text()[-5000:])
     return int(has_failed)
 
 

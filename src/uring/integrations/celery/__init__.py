@@ -1,10 +1,11 @@
-"""The scheduler of ``celery beat -S uring``, for any number of servers; see docs/guides/celery.md.
+"""Celery's beat on any number of servers, and delayed tasks; see docs/guides/celery.md.
 
-Start with ``sender.py``, which asks Celery's entries whether they are due, and sends their tasks.
-``scheduler.py`` is the class that Celery knows.  :mod:`uring.client.jobs.schedules.external` has
-the keys and the transactions.
+Start with ``base.py``, which both schedulers extend.  ``scheduler.py`` is ``-S uring``, whose
+``sender.py`` asks the entries whether they are due; ``database/`` is ``-S uring.database``.
+``delayed.py`` stores tasks as timers, and ``delayed_sender.py`` sends them.
 """
 
+from uring.integrations.celery.delayed import cancel_later, send_later
 from uring.integrations.celery.scheduler import Scheduler
 
-__all__ = ["Scheduler"]
+__all__ = ["Scheduler", "cancel_later", "send_later"]

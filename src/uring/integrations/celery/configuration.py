@@ -1,7 +1,9 @@
-"""The settings ``uring_*`` of a Celery application."""
+"""The settings ``uring_*`` of a Celery application.  Reading them raises ImproperlyConfigured."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, NamedTuple
 
 from celery import Celery
@@ -23,25 +25,59 @@ class Configuration(NamedTuple):
 
 
 def configure(app: Celery[Any]) -> Configuration:
-    """Read the settings, without connecting.  Raises ImproperlyConfigured."""
-    given = {
-        name: value
-        for name in ("prefix", "ttl", *_CLIENT_SETTINGS)
-        if (value := app.conf.get(f"uring_{name}")) is not None
-    }
+    """Read the settings, without connecting."""
+    prefix, ttl, given, shared = read_prefix(app), read_ttl(app), _client_settings(app), None
+    if hasattr(django_settings(), "URING"):
+        from uring.integrations.django import client
+        from uring.integrations.django.configuration import prefixed
+
+        prefix, shared = prefixed(prefix), None if given else client
+    with _checked():
+        return Configuration(prefix, ttl, shared or _client(**given), shared is not None)
+
+
+def read_prefix(app: Celery[Any]) -> str:
+    """Return ``uring_prefix``, without the ``PREFIX`` of a Django project."""
     default = "celery/" if app.main in (None, "__main__") else f"celery/{app.main}/"
-    try:
-        prefix = check_text("uring_prefix", given.pop("prefix", default))
+    with _checked():
+        prefix = check_text("uring_prefix", _setting(app, "prefix", default))
         if not prefix or not prefix.isprintable():
             raise ValueError(f"uring_prefix must be a text such as 'celery/shop/', not {prefix!r}")
-        ttl = check_ttl(given.pop("ttl", TTL_SECONDS))
-        shared = None
-        if hasattr(django_settings(), "URING"):
-            from uring.integrations.django import client
-            from uring.integrations.django.configuration import prefixed
+    return prefix
 
-            prefix, shared = prefixed(prefix), None if given else client
-        return Configuration(prefix, ttl, shared or _client(**given), shared is not None)
+
+def read_ttl(app: Celery[Any]) -> float:
+    with _checked():
+        return check_ttl(_setting(app, "ttl", TTL_SECONDS))
+
+
+def can_use_django_client(app: Celery[Any], own: Client) -> bool:
+    """Return whether there is a Django project, whose client is as good as ``own``."""
+    if django_settings() is None:
+        return False
+    if not _client_settings(app):
+        return True
+    from uring.integrations.django.configuration import client_configuration
+
+    clients = own._core._context._own, client_configuration()
+    return (
+        len({(frozenset(it.endpoints), it.etcd, it.token, it.certificate) for it in clients}) == 1
+    )
+
+
+def _client_settings(app: Celery[Any]) -> dict[str, Any]:
+    return {name: it for name in _CLIENT_SETTINGS if (it := _setting(app, name)) is not None}
+
+
+def _setting(app: Celery[Any], name: str, default: Any = None) -> Any:
+    value = app.conf.get(f"uring_{name}")
+    return default if value is None else value
+
+
+@contextmanager
+def _checked() -> Iterator[None]:
+    try:
+        yield
     except (ValueError, TypeError, OSError) as error:
         raise ImproperlyConfigured(f"a setting uring_*, or a variable URING_*: {error}") from None
 

@@ -36,7 +36,8 @@ def warn_of_database_entries(scheduled: Collection[str], stopped: Event) -> None
     while True:
         found = _ignored_entries(scheduled)
         if found and found != reported:
-            log.warning("beat: uring ignores the database of django-celery-beat. %s", found)
+            text = "beat: -S uring ignores django-celery-beat's entries; use -S uring.database. %s"
+            log.warning(text, found)
         reported = found
         if stopped.wait(CHECK_SECONDS):
             return

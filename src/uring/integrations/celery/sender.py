@@ -14,8 +14,8 @@ from uring.client.context import process_name
 from uring.client.jobs.errors import describe_error
 from uring.client.jobs.schedules.external import ExternalSchedules, Stored
 from uring.integrations.celery import entries
+from uring.integrations.celery.broker import is_refusal
 from uring.integrations.celery.entries import from_ms, last_run_ms, to_ms
-from uring.integrations.celery.failures import is_refusal
 from uring.recipes.schedules.state import Attempt, State
 from uring.recipes.timetable import TIME_MAX, Timetable
 from uring.runtime.threaded import run

@@ -1,14 +1,20 @@
-"""Tells an outage, after which a task is sent again, from a task that refuses to be sent."""
+"""Connects to the broker, and tells its outages from a task that refuses to be sent."""
 
 from __future__ import annotations
 
 from traceback import walk_tb
+from typing import Any
 
 from celery.beat import SchedulingError
 from kombu.exceptions import EncodeError
 
 _OUTAGES = {"OperationalError", "InterfaceError", "ConnectionError"}
 """Kombu, Redis and each database driver have their own classes with these names."""
+
+
+def connect_once(connection: Any) -> None:
+    """Try each broker once.  Celery would keep trying, although another beat may succeed."""
+    connection.ensure_connection(max_retries=len(connection.alt), interval_start=0, interval_step=0)
 
 
 def is_refusal(error: BaseException) -> bool:

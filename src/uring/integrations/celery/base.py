@@ -1,0 +1,77 @@
+"""What both schedulers have: the settings, the delayed tasks, and the connection to the broker."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any
+
+from celery import Celery, beat
+
+from uring.integrations.celery.broker import connect_once
+from uring.integrations.celery.configuration import configure
+from uring.integrations.celery.delayed_sender import DelayedSender
+
+
+class BaseScheduler(beat.Scheduler):
+    """It connects at its first tick, because Celery also creates one to print its banner."""
+
+    def __init__(self, app: Celery[Any], *args: Any, **options: Any) -> None:
+        self._configuration = configure(app)
+        self._delayed: DelayedSender | None = None
+        self._error: Exception | None = None
+        """The error of the last ``apply_async``, which ``apply_entry`` only logs."""
+        super().__init__(app, *args, **options)
+
+    def tick(self, *args: Any, **options: Any) -> float:
+        """Return the seconds until the next tick."""
+        if self._delayed is None:
+            self._delayed = DelayedSender(self.app, self._configuration)
+            self._start()
+        return self._tick()
+
+    def close(self) -> None:
+        """Finish sending the current tasks, and leave the cluster.  Celery calls this twice."""
+        delayed, self._delayed = self._delayed, None
+        if delayed is not None:
+            with delayed.stopping():
+                self._stop()
+            if not self._configuration.is_shared:
+                self._configuration.client.close()
+
+    def _start(self) -> None:
+        raise NotImplementedError
+
+    def _tick(self) -> float:
+        raise NotImplementedError
+
+    def _stop(self) -> None:
+        raise NotImplementedError
+
+    def apply_async(self, *args: Any, **options: Any) -> Any:
+        try:
+            return super().apply_async(*args, **options)
+        except Exception as error:
+            self._error = error
+            raise
+
+    def _send(self, entry: beat.ScheduleEntry) -> None:
+        """Send a task through Celery's ``apply_entry``, which Sentry wraps.  Raise if it fails."""
+        self._error = None
+        try:
+            self.apply_entry(entry, producer=self._connect())
+            if self._error is not None:
+                raise self._error
+        except Exception:
+            self._disconnect()
+            raise
+
+    def _connect(self) -> Any:
+        if "producer" not in vars(self):
+            connect_once(self.connection)
+        return self.producer
+
+    def _disconnect(self) -> None:
+        vars(self).pop("producer", None)
+        if (connection := vars(self).pop("connection", None)) is not None:
+            with suppress(Exception):  # each transport has its own errors
+                connection.release()

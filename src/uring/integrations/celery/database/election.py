@@ -1,0 +1,154 @@
+"""Elects the active beat, and makes it resign if it fails or hangs."""
+
+from __future__ import annotations
+
+import logging
+import math
+import time
+from collections.abc import Callable
+from concurrent.futures import CancelledError
+from contextlib import suppress
+from threading import Event, Thread
+
+from uring.client.errors import is_transient
+from uring.client.jobs.clock import JobClock
+from uring.client.jobs.job import describe_error
+from uring.client.sync import Leadership
+from uring.errors import UringError
+from uring.integrations.celery.configuration import Configuration
+from uring.integrations.celery.ticker import STOP_SECONDS
+from uring.recipes.celery_names import ACTIVE_BEAT, ELECTION
+from uring.runtime.threaded import process_loop, run
+
+HEARTBEAT_SECONDS = 5
+CHECK_SECONDS = 0.5
+"""How often the main thread checks whether the active beat hangs."""
+RETRY_SECONDS = 1.0
+
+log = logging.getLogger("celery.beat")
+
+
+class Term:
+    """The time in which this beat is the active one.
+
+    Meanwhile it runs a schedule without effect, so that the commands, the dashboard and the alerts
+    show which beat is active, or that none is.
+    """
+
+    def __init__(
+        self, configuration: Configuration, leadership: Leadership, clock: JobClock
+    ) -> None:
+        prefix, self._ttl, client, _ = configuration
+        self._leadership, self._clock, self._progress_at = leadership, clock, time.monotonic()
+        self._heartbeat = client.schedule(
+            prefix + ACTIVE_BEAT, every=HEARTBEAT_SECONDS, ttl=self._ttl
+        )
+
+    @property
+    def hangs(self) -> bool:
+        return time.monotonic() > self._progress_at + self._ttl
+
+    def begin(self) -> None:
+        self._heartbeat.start(lambda _: None)
+        Thread(target=self._announce, daemon=True).start()  # which must not delay the first tasks
+
+    def _announce(self) -> None:
+        with suppress(UringError, CancelledError):  # the next heartbeat does it too
+            self._heartbeat.trigger()
+
+    def continues(self) -> bool:
+        """Return whether this beat is still active.  One that stops asking is taken to hang."""
+        self._progress_at = time.monotonic()
+        _check_clock(self._clock)
+        return self._leadership.is_held
+
+    def sleep(self, seconds: float) -> None:
+        self._progress_at = math.inf
+        self._leadership.wait_lost(seconds)
+
+    def end(self) -> None:
+        self._heartbeat.stop()
+        self._leadership.release()
+
+
+class Candidate:
+    """Campaigns in the background whenever ``prepare`` succeeds, and calls ``work`` in each term.
+
+    If that raises, the beat resigns, because another one may reach the database or the broker.
+    Both run outside the main thread, so that Celery's signal handler does not interrupt them.
+    """
+
+    def __init__(
+        self,
+        configuration: Configuration,
+        prepare: Callable[[], None],
+        work: Callable[[Term], None],
+    ) -> None:
+        prefix, ttl, client, _ = self._configuration = configuration
+        self._election = client.election(ELECTION + prefix.removesuffix("/"), ttl)
+        self._prepare, self._work = prepare, work
+        context = client._core._context
+        self._clock = clock = process_loop().call(lambda: JobClock(context, lambda: None))
+        self._following = process_loop().call(lambda: context.runtime.start(clock.follow()))
+        self._term: Term | None = None
+        self._fatal: BaseException | None = None
+        self._stopped = Event()
+        self._thread = Thread(target=self._campaign, name="uring-beat", daemon=True)
+        self._thread.start()
+
+    def supervise(self) -> float:
+        """Return the seconds until the next call.  Raise the errors that will not pass.
+
+        While the work hangs, so does this call, and liveness probes fail.
+        """
+        if self._fatal is not None:
+            raise self._fatal
+        if (term := self._term) is not None and term.hangs:
+            log.error("beat: Resigning, because this beat has made no progress within uring_ttl")
+            # Celery's signal handler uses the client, so it must not interrupt a call of it.
+            Thread(target=term.end, daemon=True).start()
+            while self._term is term:
+                time.sleep(CHECK_SECONDS)
+        return CHECK_SECONDS
+
+    def stop(self) -> None:
+        """Finish sending the current task, and resign."""
+        self._stopped.set()
+        self._election.stop()
+        process_loop().call(self._following.cancel)
+        self._thread.join(STOP_SECONDS)
+
+    def _campaign(self) -> None:
+        reported = None
+        while not self._stopped.is_set():
+            try:
+                run(self._clock.compare(self._configuration.ttl))
+                _check_clock(self._clock)
+                self._prepare()
+                self._election.run(self._lead)
+            except BaseException as error:
+                is_refused = isinstance(error, UringError) and not is_transient(error)
+                if is_refused or not isinstance(error, Exception):
+                    self._fatal = error
+                    return
+                text = describe_error(error)
+                log.error("beat: Cannot be active, will retry: %s", text, exc_info=text != reported)
+                reported = text
+                self._stopped.wait(RETRY_SECONDS)
+
+    def _lead(self, leadership: Leadership) -> None:
+        log.info("beat: This beat is now active")
+        term = self._term = Term(self._configuration, leadership, self._clock)
+        try:
+            term.begin()
+            self._work(term)
+        finally:
+            self._term = None
+            term.end()
+            log.info("beat: This beat is now a standby")
+
+
+def _check_clock(clock: JobClock) -> None:
+    """A ``last_run_at`` in the future would also stop the tasks of the other beats."""
+    if process_loop().call(clock.is_wrong):
+        raise RuntimeError("this machine's clock is ahead of the cluster's")

@@ -1,0 +1,84 @@
+"""The timer worker in each beat, which sends the delayed tasks that are due."""
+
+from __future__ import annotations
+
+import logging
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from threading import Thread
+from typing import Any
+
+from celery import Celery
+
+from uring.client.jobs.job import describe_error
+from uring.client.sync import Run, Timers
+from uring.integrations.celery.broker import connect_once
+from uring.integrations.celery.configuration import Configuration, can_use_django_client
+from uring.integrations.celery.delayed import decode
+from uring.integrations.celery.django_project import close_old_connections
+from uring.integrations.celery.ticker import STOP_SECONDS
+from uring.recipes.celery_names import delayed_tasks
+
+CONCURRENCY = 4
+"""Also the greatest number of duplicate tasks that the death of a beat can cause."""
+BACKOFF_SECONDS = (1, 30)
+
+log = logging.getLogger("celery.beat")
+
+
+class DelayedSender:
+    """Works in the background.  If it cannot, the beat keeps sending its periodic tasks."""
+
+    def __init__(self, app: Celery[Any], configuration: Configuration) -> None:
+        self._app, self._configuration = app, configuration
+        self._timers: Timers | None = None
+        self._is_stopping = False
+        self._thread = Thread(target=self._serve, name="uring-delayed-tasks", daemon=True)
+        self._thread.start()
+
+    @contextmanager
+    def stopping(self) -> Iterator[None]:
+        """Claim no more tasks; after the block, wait for those that are being sent."""
+        self._is_stopping, deadline = True, time.monotonic() + STOP_SECONDS
+        if self._timers is not None:
+            self._timers.stop()
+        yield
+        self._thread.join(max(0, deadline - time.monotonic()))
+
+    def _serve(self) -> None:
+        prefix, ttl, client, _ = self._configuration
+        try:
+            self._timers = timers = client.timers(delayed_tasks(prefix), ttl=ttl)
+            self._start_relay()
+            if not self._is_stopping:
+                timers.run(
+                    self._send,
+                    concurrency=CONCURRENCY,
+                    retries=sys.maxsize,
+                    backoff=BACKOFF_SECONDS,
+                    time_limit=ttl,
+                )
+        except Exception as error:
+            if not self._is_stopping:
+                text = "beat: The tasks of send_later are not sent; they need access to timers/: %s"
+                log.warning(text, describe_error(error))
+
+    def _start_relay(self) -> None:
+        try:
+            if can_use_django_client(self._app, self._configuration.client):
+                from uring.integrations.django import start_relay
+
+                start_relay()
+        except Exception as error:
+            log.warning("beat: Cannot relay the outbox of timers: %s", describe_error(error))
+
+    def _send(self, run: Run) -> None:
+        self._app.set_current()  # for this thread
+        close_old_connections()
+        signature = decode(self._app, run.data)
+        log.info("Scheduler: Sending delayed task %s (%s)", run.timer, signature["task"])
+        with self._app.producer_or_acquire() as producer:
+            connect_once(producer.connection)
+            signature.apply_async(producer=producer)

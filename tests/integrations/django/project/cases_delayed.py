@@ -1,0 +1,70 @@
+"""Celery's delayed tasks in transactions."""
+
+import os
+from contextlib import suppress
+
+from django.db import connection, transaction
+from django.test import override_settings
+
+from tests.integrations.celery.support import World
+from tests.integrations.django.project.support import ThreadsTestCase
+from tests.support.waiting import wait_until
+from uring.integrations.celery import Scheduler, cancel_later, delayed, send_later
+from uring.integrations.django import backlog, client
+
+
+def waiting(timers="celery.shop.delayed-tasks"):
+    return [each.name for each in client.timers(timers).list()]
+
+
+class DelayedTests(ThreadsTestCase):
+    def change_in_transactions(self, app):
+        """Return the greatest size of the outbox."""
+        send_later(app.signature("remind"), name="old", after=3600)
+        with suppress(ZeroDivisionError), transaction.atomic():
+            send_later(app.signature("remind"), name="rolled back", after=3600)
+            raise ZeroDivisionError
+        with transaction.atomic():
+            send_later(app.signature("remind"), name="new", after=3600)
+            cancel_later(app, "old")
+            self.assertEqual(waiting(), ["old"])
+            with connection.cursor() as cursor:
+                cursor.execute("SELECT count(*) FROM uring_outbox")
+                (size,) = cursor.fetchone()
+        wait_until(lambda: waiting() == ["new"])
+        return size
+
+    def test_changes_commit_through_the_outbox(self):
+        self.assertEqual(self.change_in_transactions(World().app({})), 2)
+
+    def test_settings_of_celery_for_the_same_cluster_use_the_outbox(self):
+        endpoints = os.environ["URING_ENDPOINTS"]
+        with override_settings(URING={"ENDPOINTS": endpoints}):
+            app = World().app({}, uring_endpoints=endpoints)
+            self.assertEqual(self.change_in_transactions(app), 2)
+
+    def test_changes_for_another_cluster_wait_for_the_commit_and_warn(self):
+        delayed._warn_of_own_client.cache_clear()
+        app = World().app({}, uring_endpoints=os.environ["URING_ENDPOINTS"])
+        with self.assertLogs("uring.celery"):
+            self.assertEqual(self.change_in_transactions(app), 0)
+
+    def test_beat_relays_and_sends_a_task_whose_process_died_after_the_commit(self):
+        world = World()
+        app = world.app({})
+        with override_settings(URING={"PREFIX": "staging."}):
+            send_later(app.signature("later"), name="later", after=3600)
+            with transaction.atomic():
+                task_id = send_later(app.signature("remind"), name="now", after=0)
+                connection.run_on_commit.clear()
+            self.assertEqual(backlog().size, 1)
+            beat = Scheduler(app)
+            try:
+                beat.tick()
+                wait_until(
+                    lambda: waiting("staging.celery.shop.delayed-tasks") == ["later"] and world.sent
+                )
+            finally:
+                beat.close()
+                client.close()
+        self.assertEqual([(each.task, each.id) for each in world.sent], [("remind", task_id)])

@@ -1,0 +1,78 @@
+"""``send_later`` and ``countdown``, beyond Redis's visibility timeout, while workers restart."""
+
+import time
+from collections import Counter
+from itertools import cycle
+
+from django.db import transaction
+
+from tests.long.celery_beat.database import use_database
+from tests.long.celery_beat.processes import Beats
+from tests.long.celery_beat.project import app, note
+from tests.long.recipes.cluster import spread
+from tests.support.waiting import wait_until
+from uring.integrations.celery import cancel_later, send_later
+
+COUNT = 2000
+DELAY_SECONDS, SPREAD_SECONDS, RESTART_SECONDS = 50, 20, 13
+"""A worker first looks for messages beyond their visibility timeout ten seconds after its start."""
+
+
+def add_tasks(start):
+    """Return the due times of the tasks that are not cancelled, by their number."""
+    due, revoked = {it: start + it * SPREAD_SECONDS / COUNT for it in range(COUNT)}, []
+    for first in range(0, COUNT, 100):
+        with transaction.atomic():
+            for number in range(first, first + 100):
+                after = max(0, due[number] - time.time())
+                send_later(note.s(f"later-{number}"), name=str(number), after=after)
+    for number in range(COUNT):
+        result = note.apply_async([f"countdown-{number}"], countdown=due[number] - time.time())
+        revoked += [result.id] * (number % 10 == 0)
+    app.control.revoke(revoked)
+    with transaction.atomic():
+        for number in range(0, COUNT, 10):
+            cancel_later(app, str(number))
+            del due[number]
+    return due
+
+
+def run(site):
+    use_database("delayed", create=True)
+    with Beats(site) as beats:
+        workers = {name: beats.worker(name) for name in "ab"}
+        beats.add(), beats.add("uring")
+        wait_until(lambda: len(app.control.ping()) == 2)
+        start = time.time() + DELAY_SECONDS
+        due = add_tasks(start)
+        yield "the tasks were cancelled before they were due", time.time() < start
+        names = cycle(workers)
+        while time.time() < start + SPREAD_SECONDS:
+            name = next(names)
+            workers[name].terminate()
+            workers[name].wait(60)
+            workers[name] = beats.worker(name)
+            time.sleep(RESTART_SECONDS)
+        wait_until(
+            lambda: not site.client.timers("long.celery.project.delayed-tasks").list(limit=1)
+        )
+        note.delay("last")
+        wait_until(lambda: any(it[4] == "last" for it in beats.events("ran")), interval=1)
+        time.sleep(3)
+        runs = Counter(each[4] for each in beats.events("ran"))
+        sent = {each[4]: each[2] for each in beats.events("sends")}
+    for kind in ("later", "countdown"):
+        counts = [runs[f"{kind}-{number}"] for number in due]
+        cancelled = sum(runs[f"{kind}-{number}"] > 0 for number in range(0, COUNT, 10))
+        duplicates = sum(count - 1 for count in counts if count)
+        print(
+            f"{kind}: {duplicates} duplicates, {counts.count(0)} missing, {cancelled} cancelled ran"
+        )
+    later = {name: count for name, count in runs.items() if name.startswith("later")}
+    yield (
+        "each delayed task has run once, and no cancelled one",
+        later == {f"later-{it}": 1 for it in due},
+    )
+    delays = [sent.get(f"later-{number}", at) - at for number, at in due.items()]
+    print("they were sent late by", spread(delays))
+    yield "none was sent early", min(delays) >= 0

@@ -1,0 +1,27 @@
+"""The Celery application of the Django project.  It logs each task, with its first argument."""
+
+import os
+import time
+from pathlib import Path
+
+from celery import Celery, signals
+
+app = Celery("project")
+app.config_from_object("django.conf:settings", namespace="CELERY")
+
+
+def log(kind, *words):
+    with Path(os.environ["TASK_LOG"]).open("a") as file:
+        file.write(f"{kind} {os.getpid()} {time.time()} {' '.join(words)}\n")
+
+
+@app.task(name="note", bind=True)
+def note(task, name, **details):
+    log("ran", task.request.id, name)
+
+
+@signals.after_task_publish.connect
+def after(headers, body, routing_key, **arguments):
+    details = repr((body[1], routing_key, headers.get("tenant"))).replace(" ", "")
+    log("sends", headers["id"], body[0][0], details)
+    time.sleep(float(os.environ.get("SENDING_SECONDS", "0")))  # a kill now causes a duplicate
