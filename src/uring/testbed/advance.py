@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import ExitStack
 
 from uring.client.context_managers import InLoop
 from uring.client.jobs import time_travel
@@ -17,10 +18,7 @@ POLL_SECONDS = 0.005
 QUIET_ROUNDS = 2
 
 
-def advance(
-    endpoint: str, seconds: float, timeout: float, pause: Callable[[float], object] = time.sleep
-) -> None:
-    """``pause`` passes the time between two looks at the cluster."""
+def advance(endpoint: str, seconds: float, timeout: float) -> None:
     deadline = monotonic() + timeout
 
     def workers() -> dict[Worker, InLoop]:
@@ -35,9 +33,11 @@ def advance(
             quiet_rounds = 0 if busy else quiet_rounds + 1
             if busy and monotonic() > deadline:
                 raise TimeoutError(f"after {timeout:g} s, these are still due: {', '.join(busy)}")
-            pause(POLL_SECONDS if busy else 0)
+            for pause in pauses or [time.sleep]:
+                pause(POLL_SECONDS if busy else 0)
 
-    with Client(endpoint) as client:
+    with Client(endpoint) as client, ExitStack() as stack:
+        pauses = [stack.enter_context(each()) for each in time_travel.inline_workers]
         wait_for(lambda worker, calls: worker._is_stored(calls))
         time_travel.offset += seconds
         for worker, in_loop in workers().items():

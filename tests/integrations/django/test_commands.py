@@ -7,6 +7,7 @@ from pathlib import Path
 
 from tests.integrations.django.manage import PROJECT, ProjectTestCase
 from tests.selection import slow
+from tests.support.waiting import wait_until
 from uring.client.sync import Client
 from uring.testbed.node import fresh_node
 
@@ -39,6 +40,13 @@ def slow(run):
     print("begun", flush=True)
     run.wait_lost(run.data)
 """
+HOOK = """
+from contextlib import contextmanager
+@contextmanager
+def announced(run):
+    yield
+    print("after", run.timer, flush=True)
+"""
 
 
 def read_until(process, text):
@@ -63,6 +71,7 @@ class CheckTests(ProjectTestCase):
             ({"ENDPOINTS": ["127.0.0.1:port"]}, "127.0.0.1:port"),
             ({"TOKEN": 17}, "URING['TOKEN']"),
             ({"CA": "missing.pem"}, "missing.pem"),
+            ({"AROUND_JOBS": ["os.missing"]}, "os.missing"),
             ({"KEEP_DAYS": 0}, "KEEP_DAYS"),
             ({"PREFIX": "staging/"}, "no slash"),
             ({"PREFIX": "staging\r"}, "printable"),
@@ -104,6 +113,20 @@ class WorkerTests(ProjectTestCase):
         self.client.timers("slow").set("a", after=0, data=seconds)
         read_until(worker, "begun")
         return worker
+
+    def test_hooks_enclose_jobs_and_the_health_file_follows_the_cluster(self):
+        node, healthy = self.enterContext(fresh_node()), Path(self.environment["DIRECTORY"], "ok")
+        hook = f"{PROJECT}.jobs.announced"
+        self.settings["URING"] = {"ENDPOINTS": node.endpoint, "AROUND_JOBS": [hook]}
+        self.manage("migrate", "--run-syncdb", jobs=HOOK)
+        worker = self.start("uring_worker", f"--health-file={healthy}", jobs=HOOK)
+        self.enterContext(Client(node.endpoint)).timers("reminders").set("a", after=0)
+        read_until(worker, "after a")
+        self.assertEqual(self.effects(), [("a None",)])
+        wait_until(healthy.exists)
+        with node.unreachable():
+            wait_until(lambda: not healthy.exists())
+        wait_until(healthy.exists)
 
     def effects(self):
         with closing(sqlite3.connect(Path(self.environment["DIRECTORY"], "default"))) as database:

@@ -53,6 +53,10 @@ class Service:
         raise NotImplementedError
 
     @property
+    def _is_running(self) -> bool:
+        return self._serving is not None and not self._serving.is_done
+
+    @property
     def _is_blocked(self) -> bool:
         return self._job is not None and self._job.stuck >= STUCK_MAX
 
@@ -83,7 +87,7 @@ class Service:
         """Begin to ``serve``; without a ``waiter``, in the background."""
         job = Job(self._context, function, options, self._exit, self._wake)
         if self._serving is not None:
-            if not (self._serving.is_done or self._is_stopping):
+            if self._is_running and not self._is_stopping:
                 raise RuntimeError(f"{self.name!r} is running already; call stop() first")
             self._serving, self._waiter, self._is_stopping = None, None, False
         state = self._context.state

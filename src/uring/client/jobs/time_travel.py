@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 from typing import Protocol
 from weakref import WeakKeyDictionary
 
@@ -23,6 +25,9 @@ class Worker(Protocol):
 
 workers: WeakKeyDictionary[Worker, InLoop] = WeakKeyDictionary()
 """The running workers, each with the function by which any thread can call into its loop."""
+inline_workers: list[Callable[[], AbstractContextManager[Callable[[float], object]]]] = []
+"""Frameworks whose jobs run only while a test moves the clock.  Each block yields a function that
+runs a job in the test's thread, or waits for at most so many seconds."""
 offset = 0.0
 """The seconds by which the clock of jobs is ahead of the wall clock."""
 

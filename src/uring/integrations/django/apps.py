@@ -6,7 +6,9 @@ from django.apps import AppConfig
 from django.core import checks
 from django.utils.module_loading import autodiscover_modules
 
+from uring.client.jobs.time_travel import inline_workers
 from uring.integrations.django.checks import check_jobs, check_settings
+from uring.integrations.django.inline_worker import inline_worker
 from uring.integrations.django.lazy_client import prepare_client
 
 
@@ -20,3 +22,5 @@ class UringConfig(AppConfig):
         checks.register(check_settings, "uring")
         checks.register(check_jobs, "uring")
         autodiscover_modules("jobs")
+        if inline_worker not in inline_workers:  # tests can make the applications ready again
+            inline_workers.append(inline_worker)

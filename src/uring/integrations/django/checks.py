@@ -10,13 +10,14 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import router
 
 from uring.integrations.django.configuration import client_configuration, keep_days
-from uring.integrations.django.registry import jobs
+from uring.integrations.django.registry import add_job_hooks, jobs
 
 
 def check_settings(**arguments: Any) -> list[CheckMessage]:
     try:
         client_configuration()
         keep_days()
+        add_job_hooks()
     except ImproperlyConfigured as error:
         return [Error(str(error), id="uring.E001")]
     return []

@@ -19,6 +19,7 @@ _TYPES: dict[str, tuple[tuple[type, ...], str]] = {
     **dict.fromkeys(("CA", "CERT", "KEY"), ((str, os.PathLike), "the path of a file")),
     "TIMEOUT": ((int, float), "a number of seconds"),
     "KEEP_DAYS": ((int,), "a whole number"),
+    "AROUND_JOBS": ((list, tuple), 'a list of dotted paths such as ["shop.tracing.traced"]'),
     "PREFIX": ((str,), 'a string such as "staging."'),
 }
 

@@ -9,18 +9,23 @@ from threading import Event
 from typing import TYPE_CHECKING, Any
 
 from attrs import frozen
+from django.core.exceptions import ImproperlyConfigured
 from django.db import transaction
 from django.db.transaction import TransactionManagementError
+from django.utils.module_loading import import_string
 
 from uring.client.arguments import check_flag
 from uring.client.jobs.errors import describe_error
 from uring.client.jobs.retry_options import GiveUp
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_database
+from uring.integrations.django.configuration import read_setting
+from uring.integrations.django.lazy_client import client
 from uring.integrations.django.values import aware_times_in_queries
 from uring.integrations.sql.atomic_jobs import AtomicJob
 
 if TYPE_CHECKING:
     from uring.client.sync import Run, Schedule, Timers
+    from uring.client.sync.facade import JobResult
 
 
 @frozen(kw_only=True)
@@ -49,8 +54,8 @@ class Job:
         if check_flag("atomic", self.atomic):
             check_database(self.using)
 
-    def start(self) -> Schedule | Timers:
-        """Offer to run the job in this process."""
+    def start(self, call: Callable[[Run], JobResult]) -> Schedule | Timers:
+        """Offer to run the job in this process, by ``call``."""
         raise NotImplementedError
 
     def call(self, run: Run, is_local: bool = False) -> Any:
@@ -83,3 +88,14 @@ class Job:
 
 
 jobs: list[Job] = []
+
+
+def add_job_hooks() -> None:
+    """Pass the hooks of ``AROUND_JOBS`` to the client.  Raises ImproperlyConfigured."""
+    for path in read_setting().get("AROUND_JOBS", ()):
+        try:
+            client.around_jobs(import_string(path))
+        except (ImportError, AttributeError, TypeError) as error:
+            raise ImproperlyConfigured(
+                f"URING['AROUND_JOBS'] has {path!r}, which is not the path of a hook: {error}"
+            ) from None

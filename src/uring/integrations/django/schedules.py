@@ -39,9 +39,9 @@ class ScheduledJob(Job):
         check_timetable(self.cron, self.options)
         self.schedule()
 
-    def start(self) -> Schedule:
+    def start(self, call: Callable[[Run], JobResult]) -> Schedule:
         started = self.schedule()
-        started.start(self.call)
+        started.start(call)
         return started
 
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from contextlib import AbstractContextManager
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 from unittest import TestCase, TestResult
 
 from uring.errors import NotFound
-from uring.integrations.django.commits import Hook, waiting_hooks
+from uring.integrations.django.inline_worker import apply_timer_changes
 from uring.integrations.django.registry import jobs
 from uring.integrations.django.schedules import ScheduledJob
 from uring.integrations.django.timer_sets import Handler
@@ -48,16 +48,16 @@ class UringMixin(_Base):
         super().setUpClass()
 
     def run(self, result: TestResult | None = None) -> TestResult | None:
-        self._applied_changes: set[Hook] = set()
         with _fresh_node() as self.uring_node:
             return super().run(result)
 
     def apply_timer_changes(self) -> None:
         """Carry out the calls of ``set`` and ``cancel`` that wait for a commit, in their order."""
-        for change in waiting_hooks():
-            if change not in self._applied_changes:
-                self._applied_changes.add(change)
-                change.apply()
+        apply_timer_changes()
+
+    def advance(self, delta: timedelta | float = 0, **units: float) -> None:
+        """Move the clock of jobs, and run the due ones in this thread, as ``uring_node`` does."""
+        self.uring_node.advance(delta, **units)
 
 
 def run_job(

@@ -151,7 +151,7 @@ class Handler(Job):
         self.timer_set._timers.check("name", after=0)
         check_handler_options(self.options)
 
-    def start(self) -> Timers:
+    def start(self, call: Callable[[Run], JobResult]) -> Timers:
         started = self.timer_set._timers
-        started.start(self.call, **self.options)
+        started.start(call, **self.options)
         return started

@@ -44,6 +44,13 @@ class MixinTests(UringMixin, TestCase):
         run_job(remind, "order/1")
         self.assertEqual(effects(), ["order/1 ordered"])
 
+    def test_advance_runs_due_jobs_in_the_transaction_of_the_test(self):
+        reminders.set("trial", after=14 * 86400, data="expired")
+        self.advance(days=13)
+        self.assertEqual((len(effects()), "of the class None" in effects()), (2, True))
+        self.uring_node.advance(days=1)
+        self.assertEqual((len(effects()), "trial expired" in effects()), (4, True))
+
     def test_changes_are_applied_once(self):
         transaction.on_commit(self.fail)
         reminders.set("a", after=60)

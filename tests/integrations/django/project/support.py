@@ -52,7 +52,8 @@ class ThreadsTestCase(UringMixin, TransactionTestCase):
 
 
 def start(function):
-    return next(job for job in jobs if job.function is function).start()
+    job = next(job for job in jobs if job.function is function)
+    return job.start(job.call)
 
 
 def refuse():

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
 from threading import Event, Thread
 from typing import Any
 
-from django.core.management.base import BaseCommand, CommandError
+from django.core.management.base import BaseCommand, CommandError, CommandParser
 from django.db import OperationalError, connections
 
 from uring.client.sync import Schedule, Timers
@@ -13,7 +16,7 @@ from uring.errors import UringError
 from uring.integrations.django.lazy_client import client, context
 from uring.integrations.django.models import Fence
 from uring.integrations.django.outbox import start_relay
-from uring.integrations.django.registry import jobs
+from uring.integrations.django.registry import add_job_hooks, jobs
 
 INTERRUPTED = 130
 """The exit code that shells have for Ctrl-C."""
@@ -26,6 +29,13 @@ class Command(BaseCommand):
         "relays the outbox. On SIGTERM, it finishes the running jobs and exits."
     )
 
+    def add_arguments(self, parser: CommandParser) -> None:
+        parser.add_argument(
+            "--health-file",
+            type=Path,
+            help="Touch this file every second while the worker is healthy; else delete it.",
+        )
+
     def handle(self, *arguments: Any, **options: Any) -> None:
         if not jobs:
             raise CommandError(
@@ -34,8 +44,9 @@ class Command(BaseCommand):
             )
         try:
             self._check_tables()
-            with client:
-                self._run(options["verbosity"])
+            add_job_hooks()
+            with client, _health_file(options["health_file"]) as report_health:
+                self._run(options["verbosity"], report_health)
         except UringError as error:
             raise CommandError(f"cannot use the cluster: {error}") from None
         except KeyboardInterrupt:
@@ -56,7 +67,7 @@ class Command(BaseCommand):
                     f"run manage.py migrate --database {using}"
                 )
 
-    def _run(self, verbosity: int) -> None:
+    def _run(self, verbosity: int, report_health: Callable[[], None]) -> None:
         started: list[Schedule | Timers] = []
         is_stopping = Event()
 
@@ -65,21 +76,47 @@ class Command(BaseCommand):
             for each in started:
                 each.stop()
 
-        def stop_after_error() -> None:
-            """The other jobs would go on, and a supervisor would see a healthy process."""
+        def monitor() -> None:
             while not is_stopping.wait(_LOOK_SECONDS):
-                if any(each._core._serving.is_done for each in started if each._core._serving):
+                report_health()
+                # Otherwise the other jobs would continue, and a supervisor would notice nothing.
+                if not all(each._core._is_running for each in started):
                     stop()
 
         # The first job may be running before run_schedules() handles the signal.
         with context.runtime.stopped_by_sigterm(stop):
             for job in jobs:
-                started.append(job.start())
+                started.append(job.start(job.call))
                 if verbosity:
                     self.stdout.write(f"Running {job.title}")
             self.stdout.flush()
             start_relay()
             if is_stopping.is_set():
                 stop()
-            Thread(target=stop_after_error, daemon=True).start()
+            Thread(target=monitor, daemon=True).start()
             client.run_schedules()
+
+
+@contextmanager
+def _health_file(path: Path | None) -> Iterator[Callable[[], None]]:
+    """Return a function that updates the file for a container's probe."""
+    if path is None:
+        yield lambda: None
+        return
+
+    def report() -> None:
+        with suppress(OSError):  # the probe fails, which is the right outcome
+            if client.health().ok:
+                path.touch()
+            else:
+                path.unlink()
+
+    try:
+        path.touch()
+        path.unlink()
+    except OSError as error:
+        raise CommandError(f"cannot write --health-file: {error}") from None
+    try:
+        yield report
+    finally:
+        path.unlink(missing_ok=True)
