@@ -5,10 +5,14 @@ from pathlib import Path
 from unittest import skipUnless
 
 from tests.integrations.django.manage import PROJECT, ProjectTestCase
+from tests.manual.pages import ROOT, blocks
 from tests.selection import slow
 from tests.support.postgres import running_postgres
 from uring.client.sync import Client
 from uring.testbed.node import fresh_node
+
+(README_TIMER,) = (it.text for it in blocks((ROOT / "README.md").read_text("utf-8")) if it.test)
+"""cases_testing.py runs this."""
 
 
 @slow
