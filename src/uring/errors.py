@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 
 class UringError(Exception):
-    """The base class of all errors that end a request."""
+    """The base class of all errors that a request can fail with."""
 
     code: str = "internal_error"
     """The stable name of the error in all protocols."""
@@ -34,21 +34,21 @@ class UringError(Exception):
 
 
 class BadRequest(UringError):
-    """The request is malformed, and can never succeed as it is."""
+    """The request is malformed; retrying will not help."""
 
     code = "bad_request"
     status = 400
 
 
 class Unauthorized(UringError):
-    """The request has no token, or one that does not exist."""
+    """The token is missing or unknown."""
 
     code = "unauthorized"
     status = 401
 
 
 class Forbidden(UringError):
-    """The token, or the web page that sent the request, does not have the permission."""
+    """The token, or the web page that sent the request, lacks permission."""
 
     code = "forbidden"
     status = 403
@@ -62,27 +62,27 @@ class NotFound(UringError):
 
 
 class MethodNotAllowed(BadRequest):
-    """The path exists, but does not support the method.  The header Allow lists those it does."""
+    """The path does not support this method; see the Allow header."""
 
     code = "method_not_allowed"
     status = 405
 
 
 class Conflict(UringError):
-    """The request contradicts the present state."""
+    """The request conflicts with the current state."""
 
     code = "conflict"
     status = 409
 
 
 class FutureRevision(Conflict):
-    """The state has not reached the revision yet."""
+    """The revision does not exist yet."""
 
     code = "future_revision"
 
 
 class Compacted(UringError):
-    """The revision is older than the history that is kept."""
+    """The revision is older than the retained history."""
 
     code = "compacted"
     status = 410
@@ -96,35 +96,35 @@ class StampExpired(UringError):
 
 
 class PreconditionFailed(UringError):
-    """A condition does not hold, the ring has no size yet, or a member is too old for a feature."""
+    """A condition failed, the ring has no size yet, or a member is too old for a feature."""
 
     code = "precondition_failed"
     status = 412
 
 
 class TooLarge(BadRequest):
-    """The request or its answer exceeds a limit."""
+    """The request or response exceeds a limit."""
 
     code = "too_large"
     status = 413
 
 
 class PathTooLong(BadRequest):
-    """The path of the request exceeds a limit."""
+    """The request path is too long."""
 
     code = "path_too_long"
     status = 414
 
 
 class UnsupportedEncoding(BadRequest):
-    """The body has a Content-Encoding."""
+    """The body has a Content-Encoding, which is unsupported."""
 
     code = "unsupported_encoding"
     status = 415
 
 
 class WrongHost(BadRequest):
-    """The Host header is none of the names of this node; see --advertise and --allow-host."""
+    """The Host header does not name this node; see --advertise and --allow-host."""
 
     code = "wrong_host"
     status = 421
@@ -138,20 +138,20 @@ class IdempotencyKeyReused(BadRequest):
 
 
 class UpgradeRequired(BadRequest):
-    """The path is a WebSocket, and the request is a plain HTTP request."""
+    """The path requires a WebSocket connection."""
 
     code = "upgrade_required"
     status = 426
 
 
 class TlsRequired(BadRequest):
-    """The port accepts only TLS, and the request came without it: use https://."""
+    """The port requires TLS: use https://."""
 
     code = "tls_required"
 
 
 class TooManyFailures(UringError):
-    """Too many wrong tokens came from the same address."""
+    """Too many invalid tokens came from this address."""
 
     code = "too_many_failures"
     status = 429
@@ -159,27 +159,27 @@ class TooManyFailures(UringError):
 
 
 class InternalError(UringError):
-    """The node failed unexpectedly, and has logged the reason."""
+    """The node failed unexpectedly; see its log."""
 
     definite = False
 
 
 class UnknownMethod(BadRequest):
-    """No path of the node supports the HTTP method."""
+    """No path supports this HTTP method."""
 
     code = "unknown_method"
     status = 501
 
 
 class NotSupported(BadRequest):
-    """The data is stored in etcd, which does not have this feature."""
+    """The data is stored in etcd, which lacks this feature."""
 
     code = "not_supported"
     status = 501
 
 
 class Unavailable(UringError):
-    """The node is stopping, installs a snapshot, or is not ready: try again, or ask another one."""
+    """The node is stopping, installing a snapshot, or not ready: retry, or try another node."""
 
     code = "unavailable"
     status = 503
@@ -187,13 +187,13 @@ class Unavailable(UringError):
 
 
 class NoLeader(Unavailable):
-    """The cluster has no leader: an election is under way, or a majority is missing."""
+    """The cluster has no leader: an election is under way, or there is no quorum."""
 
     code = "no_leader"
 
 
 class NotLeader(Unavailable):
-    """A node forwarded a request to a node that does not lead.  Clients do not get this error."""
+    """A request was forwarded to a node that is not the leader.  Clients never see this."""
 
     code = "not_leader"
 
@@ -211,14 +211,14 @@ class Overloaded(Unavailable):
 
 
 class StillLearning(Unavailable):
-    """The member was added, and gets its vote by itself once it has caught up."""
+    """The member was added, and becomes a voter once it has caught up."""
 
     code = "still_learning"
     status = 202
 
 
 class OutcomeUnknown(UringError):
-    """The time ran out, or the node stopped: the request may or may not take effect."""
+    """The request timed out, or the node stopped: it may or may not take effect."""
 
     code = "outcome_unknown"
     status = 504
@@ -226,7 +226,7 @@ class OutcomeUnknown(UringError):
 
 
 class DiskFull(UringError):
-    """The disk is down to its reserve, or the quota is used up.  Reads and deletes still work."""
+    """The disk is nearly full, or the quota is used up.  Reads and deletes still work."""
 
     code = "disk_full"
     status = 507

@@ -83,7 +83,7 @@ class TestingNode:
 
 
 async def start_node(*options: str) -> TestingNode:
-    """Start a node in the running reactor, with additional ``options`` of the command line."""
+    """Start a node in the running reactor, with extra command-line ``options``."""
     node = await _start(options)
     node._redirection.enter_context(redirected_to(node.endpoint))
     return node
@@ -125,10 +125,10 @@ def _reserve_address(ports: ExitStack) -> str:
 
 @contextmanager
 def running_node(*options: str) -> Iterator[TestingNode]:
-    """Run a node in a thread, with additional ``options`` of the command line.
+    """Run a node in a thread, with extra command-line ``options``.
 
-    Twisted's reactor runs in this thread until the process ends, so tests that run the reactor
-    themselves need :func:`start_node` instead.
+    Twisted's reactor runs in that thread until the process exits, so tests that run the reactor
+    themselves must use :func:`start_node` instead.
     """
     from twisted.internet import reactor as imported
 

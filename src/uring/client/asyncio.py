@@ -28,14 +28,14 @@ if not TYPE_CHECKING:  # which would take every name for a valid one
 
 
 class ReactorInUse(RuntimeError):
-    """Never raised any more; programs for version 0.1 may catch it."""
+    """Never raised; exists so that programs written for version 0.1 can still import it."""
 
 
 class Client(BaseClient):
-    """A client of a cluster, for asyncio.
+    """A uring client for asyncio.
 
-    It can be created without a running loop, and used in any number of loops and threads.  Each
-    loop has a connection of its own, and :meth:`close` concerns only the running one.
+    You can create it without a running event loop, and use it in any number of loops and threads.
+    Each loop has its own connection, and :meth:`close` affects only the current loop.
     """
 
     def __init__(

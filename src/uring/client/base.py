@@ -63,7 +63,7 @@ class BaseClient(KeyCalls, ClusterCalls):
 
     @property
     def timeout(self) -> float:
-        """The seconds that a call may take."""
+        """The timeout of each call, in seconds."""
         return self._context.timeout
 
     @timeout.setter
@@ -72,14 +72,15 @@ class BaseClient(KeyCalls, ClusterCalls):
 
     @property
     def address(self) -> str:
-        """The node that is asked next, as host:port."""
+        """The host:port of the node that gets the next request."""
         return self._transport.endpoint
 
     @property
     def witness(self) -> Witness | None:
-        """Starts with the first lease that uses it; None if time is only simulated.
+        """The helper process that renews leases, and revokes them if this process dies.
 
-        Set it to None to do without a witness.
+        It starts with the first lease that uses it.  Set this to None to disable it.  It is also
+        None under a simulated clock.
         """
         return self._context.witness
 
@@ -97,25 +98,25 @@ class BaseClient(KeyCalls, ClusterCalls):
             await end_block(runtime, runtime.threadsafe(), self.close, kind, raised)
 
     async def close(self) -> None:
-        """Stop partitions, schedules and elections, and end all watches and connections.
+        """Stop all partitions, schedules and elections, and close watches and connections.
 
-        This waits until other workers can get the partitions, but at most for the time-out.
+        Waits, up to the client's timeout, until other workers can take over the partitions.
 
-        The holders of locks get LockLost.  Others get these locks when the holders have released
-        them, or when the leases have ended.
+        Lock holders get LockLost.  Their locks become free once they release them or their leases
+        expire.
         """
         await self._context.close()
 
     def follow_test_node(self) -> Self:
-        """Use the node of a test while there is one, as a client without endpoints does.
+        """Use the test node instead of the configured endpoints while a test runs one.
 
-        This is for endpoints from the settings of a program.  Returns the client.
+        A client without endpoints always does this.  Returns the client.
         """
         self._context.follow_test_node()
         return self
 
     def move_on(self) -> None:
-        """Ask the next endpoint from now on."""
+        """Switch to the next endpoint."""
         self._transport.move_on()
 
     async def connect_websocket(self) -> WebSocketSession:
@@ -123,9 +124,9 @@ class BaseClient(KeyCalls, ClusterCalls):
         return await self._context.connect_websocket()
 
     async def backup(self, file: BinaryIO, progress: Callable[[int], None] | None = None) -> None:
-        """Write a backup of the cluster's state to ``file``; ``progress`` gets sizes in bytes.
+        """Write a backup of the cluster to ``file``, and report byte counts to ``progress``.
 
-        After Unavailable, the file is incomplete, and cannot be restored.
+        If this raises Unavailable, the file is incomplete and cannot be restored.
         """
 
         def write(chunk: bytes) -> None:
@@ -143,11 +144,11 @@ class BaseClient(KeyCalls, ClusterCalls):
         start: int | None = None,
         snapshot: bool = False,
     ) -> Watch:
-        """Watch the changes of ``channel`` ("kv", "mring", "uring"), of keys with ``prefix``.
+        """Watch ``channel`` ("kv", "mring" or "uring") for changes to keys with ``prefix``.
 
-        The first change is that of revision ``start`` (to resume: ``next`` of another watch), or
-        the next one if None.  With ``snapshot``, the present keys come first.  The watch continues
-        at the next endpoint when a connection is lost.
+        The watch begins at revision ``start``, or with the next change if that is None.  To resume
+        another watch, pass its ``next``.  With ``snapshot``, the current keys are delivered first.
+        If the connection is lost, the watch fails over to the next endpoint.
         """
         from uring.client.watches.watch import watch
 
@@ -166,16 +167,17 @@ class BaseClient(KeyCalls, ClusterCalls):
         limit: int | None = None,
         shared: bool = False,
     ) -> Lock:
-        """Return a turn at the lock ``name``: ``async with client.lock("jobs") as lock``.
+        """Return the lock ``name``, not yet acquired: ``async with client.lock("jobs") as lock``.
 
-        If the holder dies, the lock is free after ``ttl`` seconds.  ``wait`` is the longest
-        time to wait for it; None means no limit.  ``value`` is stored in the key, by default the
-        host and the process.  With ``witness``, a small second process releases the lock at once
-        when this one has died, and renews it while this one cannot.  Raises ValueError or TypeError
-        for an invalid argument.
+        If the holder dies, the lock is released after ``ttl`` seconds.  ``wait`` is the timeout for
+        acquiring it; None waits forever.  ``value`` is stored in the lock's key, and defaults to
+        the host and process.  With ``witness``, a small helper process releases the lock as soon as
+        this process dies, and renews it while this process is blocked.  Raises ValueError or
+        TypeError for an invalid argument.
 
-        With ``limit``, up to so many can hold the lock.  With ``shared``, any number of readers
-        can, but none beside a holder without it.  Turns always go in the order of arrival.
+        With ``limit``, the lock is a semaphore for that many holders.  With ``shared``, it is a
+        read lock: any number of readers can hold it, but not together with an exclusive holder.
+        Waiters always get the lock in order of arrival.
         """
         from uring.client.locks.lock import Lock
 
@@ -196,11 +198,11 @@ class BaseClient(KeyCalls, ClusterCalls):
         limit: int | None = None,
         shared: bool = False,
     ) -> Callable[[Callable[P, Coroutine[Any, Any, T]]], Callable[P, Coroutine[Any, Any, T]]]:
-        """Return a decorator, with which each call of a function takes a turn at a lock.
+        """Return a decorator that holds a lock during each call of the function.
 
-        A ``name`` such as "customer/{customer}" is filled from the arguments of the call.  The
-        options are those of :meth:`lock`.  Raises ValueError or TypeError for an invalid argument,
-        and the decorator does so for an unknown field, or for a function of the wrong kind.
+        Fields in ``name``, as in "customer/{customer}", are filled in from the call's arguments.
+        Takes the same options as :meth:`lock`.  Raises ValueError or TypeError for an invalid
+        argument, as does the decorator for an unknown field or the wrong kind of function.
         """
         from uring.client.locks.decorator import decorator
 
@@ -212,7 +214,7 @@ class BaseClient(KeyCalls, ClusterCalls):
     def election(
         self, name: str, ttl: float = TTL_SECONDS, *, witness: bool | None = None
     ) -> Election:
-        """Return the election ``name``.  The options are those of :meth:`lock`.
+        """Return the leader election ``name``.  Takes the same options as :meth:`lock`.
 
         By default, :meth:`Election.run` uses the witness, and :meth:`Election.campaign` does not.
         """
@@ -236,18 +238,18 @@ class BaseClient(KeyCalls, ClusterCalls):
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
     ) -> Schedule:
-        """Return the schedule ``name``, whose job runs in one of the processes that run it.
+        """Return the schedule ``name``: a recurring job that runs in one process each time.
 
-        It is due at the times of the expression ``cron`` in the time ``zone``, or ``every`` so many
-        seconds.  ``missed`` says which of the times at which nobody could run are run later.  A job
-        that raises is retried up to ``retries`` times.  ``backoff=(5, 3600)`` waits 5, 10, 20 and
-        at most 3600 seconds in between; it can also be a function of the number of failures.  If a
-        machine fails, its runs are retried after ``ttl`` seconds.  The name alone is enough to
-        pause, resume, trigger or remove the schedule.
+        The job is due according to the ``cron`` expression in the time ``zone``, or at intervals of
+        ``every`` seconds.  ``missed`` controls which missed runs are made up later.  A job that
+        raises is retried up to ``retries`` times.  ``backoff=(5, 3600)`` waits 5, 10, 20 and at
+        most 3600 seconds between attempts; ``backoff`` can also be a function of the number of
+        failures.  If a machine fails, its runs are retried after ``ttl`` seconds.  You only need
+        the name to pause, resume, trigger or remove a schedule.
 
-        A run whose job ends its process is given up after ``max_attempts``.  A run has failed after
-        ``time_limit`` seconds, and with ``on_stuck="kill"``, a job that still does not end is
-        killed with its process.  Raises ValueError or TypeError for an invalid argument.
+        A run that keeps crashing its process is given up after ``max_attempts``.  A run fails when
+        it exceeds ``time_limit`` seconds; with ``on_stuck="kill"``, the process is killed if the
+        job still does not stop.  Raises ValueError or TypeError for an invalid argument.
         """
         from uring.client.jobs.retry_options import Options
         from uring.client.jobs.schedules.schedule import Schedule
@@ -258,18 +260,18 @@ class BaseClient(KeyCalls, ClusterCalls):
     def timers(
         self, name: str, *, ttl: float = TTL_SECONDS, keep: float | timedelta | None = None
     ) -> Timers:
-        """Return the set of timers ``name``, which any process can set, cancel and run.
+        """Return the timer set ``name``, whose timers any process can set, cancel and run.
 
         If a machine fails, its runs are retried after ``ttl`` seconds.  Attempts and cancellations
-        stay in the history for ``keep`` seconds.  That is stored with the set, so None leaves it as
-        it is, and 0 turns the history off.
+        stay in the history for ``keep`` seconds.  ``keep`` is stored with the set: None leaves it
+        unchanged, and 0 turns the history off.
         """
         from uring.client.jobs.timers.timers import Timers
 
         return Timers(self._context, name, ttl, keep)
 
     async def run_schedules(self) -> None:
-        """Do as :meth:`Schedule.run` does, for all schedules and timers that ``start`` begins."""
+        """Like :meth:`Schedule.run`, but for all schedules and timers started with ``start``."""
         from uring.client.jobs.lifecycle import run_all
 
         await run_all(self._context)
@@ -304,8 +306,8 @@ class BaseClient(KeyCalls, ClusterCalls):
     ) -> RateLimit:
         """Return the rate limit ``name``, which all processes share.
 
-        It grants ``rate`` calls in ``per`` seconds, and up to ``burst`` together after an idle
-        time.  Raises ValueError or TypeError for an invalid argument.
+        It allows ``rate`` calls every ``per`` seconds, and bursts of up to ``burst`` calls after an
+        idle period.  Raises ValueError or TypeError for an invalid argument.
         """
         from uring.client.rate_limits.rate_limit import RateLimit
 
@@ -326,7 +328,7 @@ class BaseClient(KeyCalls, ClusterCalls):
         return Settings(self._context, prefix, decode, check_flag("lazy", lazy))
 
     def group(self, name: str, ttl: float = TTL_SECONDS, *, witness: bool = True) -> Group:
-        """Return the group ``name``, for service discovery.  The options are those of a lock."""
+        """Return the group ``name``, for service discovery.  Takes the same options as a lock."""
         from uring.client.groups import Group
 
         return Group(self._context, name, ttl, witness)
@@ -346,10 +348,10 @@ class BaseClient(KeyCalls, ClusterCalls):
         silent_for: float | None = None,
         on_stuck: Literal["kill"] | None = None,
     ) -> Assignments:
-        """Return the set of items with the name ``assignments``; one worker serves each item.
+        """Return the item set named ``assignments``; each item is assigned to one worker.
 
-        Workers share the items in ``count`` partitions, rounded up to a power of two.  The other
-        options describe this worker, as for :meth:`partitions`.  Raises ValueError or TypeError for
+        The items are spread over ``count`` partitions, rounded up to a power of two.  The other
+        options describe this worker, as in :meth:`partitions`.  Raises ValueError or TypeError for
         an invalid argument.
         """
         from uring.client.assignments.assignments import Assignments
@@ -375,16 +377,16 @@ class BaseClient(KeyCalls, ClusterCalls):
         on_stuck: Literal["kill"] | None = None,
         balance: Literal["count", "load"] = "count",
     ) -> Partitions:
-        """Return the partitions of work with the name ``partitions``, which workers share.
+        """Return the partition set named ``partitions``, which divides work among workers.
 
-        The first worker determines their ``count``.  After a planned stop, the partitions of a
-        worker with a ``name`` wait ``grace`` seconds for its return.  If its machine fails, others
-        get them after ``ttl`` seconds.  The share of a worker is in proportion to its ``weight``.
-        With ``balance="load"``, this is its share of what :meth:`Partition.add_load` counts.
-        :meth:`Partitions.owner` returns ``value`` and ``zone`` to other clients.  With
-        ``keep_on``, work continues while no node can be reached.  docs/reference/partitions.md
-        describes ``silent_for`` and ``on_stuck``.  Raises ValueError or TypeError for an invalid
-        argument.
+        The first worker sets the ``count``.  After a graceful stop, a worker with a ``name`` has
+        ``grace`` seconds to return before its partitions move.  If its machine fails, other workers
+        take over after ``ttl`` seconds.  Each worker's share is proportional to its ``weight``;
+        with ``balance="load"``, shares are measured in the load reported to
+        :meth:`Partition.add_load`.  Other clients can read ``value`` and ``zone`` with
+        :meth:`Partitions.owner`.  With ``keep_on``, work continues while no node is reachable.  See
+        docs/reference/partitions.md for ``silent_for`` and ``on_stuck``.  Raises ValueError or
+        TypeError for an invalid argument.
         """
         from uring.client.partitions.options import Worker
         from uring.client.partitions.partitions import Partitions

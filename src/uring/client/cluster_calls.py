@@ -27,11 +27,12 @@ class ClusterCalls:
     async def batch(
         self, commands: Sequence[tuple[str, Mapping[str, Any]]], *, stale: bool = False
     ) -> list[Reply]:
-        """Send commands of keys and values in one request, up to the limit ``batch_commands``.
+        """Send several key-value commands in one request, up to the ``batch_commands`` limit.
 
-        ``commands`` are (name, fields), such as ("Put", {"key": "k", "store": "v"}); names are Get,
-        Put, Delete, Cas.  Returns their replies in the same order; each may be a refusal.  They are
-        no transaction, and are not sent again if their outcome is unknown, unless all are Get.
+        ``commands`` are (name, fields) pairs, such as ("Put", {"key": "k", "store": "v"}), where
+        the name is Get, Put, Delete or Cas.  Returns the replies in the same order; any of them may
+        be an error.  A batch is not a transaction.  If its outcome is unknown, it is retried only
+        if every command is a Get.
         """
         from uring.client.results import Reply
 
@@ -45,19 +46,19 @@ class ClusterCalls:
             ]
 
     async def status(self) -> dict[str, Any]:
-        """Return the status of the node: id, role, term, leader, members ..."""
+        """Return the node's status, including its id, role, term, leader and members."""
         return await self._do("Status")
 
     async def timeline(self, last: int = 86_400) -> dict[str, Any]:
-        """Return the events that the node has seen in the last seconds."""
+        """Return the events that the node has seen recently."""
         return await self._do("GetTimeline", {"last": last})
 
     async def warnings(self, last: int = 86_400) -> dict[str, Any]:
-        """Return the warnings that the node has logged in the last seconds."""
+        """Return the warnings that the node has logged recently."""
         return await self._do("GetWarnings", {"last": last})
 
     async def findings(self) -> dict[str, Any]:
-        """Return the problems of the cluster that the node knows of."""
+        """Return the cluster problems that the node has detected."""
         return await self._do("GetFindings")
 
     async def cluster(self) -> list[dict[str, Any]]:
@@ -65,11 +66,11 @@ class ClusterCalls:
         return await self._do("GetCluster")
 
     async def checks(self) -> str:
-        """Return the result of each check of /readyz, one a line; needs no token."""
+        """Return the results of the /readyz health checks, one per line; needs no token."""
         return str((await self._ask("GetChecks", accepts=503)).expect(200, 503).data)
 
     async def probe_disk(self) -> list[float]:
-        """Return how long some synced writes to the node's disk take now, in milliseconds."""
+        """Time a few synced writes to the node's disk, and return the durations in milliseconds."""
         found = await self._do("ProbeDisk", changes=False)
         return [float(each) for each in field(found, "writes_ms")]
 
@@ -77,7 +78,7 @@ class ClusterCalls:
         return str(await self._do("Version"))
 
     async def members(self) -> dict[int, str]:
-        """Return id -> address of every member, as far as this node knows."""
+        """Return a mapping of member IDs to addresses, as known to the connected node."""
         found = (await self.status()).get("members") or ()
         with parsing(found, "a list of members"):
             return {int(each["id"]): str(each["address"]) for each in found}
@@ -86,10 +87,10 @@ class ClusterCalls:
         return (await self._ask("GetMember", {"id": int(node_id)})).expect(200, 404).code == 200
 
     async def add_member(self, node_id: int, address: str | None = None) -> None:
-        """Add a member, and wait until it votes.
+        """Add a member, and wait until it becomes a voter.
 
-        ``address`` is needed if the new node has not connected to the cluster yet.  After
-        StillLearning, the member becomes a voter by itself once it has caught up.
+        ``address`` is required if the new node has not connected to the cluster yet.  If this
+        raises StillLearning, the member becomes a voter automatically once it has caught up.
         """
         more = {} if address is None else {"address": address}
         answer = await self._ask("AddMember", {"id": int(node_id), **more})
@@ -99,7 +100,7 @@ class ClusterCalls:
     register = add_member
 
     async def remove_member(self, node_id: int, force: bool = False) -> None:
-        """Remove a member; if the running voters would then be no majority, only with ``force``."""
+        """Remove a member; requires ``force`` if the cluster would lose its quorum."""
         await self._remove(
             "RemoveMember", {"id": int(node_id)} | ({"force": True} if force else {})
         )
@@ -111,13 +112,13 @@ class ClusterCalls:
     async def add_token(
         self, role: str, name: str = "", prefixes: Sequence[str] = (), certificate: bool = False
     ) -> dict[str, Any]:
-        """Create a token, and return its fields; ``token`` is the secret, which is shown only once.
+        """Create a token and return its fields; the secret, ``token``, is shown only once.
 
-        ``role`` is read, write or admin.  Raises Conflict if the first token is not an admin's.
-        After OutcomeUnknown, look for the token by its name and remove it: its secret is lost.
+        ``role`` is read, write or admin.  Raises Conflict if the first token is not an admin token.
+        After OutcomeUnknown, the secret is lost: find the token by name and remove it.
 
-        With ``certificate``, there is no secret: clients whose certificates have the common name
-        ``name`` get the role.
+        With ``certificate``, there is no secret: the role goes to clients whose certificate has the
+        common name ``name``.
         """
         body: dict[str, Any] = {"role": role, "name": name, "prefixes": list(prefixes)}
         if certificate:  # earlier releases refuse the field
@@ -129,21 +130,21 @@ class ClusterCalls:
         return await self._do("GetTokens")
 
     async def remove_token(self, token_id: str) -> None:
-        """Remove a token; raises NotFound if there is none, Conflict for the last admin's."""
+        """Remove a token; raises NotFound if it is missing, Conflict for the last admin token."""
         await self._remove("RemoveToken", {"id": token_id})
 
     async def ring_size(self) -> int | None:
-        """Return the number of vnodes, None while it is not set."""
+        """Return the number of vnodes, or None if it has not been set."""
         answer = (await self._ask("GetSize")).expect(200, 404)
         if answer.code == 404:
             return None
         return int(field(answer.data, "size") if answer.rid is None else answer.data)
 
     async def set_ring_size(self, size: int, hold: bool | None = None) -> None:
-        """Set the number of vnodes, once; raises Conflict if the ring has another size.
+        """Set the number of vnodes; raises Conflict if it is already set to another value.
 
-        With ``hold``, the vnodes of a worker that has ended wait for its return.  Otherwise, others
-        get them without their data.  This can be changed later.
+        With ``hold``, the vnodes of a worker that has exited wait for it to return.  Otherwise,
+        they move to other workers without their data.  ``hold`` can be changed later.
         """
         await self._do("SetSize", {"size": size, "hold": hold})
 
@@ -151,7 +152,7 @@ class ClusterCalls:
         return _ring(await self._do("GetNodes"))
 
     async def add_ring_node(self, node: str) -> list[RingNode]:
-        """Add a node and return the whole ring; raises PreconditionFailed before it has a size."""
+        """Add a node and return the ring; raises PreconditionFailed if the ring has no size yet."""
         return _ring(await self._do("AddNode", {"node": node}))
 
     async def remove_ring_node(self, node: str) -> list[RingNode]:
@@ -168,13 +169,13 @@ class ClusterCalls:
         weights: Mapping[str, int] | None = None,
         zones: Mapping[str, str] | None = None,
     ) -> dict[str, Any]:
-        """Return the effects of a change of the ring; its "plan" is for :meth:`commit_ring`."""
+        """Preview a change to the ring; pass the result's "plan" to :meth:`commit_ring`."""
         body: dict[str, Any] = {"add": list(add), "remove": list(remove), "format": "ranges"}
         body |= {"weights": dict(weights or {}), "zones": dict(zones or {})}
         return await self._do("Plan", body, changes=False)
 
     async def commit_ring(self, plan: dict[str, Any]) -> list[RingNode]:
-        """Make exactly the planned change, or raise Conflict; return the whole ring."""
+        """Apply a planned change and return the ring; raises Conflict if the plan is outdated."""
         answer = await self._ask("Commit", {"plan": plan})
         if answer.is_repeated and answer.code == Conflict.status:
             raise OutcomeUnknown("the ring has changed, possibly by an earlier attempt: read it")
@@ -185,31 +186,31 @@ class ClusterCalls:
         return await self._do("GetVnode", {"vnode": vnode})
 
     async def ring_handoffs(self, start: int = 0) -> dict[str, Any]:
-        """Return the limits, the nodes that take part, and the pending hand-offs."""
+        """Return the handoff limits, the participating nodes, and the pending handoffs."""
         return await self._do("GetHandoffs", {"start": start})
 
     async def abandon_ring_node(self, node: str) -> int:
-        """Give the vnodes of a worker that will not be back to others; return their number."""
+        """Reassign the vnodes of a worker that is gone for good, and return how many moved."""
         return int(field(await self._do("Abandon", {"node": node}), "vnodes"))
 
     async def all_locks(self, prefix: str = "", stale: bool = False) -> list[dict[str, Any]]:
-        """Return the locks and elections that are held, by name, with holders and waiters."""
+        """Return all held locks and elections by name, with their holders and waiters."""
         pages = await self._pages("ListLocks", "locks", stale, prefix=prefix)
         found = {str(each["name"]): each for each in pages}  # a lock can be on several pages
         return [found[name] for name in sorted(found)]
 
     async def lock_queue(self, name: str) -> dict[str, Any] | None:
-        """Return the holders and waiters of a lock or an election, None if it is free."""
+        """Return the holders and waiters of a lock or election, or None if it is free."""
         if not check_text("the name", name):
             return None
         found = field(await self._do("ListLocks", {"name": name}), "locks")
         return found[0] if found else None
 
     async def break_lock(self, name: str, token: int | None = None) -> dict[str, Any]:
-        """Take a lock from all its holders, or end only the turn with this fencing token.
+        """Remove all holders of a lock, or only the holder or waiter with this fencing token.
 
-        Returns the holders and waiters that were removed.  Their leases are revoked, with all
-        keys.  Raises NotFound if there is nobody to remove.
+        Returns the holders and waiters that were removed.  Their leases are revoked, which deletes
+        all attached keys.  Raises NotFound if there is nobody to remove.
         """
         body = {"name": check_text("the name", name), "token": token}
         # A repetition would take the lock from its next holder.
@@ -234,21 +235,21 @@ class ClusterCalls:
         return await self._do("GetSchedules", stale=stale)
 
     async def all_timers(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all sets of timers by name, with how many wait, are late or have failed."""
+        """Return all timer sets by name, with counts of waiting, late and failed timers."""
         try:
             return await self._do("GetAllTimers", stale=stale)
         except NotFound:
             raise NotFound("this node has an older release, which cannot count timers") from None
 
     async def all_assignments(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all sets of items by name, with the numbers of items, errors and workers."""
+        """Return all item sets by name, with counts of items, errors and workers."""
         try:
             return await self._do("GetAllAssignments", stale=stale)
         except NotFound:
             raise NotFound("this node has an older release, which cannot count items") from None
 
     async def all_partitions(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all partitions by name, with their workers and the unserved ones."""
+        """Return all partition sets by name, with their workers and unserved partitions."""
         return await self._do("GetAllPartitions", stale=stale)
 
     async def _do(self, name: str, fields: Any = None, **options: Any) -> Any:

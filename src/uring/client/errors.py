@@ -24,7 +24,7 @@ class InvalidType(BadRequest, TypeError):
 
 
 class ProtocolError(UringError):
-    """The answer does not come from a node of uring; the request may have taken effect."""
+    """The response did not come from a uring node; the request may have taken effect."""
 
     code = "protocol_error"
     status = 502

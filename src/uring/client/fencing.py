@@ -21,7 +21,7 @@ T = TypeVar("T")
 
 
 class LockLost(Conflict):
-    """Another process may have the lock or partition; a fenced write had no effect."""
+    """Another process may hold the lock or partition now; a fenced write had no effect."""
 
 
 @define(eq=False)
@@ -54,14 +54,14 @@ class FencedKey:
 
     @property
     def fence(self) -> dict[str, Any]:
-        """The comparison that lets a transaction succeed only while the key is held."""
+        """A comparison that makes a transaction fail unless the key is still held."""
         return compare(self.key, "created", self.token)
 
     def _fences(self) -> list[dict[str, Any]]:
         return [self.fence]
 
     def when_lost(self) -> Awaitable[LockLost]:
-        """Return a Deferred or future that fires when the key may be lost, never after release."""
+        """Return a Deferred or future that fires if the key may be lost, but not on release."""
         return self._when_lost()
 
     def _when_lost(self) -> Future[LockLost]:
@@ -74,9 +74,9 @@ class FencedKey:
         return waiter
 
     async def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait until the key is lost or released, but for at most ``timeout`` seconds.
+        """Wait up to ``timeout`` seconds for the key to be lost or released.
 
-        Return True if it is not held any more, so that the work must stop.
+        Return True if the key is no longer held, in which case the work must stop.
         """
         timeout = check_timeout("timeout", timeout)
         return await self._changed.until(lambda: not self.is_held, timeout)
@@ -86,9 +86,9 @@ class FencedKey:
         compare: Sequence[Mapping[str, Any]] = (),
         then: Sequence[Mapping[str, Any]] = (),
     ) -> TxnResult:
-        """Run ``then`` if every comparison holds and the key is still held.
+        """Run the operations ``then`` if all comparisons succeed and the key is still held.
 
-        Raises LockLost, without any effect, if the key is not held.  For a transaction with an else
+        Raises LockLost and changes nothing if the key is not held.  For a transaction with an else
         branch, use :attr:`fence`.
         """
         if not self.token:
@@ -104,11 +104,11 @@ class FencedKey:
         return TxnResult(False, done.revision, ())
 
     async def put(self, key: str, value: Value) -> int:
-        """Store ``value``, and return its revision.  Raises LockLost if nothing was stored."""
+        """Store ``value`` and return its revision, or raise LockLost if no longer the holder."""
         return (await self.txn(then=[put_op(key, value)])).revision
 
     async def run(self, work: Awaitable[T]) -> T:
-        """Await ``work``, and cancel it when the key is lost; then raise LockLost."""
+        """Await ``work``; if the key is lost, cancel the work and raise LockLost."""
         if not hasattr(work, "__await__"):
             raise TypeError(f"run() needs a coroutine, as in run(work()), and not {work!r}")
         running = self._runtime.start(self._begin(work) if isinstance(work, Coroutine) else work)
@@ -138,10 +138,10 @@ class FencedKey:
         return await work
 
     async def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        """Call blocking code in a thread of its own, and return its result.
+        """Call blocking code in a separate thread, and return its result.
 
-        A thread cannot be cancelled, so this returns or raises only after the thread has ended; the
-        code should look at :attr:`is_held` from time to time.  Raises LockLost as :meth:`run` does.
+        Threads cannot be cancelled, so this always waits for the thread to finish; the code should
+        check :attr:`is_held` regularly.  Raises LockLost, like :meth:`run`.
         """
         self._runtime.check_blocking(function)
         self._require_held()

@@ -50,9 +50,9 @@ class _GroupSession(Session):
 
 
 class Member:
-    """The membership of this process in a group, by :meth:`Group.join`.
+    """This process's membership in a group, returned by :meth:`Group.join`.
 
-    ``async with`` joins and leaves.  If the lease is lost meanwhile, the member joins again.
+    ``async with`` joins and leaves the group.  If its lease expires, the member rejoins.
     """
 
     def __init__(
@@ -67,7 +67,7 @@ class Member:
 
     @property
     def key(self) -> str:
-        """The current key of this member; empty without one."""
+        """This member's current key, or an empty string if it has none."""
         return "" if self._session is None else self._session.key
 
     @property
@@ -84,7 +84,7 @@ class Member:
         await end_block(self._runtime, self._in_loop, self.close, kind, raised)
 
     async def start(self) -> Self:
-        """Join the group, until :meth:`close`.  Raises UringError."""
+        """Join the group, and stay in it until :meth:`close`.  Raises UringError on failure."""
         if self._session is not None and self._session.error is None:
             raise RuntimeError("this member is in the group already; call join() again")
         session = self._session = self._new_session()
@@ -101,13 +101,13 @@ class Member:
         return self
 
     async def close(self) -> None:
-        """Leave the group.  If no node can be reached, the client does it in the background."""
+        """Leave the group.  If no node is reachable, the client retries in the background."""
         if self._session is not None:
             await self._runtime.start(self._session.close()).finish()
 
 
 class Group:
-    """The group ``name``, made by :meth:`uring.client.Client.group`."""
+    """A group of processes for service discovery; see :meth:`uring.client.Client.group`."""
 
     name: str
 
@@ -124,12 +124,12 @@ class Group:
         return Member(self._context, self._folder, value, self._ttl, self._uses_witness)
 
     async def members(self) -> list[Value]:
-        """Return the values of the members, in the order in which they have joined."""
+        """Return the members' values, in the order in which they joined."""
         queue, _ = await read_queue(self._context.calls, self._folder)
         return [item.value for item in queue]
 
     async def observe(self) -> AsyncIterator[list[Value]]:
-        """Iterate over the results of :meth:`members`: the present one, and each new one."""
+        """Yield the current result of :meth:`members`, and a new one after each change."""
         last = None
         async with FollowedQueue(self._context, self._folder) as queues:
             async for queue in queues:

@@ -49,11 +49,11 @@ class KeyCalls:
     async def get(
         self, key: str, *, stale: bool = False, revision: int = 0, detail: bool = False
     ) -> Value | Item | None:
-        """Return the value of ``key``, None if there is none; bytes if the value is not UTF-8.
+        """Return the value of ``key``, or None if it is missing; non-UTF-8 values are bytes.
 
-        With ``detail``, return an :class:`Item`, which also has the revisions and the lease.  With
-        ``stale``, the node answers at once with the newest value that it knows.  With
-        ``revision``, this is the value at that revision; raises Compacted if it is too old.
+        With ``detail``, return an :class:`Item`, which includes the revisions and the lease.  With
+        ``stale``, the node answers immediately from its own copy, which may be out of date.  With
+        ``revision``, return the value at that revision, or raise Compacted if it is too old.
         """
         fields: dict[str, Any] = {"key": check_text("key", key)}
         if revision:
@@ -81,10 +81,10 @@ class KeyCalls:
         absent: bool = False,
         lease: int = 0,
     ) -> int:
-        """Store ``value``, a text or bytes, and return its revision.
+        """Store ``value``, a string or bytes, and return its revision.
 
-        Raises PreconditionFailed if the key is not at ``revision``, or exists although it should be
-        ``absent``.  The end of ``lease`` deletes the key.
+        Raises PreconditionFailed if the key is not at ``revision``, or if it exists and ``absent``
+        is set.  The key is deleted when ``lease`` expires or is revoked.
         """
         fields: dict[str, Any] = {
             "key": check_text("key", key),
@@ -100,7 +100,7 @@ class KeyCalls:
         return (await self._write("Put", fields)).expect(200, 201).data
 
     async def delete(self, key: str, *, revision: int | None = None) -> Value | None:
-        """Delete ``key``; return the value that it had, None if there was none.
+        """Delete ``key``, and return its previous value, or None if it did not exist.
 
         Raises PreconditionFailed if the key is not at ``revision``.
         """
@@ -111,7 +111,7 @@ class KeyCalls:
         return None if answer.code == 404 else from_json(answer.data)
 
     async def cas(self, key: str, check: Value | None, store: Value) -> Swap:
-        """Store ``store`` if ``key`` has the value ``check`` (None: if it does not exist)."""
+        """Compare and swap: set ``key`` to ``store`` if its value is ``check`` (None: absent)."""
         from uring.client.results import Swap
 
         expected = None if check is None else to_json(check)
@@ -122,7 +122,7 @@ class KeyCalls:
         return Swap(stored=False, current=None if answer.data is None else from_json(answer.data))
 
     async def look(self, key: str, *, stale: bool = False, revision: int = 0) -> Item | None:
-        """Another name for :meth:`get` with ``detail=True``."""
+        """An alias for :meth:`get` with ``detail=True``."""
         return await self.get(key, stale=stale, revision=revision, detail=True)
 
     async def store(
@@ -134,20 +134,20 @@ class KeyCalls:
         absent: bool = False,
         lease: int = 0,
     ) -> int:
-        """Another name for :meth:`put`."""
+        """An alias for :meth:`put`."""
         return await self.put(key, value, revision=revision, absent=absent, lease=lease)
 
     async def remove(self, key: str, *, revision: int | None = None) -> Value | None:
-        """Another name for :meth:`delete`."""
+        """An alias for :meth:`delete`."""
         return await self.delete(key, revision=revision)
 
     async def page(
         self, prefix: str = "", cursor: str | None = None, limit: int = 100, revision: int = 0
     ) -> Page:
-        """Return up to ``limit`` keys that begin with ``prefix``, in order.
+        """Return up to ``limit`` keys that start with ``prefix``, in order.
 
-        With ``revision``, they are those of that revision.  docs/reference/limits.md has the
-        largest size of a page.
+        With ``revision``, return the keys as of that revision.  See docs/reference/limits.md for
+        the maximum page size.
         """
         from uring.client.results import Page, parse_item
 
@@ -181,10 +181,11 @@ class KeyCalls:
         *,
         repeatable: bool | None = None,
     ) -> TxnResult:
-        """Run ``then`` if every comparison holds, else ``otherwise``: see :func:`compare`.
+        """Run ``then`` if all comparisons succeed, or else ``otherwise``; see :func:`compare`.
 
-        A transaction is ``repeatable`` if it does no harm when it is carried out twice.  This
-        matters only if the data is in etcd, which has no room for a marker beside large ones.
+        Pass ``repeatable`` if the transaction is idempotent.  This only matters when the data is
+        stored in etcd, where a large transaction leaves no room for the marker that detects
+        duplicates.
         """
         from uring.client.results import parse_txn
 
@@ -208,24 +209,24 @@ class KeyCalls:
         return (await self._write("Txn", fields, repeatable, encode)).expect(200).data
 
     async def grant(self, ttl: float) -> int:
-        """Create a lease of ``ttl`` seconds (from 1) and return its ID."""
+        """Create a lease that lasts ``ttl`` seconds (at least 1), and return its ID."""
         answer = await self._run_once(Command("Grant", {"ttl": check_ttl(ttl)}, self._limits.retry))
         return int(field(answer.expect(200, 201).data, "id"))
 
     async def keep_alive(self, lease: int) -> float:
-        """Renew ``lease``, and return its TTL in seconds; raises NotFound if it has ended."""
+        """Renew ``lease``, and return its TTL in seconds; raises NotFound if it has expired."""
         return float(field(await self._on_lease("KeepAlive", lease), "ttl"))
 
     async def revoke(self, lease: int) -> None:
-        """End ``lease`` and delete its keys; raises NotFound if it has ended already."""
+        """Revoke ``lease`` and delete its keys; raises NotFound if it is already gone."""
         await self._on_lease("Revoke", lease)
 
     async def lease_keys(self, lease: int) -> list[str]:
-        """Return the keys attached to ``lease``; raises NotFound if it has ended."""
+        """Return the keys attached to ``lease``; raises NotFound if it has expired."""
         return list(map(key_from_json, field(await self._on_lease("Lease", lease), "keys")))
 
     async def lease_ttl(self, lease: int) -> float:
-        """Return the TTL of ``lease`` in seconds; raises NotFound if it has ended."""
+        """Return the TTL of ``lease`` in seconds; raises NotFound if it has expired."""
         return float(field(await self._on_lease("Lease", lease), "ttl"))
 
     async def _on_lease(self, name: str, lease: int) -> Any:

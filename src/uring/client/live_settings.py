@@ -36,9 +36,10 @@ _MISSING: Any = object()
 
 
 class Settings(Mapping[str, Decoded]):
-    """The keys with a prefix, by :meth:`uring.client.Client.settings`; names lack the prefix.
+    """A live mapping of the keys under a prefix; see :meth:`uring.client.Client.settings`.
 
-    ``async with`` reads them, and follows their changes.  Reading a value then asks no node.
+    ``async with`` loads the values and keeps them up to date, so reading one sends no request.
+    Names do not include the prefix.
     """
 
     _can_fork = True
@@ -79,19 +80,19 @@ class Settings(Mapping[str, Decoded]):
         return len(self.snapshot())
 
     def keys(self) -> KeysView[str]:
-        """Return the names of a :meth:`snapshot`."""
+        """Return the names of all settings, from one :meth:`snapshot`."""
         return self.snapshot().keys()
 
     def values(self) -> ValuesView[Decoded]:
-        """Return the values of a :meth:`snapshot`."""
+        """Return the values of all settings, from one :meth:`snapshot`."""
         return self.snapshot().values()
 
     def items(self) -> ItemsView[str, Decoded]:
-        """Return the names and values of a :meth:`snapshot`."""
+        """Return the (name, value) pairs of all settings, from one :meth:`snapshot`."""
         return self.snapshot().items()
 
     def snapshot(self) -> Mapping[str, Decoded]:
-        """Return all values of one revision, as a mapping that never changes."""
+        """Return an immutable mapping of all values, as of a single revision."""
         self._follow_again()
         if not self._is_filled:
             raise self._not_loaded()
@@ -100,13 +101,13 @@ class Settings(Mapping[str, Decoded]):
 
     @property
     def revision(self) -> int:
-        """The revision of the values."""
+        """The revision that the current values reflect."""
         self._seen = self._values
         return self._revision
 
     @property
     def is_current(self) -> bool:
-        """Whether the values have caught up, none is invalid, and a node sends their changes."""
+        """Whether all values are up to date and valid, and the watch is connected."""
         self._follow_again()
         return self._keys is not None and self._keys.is_current and not self._invalid
 
@@ -116,10 +117,10 @@ class Settings(Mapping[str, Decoded]):
         return self._invalid
 
     async def changes(self) -> AsyncIterator[set[str]]:
-        """Iterate over the sets of names that have changed, until the settings are closed.
+        """Yield each set of names that changed, until the settings are closed.
 
-        It begins with those that have changed since the values were last read.  A slow reader gets
-        the names of several transactions together.
+        The first set holds the names that changed since the values were last read.  If you iterate
+        slowly, several transactions are merged into one set.
         """
         reader, seen = object(), self._seen
         values = self._values if self._is_loading() else self.snapshot()
@@ -146,7 +147,10 @@ class Settings(Mapping[str, Decoded]):
         await self.close()
 
     async def start(self) -> Self:
-        """Read the values, and follow them until :meth:`close`.  Raises UringError."""
+        """Load the values, and keep them up to date until :meth:`close`.
+
+        Raises UringError if they cannot be loaded.
+        """
         if self._following is not None:
             raise RuntimeError("this object is in use; call client.settings() again")
         try:
@@ -161,7 +165,7 @@ class Settings(Mapping[str, Decoded]):
         return self
 
     async def close(self) -> None:
-        """Stop following the changes; the last values can still be read."""
+        """Stop watching for changes; the last values remain readable."""
         following, self._following, self._keys = self._following, None, None
         self._is_lazy = False
         if following is not None and not self._runtime.has_ended(self._loop):

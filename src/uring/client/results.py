@@ -13,10 +13,10 @@ from uring.client.values import Value, from_json, key_from_json
 
 @frozen
 class Item:
-    """A key, with the revisions of its first and its last change; ``lease`` is 0 without one.
+    """A key with its value, its first and latest revisions, and its ``lease`` (0 if none).
 
-    Clients of etcd can store keys that are not UTF-8.  These are decoded with ``surrogateescape``,
-    as the names of files are, and can be used in transactions.
+    etcd clients can store keys that are not UTF-8.  Like file names, these are decoded with
+    ``surrogateescape``, and can be used in transactions.
     """
 
     key: str
@@ -28,7 +28,7 @@ class Item:
 
 @frozen
 class Page:
-    """Some keys, as they are at ``revision``; ``cursor`` is for the next page, None at the end."""
+    """A page of keys as of ``revision``; ``cursor`` fetches the next, and is None on the last."""
 
     items: tuple[Item, ...]
     revision: int
@@ -37,7 +37,7 @@ class Page:
 
 @frozen
 class Swap:
-    """Whether a compare-and-swap stored; ``current`` is the value found when it did not."""
+    """The result of a compare-and-swap; if it failed, ``current`` is the value that was found."""
 
     stored: bool
     current: Value | None = None
@@ -45,7 +45,7 @@ class Swap:
 
 @frozen
 class TxnResult:
-    """Whether the comparisons held, and the result of each operation of the branch taken."""
+    """Whether a transaction's comparisons succeeded, and the result of each operation it ran."""
 
     succeeded: bool
     revision: int
@@ -73,7 +73,7 @@ def parse_txn(found: Any) -> TxnResult:
 
 @define(unsafe_hash=True)  # one is made for each command, and a frozen class would be slower
 class Reply(Status):
-    """One reply: ``code`` is the status as in HTTP, ``error`` the problem if it was refused."""
+    """A reply to a command: ``code`` is an HTTP status, and ``error`` describes any failure."""
 
     rid: int | None
     code: int

@@ -16,23 +16,27 @@ _OPERATORS = {"=": operator.eq, "!=": operator.ne, "<": operator.lt, ">": operat
 
 
 def compare(key: str, target: str, to: Value | int, op: str = "=") -> dict[str, Any]:
-    """Compare the "revision", revision "created", "lease" or "value" of ``key``; 0 if absent."""
+    """Build a comparison for a transaction.
+
+    It tests the "revision", "created" revision, "lease" or "value" of ``key``.  A missing key has 0
+    for its revisions and lease.
+    """
     value = to if isinstance(to, int) else to_json(to)
     return {"key": key_to_json(key), "target": target, "op": op, "to": value}
 
 
 def put_op(key: str, value: Value, lease: int = 0) -> dict[str, Any]:
-    """Store ``value`` within a transaction."""
+    """Build a transaction operation that stores ``value``."""
     return {"Put": {"key": key_to_json(key), "store": to_json(value), "lease": lease}}
 
 
 def get_op(key: str) -> dict[str, Any]:
-    """Read ``key`` within a transaction."""
+    """Build a transaction operation that reads ``key``."""
     return {"Get": {"key": key_to_json(key)}}
 
 
 def delete_op(key: str) -> dict[str, Any]:
-    """Remove ``key`` within a transaction."""
+    """Build a transaction operation that deletes ``key``."""
     return {"Delete": {"key": key_to_json(key)}}
 
 

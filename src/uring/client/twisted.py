@@ -18,10 +18,11 @@ except ModuleNotFoundError as error:
 
 
 class Client(BaseClient):
-    """A client of a cluster, in Twisted's reactor.
+    """A uring client for Twisted.
 
-    Calls are repeated, at other nodes too, until ``timeout`` is over.  Then they raise UringError:
-    Unavailable if the call had no effect, OutcomeUnknown if a write may have taken effect.
+    Calls are retried, with failover to other nodes, until ``timeout`` expires.  They then raise a
+    UringError: Unavailable if the call had no effect, or OutcomeUnknown if a write may have taken
+    effect.
     """
 
     reactor: Any = None

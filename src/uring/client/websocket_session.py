@@ -39,9 +39,9 @@ def _as_runtime(given: Any) -> Runtime:
 
 @define(eq=False, slots=False)
 class WebSocketSession:
-    """The conversation over one socket, which ``send_text`` and ``hang_up`` belong to.
+    """A session on one WebSocket, which it controls through ``send_text`` and ``hang_up``.
 
-    Its futures are Deferreds in Twisted, and those of asyncio in asyncio.
+    Its futures are Deferreds under Twisted, and asyncio futures under asyncio.
     """
 
     _runtime: Runtime = field(converter=_as_runtime)
@@ -69,7 +69,7 @@ class WebSocketSession:
         return waiter
 
     def drop(self) -> None:
-        """Close the connection at once, without a closing handshake."""
+        """Close the connection immediately, without a closing handshake."""
         if self._close_reason is None:
             (self._abort or self._hang_up)()
 
@@ -110,17 +110,17 @@ class WebSocketSession:
         return self._ask({command: {"rid": rid, **fields}}, [rid])
 
     def request_as(self, protocol: str, command: str, **fields: Any) -> Future[Reply]:
-        """Send one command of ``protocol``, whichever is selected."""
+        """Send one command of ``protocol``, regardless of which protocol is selected."""
         rid = next(self._rids)
         message = {command: {"rid": rid, **fields}}
         return self._ask({"As": {"protocol": protocol, "cmd": message}}, [rid])
 
     async def execute_as(self, protocol: str, command: str, **fields: Any) -> Any:
-        """Send one command of ``protocol``; return the data of its reply, raise if refused."""
+        """Send one command of ``protocol``, and return the reply's data or raise its error."""
         return (await self.request_as(protocol, command, **fields)).expect(200, 201).data
 
     async def get(self, key: str) -> str | None:
-        """Return the value of ``key``, None if there is none."""
+        """Return the value of ``key``, or None if it is missing."""
         return (await self.request_as("KV", "Get", key=key)).expect(200, 404).data
 
     async def put(self, key: str, value: str) -> str | None:
@@ -132,11 +132,11 @@ class WebSocketSession:
         return (await self.request_as("KV", "Delete", key=key)).expect(200, 404).data
 
     def batch(self, commands: Sequence[tuple[str, Mapping[str, Any]]]) -> Future[list[Reply]]:
-        """Send commands of the selected protocol in one message, up to ``BATCH_COMMANDS_MAX``.
+        """Send up to ``BATCH_COMMANDS_MAX`` commands of the selected protocol in one message.
 
-        ``commands`` are (name, fields), such as ("Put", {"key": "k", "store": "v"}).  The future
-        fires with their replies in the same order; each may be a refusal.  The commands are no
-        transaction.
+        ``commands`` are (name, fields) pairs, such as ("Put", {"key": "k", "store": "v"}).  The
+        future fires with the replies in the same order; any of them may be an error.  A batch is
+        not a transaction.
         """
         if not 0 < len(commands) <= BATCH_COMMANDS_MAX:
             raise ValueError(f"a batch must have 1 to {BATCH_COMMANDS_MAX} commands")
@@ -181,14 +181,14 @@ class WebSocketSession:
         self._listeners.setdefault(channel, []).append(listener)
 
     def subscribe(self, channel: str) -> Subscription[dict[str, Any]]:
-        """Subscribe to a channel; the events are iterated over with ``async for``."""
+        """Subscribe to a channel; iterate over its events with ``async for``."""
         subscription = Subscription[dict[str, Any]](Condition(self._runtime), channel)
         self.listen(channel, subscription._add)
         self.closed.add_done_callback(lambda _: subscription._finish())
         return subscription
 
     def text_received(self, payload: bytes) -> None:
-        """Handle one message of the server."""
+        """Handle one message from the server."""
         found = json_or_text(payload)
         for message in found if isinstance(found, list) else [found]:
             match message:
@@ -210,7 +210,7 @@ class WebSocketSession:
                 self._runtime.log.failure("a listener of {channel} failed", channel=channel)
 
     def connection_lost(self, reason: str) -> None:
-        """Fail the requests that wait for a reply, and end the subscriptions."""
+        """Fail all pending requests, and close the subscriptions."""
         if self._close_reason is None:
             self._close_reason = reason
             waiting, self._waiting = self._waiting, {}

@@ -4,4 +4,4 @@ from uring.errors import BadRequest
 
 
 class InvalidValue(BadRequest, ValueError):
-    """An argument has a value that is not allowed; nothing was sent."""
+    """An argument has an invalid value; nothing was sent."""

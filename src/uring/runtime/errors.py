@@ -9,7 +9,7 @@ from uring.runtime.endpoints import SECURE
 
 
 class Unreachable(Unavailable):
-    """There is no connection to any of the endpoints; nothing was sent."""
+    """None of the endpoints is reachable; nothing was sent."""
 
     code = "unreachable"
 
@@ -21,13 +21,13 @@ class TlsFailed(Unreachable):
 
 
 class TlsNotSpoken(TlsFailed):
-    """The endpoint begins with https://, but the node does not speak TLS."""
+    """The endpoint starts with https://, but the node does not use TLS."""
 
     code = "tls_not_spoken"
 
 
 class CertificateExpired(TlsFailed):
-    """The certificate of a node is no longer valid."""
+    """The node's certificate has expired."""
 
     code = "certificate_expired"
 
@@ -39,13 +39,13 @@ class CertificateNotValidYet(TlsFailed):
 
 
 class WrongCertificate(TlsFailed):
-    """The certificate of the node is for another name than the one in the endpoint."""
+    """The node's certificate does not match the endpoint's host name."""
 
     code = "wrong_certificate"
 
 
 class CertificateRefused(TlsFailed):
-    """The node requires a certificate of the client, which has none that the node accepts."""
+    """The node requires a client certificate, and the client has none that it accepts."""
 
     code = "certificate_refused"
 

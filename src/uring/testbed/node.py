@@ -87,7 +87,7 @@ class UringNode:
     _host: Host
 
     def advance(self, delta: timedelta | float = 0, *, timeout: float = 30, **units: float) -> Any:
-        """Move the clock of this process's schedules and timers, and wait for those that are due.
+        """Advance the clock of this process's schedules and timers, and wait for due jobs to run.
 
         Pass seconds, a ``timedelta``, or its arguments, as in ``advance(days=1)``.  In a coroutine,
         await the result.  Raises TimeoutError if jobs are still due after ``timeout`` seconds.
@@ -104,9 +104,9 @@ class UringNode:
         advance(self.endpoint, seconds, timeout)
 
     def take_away(self, lock_name: str) -> None:
-        """End the leases of the holders of a lock, or of the leader of an election.
+        """Simulate losing a lock or an election by revoking the holders' or leader's leases.
 
-        Raises NotFound if there is none.
+        Raises NotFound if there is no holder or leader.
         """
         with Client(self.endpoint) as client:
             queue = queue_of(lock_name, client.keys(f"{lock_name}/"))
@@ -117,7 +117,7 @@ class UringNode:
 
     @contextmanager
     def unreachable(self) -> Iterator[None]:
-        """Stop the node within the block; it then starts again with its keys and leases."""
+        """Simulate an outage: stop the node for the block, then restart it with its data."""
         self._host.ask("stop")
         try:
             yield

@@ -13,9 +13,9 @@ from uring.runtime.base import Condition
 
 
 class Assignment(FencedKey):
-    """An item that this worker holds, with ``is_held``, ``wait_lost`` and ``txn`` of a lock.
+    """An item that this worker holds; ``is_held``, ``wait_lost`` and ``txn`` work as on a lock.
 
-    It is lost when it is removed, gets new data, or moves to another worker.
+    The worker loses the item when it is removed, gets new data, or moves to another worker.
     """
 
     name: str
@@ -40,20 +40,21 @@ class Assignment(FencedKey):
 
     @property
     def title(self) -> str:
-        """The name of the item in messages."""
+        """The item's name, as shown in messages."""
         return f"item {self.name!r} of {self.key.split('/')[1]!r}"
 
     @property
     def is_held(self) -> bool:
-        """Whether this worker certainly owns the item: False before another can get it.
+        """Whether this worker still owns the item; turns False before another can own it.
 
-        A removal or a change is noticed a moment later; only :meth:`txn` is refused immediately.
+        The worker notices a removal or a change after a short delay, but :meth:`txn` fails
+        immediately.
         """
         return self._loss is None and self._part.is_held
 
     @property
     def fences(self) -> list[dict[str, Any]]:
-        """The comparisons that let a transaction succeed only while the item is held."""
+        """Comparisons that make a transaction fail unless this worker still holds the item."""
         return self._fences()
 
     @property

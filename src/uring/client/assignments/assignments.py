@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 @frozen
 class AssignmentInfo:
-    """An item as it is stored, whether or not a worker serves it."""
+    """A stored item, whether or not a worker is running it."""
 
     name: str
     data: Any
@@ -45,7 +45,7 @@ class AssignmentInfo:
 
 
 class Assignments:
-    """The set of items ``name``, made by :meth:`uring.client.Client.assignments`."""
+    """A set of items that workers share; see :meth:`uring.client.Client.assignments`."""
 
     _can_fork = True
     name: str
@@ -171,7 +171,7 @@ class Assignments:
             self._is_running = False
 
     def stop(self) -> None:
-        """Let :meth:`run` stop all work, hand the items over to other workers, and return."""
+        """Make :meth:`run` stop all work, hand the items over to other workers, and return."""
         self.partitions.stop()
 
 

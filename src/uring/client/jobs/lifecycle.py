@@ -37,11 +37,14 @@ class Service:
 
     @property
     def is_stopping(self) -> bool:
-        """Whether this process waits for its job in order to stop; a long job may hurry then."""
+        """Whether this process is waiting for its job to finish so that it can shut down.
+
+        A long job can check this to finish early.
+        """
         return self._is_stopping
 
     def stop(self) -> None:
-        """Start no more runs in this process."""
+        """Stop starting new runs in this process."""
         self._is_stopping = True
         if self._job is not None:
             self._job.is_stopping = True

@@ -12,7 +12,7 @@ from uring.recipes.retries import Outcome
 
 @frozen
 class PastRun:
-    """An attempt that is over, or the cancellation of a timer."""
+    """A history entry: a finished attempt, or the cancellation of a timer."""
 
     due: datetime
     attempt: int

@@ -24,7 +24,7 @@ JITTER = 0.15
 class Snooze(Exception):
     """Raise this in a job to run it again after ``seconds``.
 
-    That is not a failure, and uses up no retry or attempt.
+    Snoozing is not a failure, and does not count as a retry or an attempt.
     """
 
     def __init__(self, seconds: float | timedelta) -> None:

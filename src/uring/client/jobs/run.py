@@ -26,7 +26,7 @@ RUN = "{run} (ID {uring_run_id}, attempt {uring_attempt})"
 
 @define(eq=False)
 class Run(FencedKey):
-    """One attempt to run a job, with ``token``, ``put``, ``txn`` and ``wait_lost`` of a lock."""
+    """One attempt to run a job; ``token``, ``put``, ``txn`` and ``wait_lost`` work as on a lock."""
 
     _context: Context
     _lease: HeldLease | None
@@ -62,12 +62,12 @@ class Run(FencedKey):
 
     @property
     def key(self) -> str:
-        """The key that exists during this attempt."""
+        """The key that marks this attempt as running."""
         return self._key
 
     @property
     def title(self) -> str:
-        """The name of the run in messages."""
+        """The run's name, as shown in messages."""
         timer = "" if self.timer is None else f"the timer {self.timer!r} of "
         return f"the run of {timer}{self.name!r} for {self.due}"
 
@@ -77,9 +77,9 @@ class Run(FencedKey):
 
     @property
     def is_held(self) -> bool:
-        """Whether this is certainly the only run: False before another one can start.
+        """Whether this process still holds the run; turns False before another attempt can start.
 
-        It can be read from any thread.
+        Safe to read from any thread.
         """
         if self._has_ended or self._loss is not None or self._runtime.seconds() >= self._deadline:
             return False
@@ -90,9 +90,9 @@ class Run(FencedKey):
         compare: Sequence[Mapping[str, Any]] = (),
         then: Sequence[Mapping[str, Any]] = (),
     ) -> TxnResult:
-        """Run ``then`` if every comparison holds and the run is still held.
+        """Run the operations ``then`` if all comparisons succeed and the run is still held.
 
-        Raises LockLost, without any effect, if the run is not held.
+        Raises LockLost and changes nothing if the run is not held.
         """
         if self._lease is None:
             return await self._context.calls.txn(compare, then)

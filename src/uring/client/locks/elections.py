@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 @frozen
 class Leader:
-    """The leader of an election; ``revision`` is that of its last proclamation."""
+    """The leader of an election; ``revision`` is when it last published a value."""
 
     value: Value
     token: int
@@ -35,16 +35,16 @@ class Leader:
 
 
 class Leadership(Lock):
-    """One candidacy: a :class:`uring.client.Lock` that can proclaim values."""
+    """A candidacy in an election: a :class:`uring.client.Lock` that can publish values."""
 
     async def proclaim(self, value: Value) -> int:
-        """Publish another ``value``; return its revision.  Raises LockLost."""
+        """Publish a new ``value`` and return its revision; raises LockLost if not the leader."""
         put = put_op(self.key, value, self.lease)
         self.value = value
         return (await self.txn(then=[put])).revision
 
     async def resign(self) -> None:
-        """Another name for :meth:`release`."""
+        """An alias for :meth:`release`."""
         await self.release()
 
     def _step_down(self) -> None:
@@ -56,9 +56,9 @@ class Leadership(Lock):
 
 @define(eq=False)
 class Election:
-    """The election ``name``, made by :meth:`uring.client.Client.election`.
+    """A leader election, returned by :meth:`uring.client.Client.election`.
 
-    ``ttl`` and ``witness`` are those of a lock.
+    ``ttl`` and ``witness`` work as they do for a lock.
     """
 
     _context: Context
@@ -78,10 +78,11 @@ class Election:
     ) -> None:
         """Call ``lead(leadership)`` whenever this process is elected, until SIGTERM.
 
-        ``value`` is published, by default the host and the process.  After a loss, ``lead`` is told
-        to stop, and this campaigns again.  SIGTERM and :meth:`stop` also tell it to stop, and
-        resign when it has.  If ``lead`` returns or raises as the leader, this resigns and does the
-        same.  While no node can be reached, this keeps trying.
+        The leader publishes ``value``, which defaults to the host and process.  If leadership is
+        lost, ``lead`` is told to stop, and the process campaigns again.  SIGTERM and :meth:`stop`
+        also tell ``lead`` to stop, and then resign.  If ``lead`` returns or raises while it is the
+        leader, this resigns and passes on the result or exception.  While no node is reachable,
+        this keeps reconnecting.
         """
         runtime = self._context.runtime
         runtime.check_work(lead)
@@ -102,7 +103,7 @@ class Election:
         running.result()
 
     def stop(self) -> None:
-        """Let :meth:`run` resign and return."""
+        """Make :meth:`run` resign and return."""
         self._is_stopping, candidacy = True, self._candidacy
         if candidacy is not None and candidacy.token:
             candidacy._step_down()
@@ -154,12 +155,12 @@ class Election:
         return True
 
     async def leader(self) -> Leader | None:
-        """Return the present leader, None if there is none."""
+        """Return the current leader, or None if there is none."""
         queue, _ = await read_queue(self._context.calls, self.name)
         return _leader(queue)
 
     async def observe(self) -> AsyncIterator[Leader | None]:
-        """Iterate over the leaders and their last proclamations; None without a leader."""
+        """Yield the leader whenever it or its value changes, or None while there is no leader."""
         last: object = ...
         async with FollowedQueue(self._context, self.name) as queues:
             async for queue in queues:

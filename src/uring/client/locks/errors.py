@@ -14,7 +14,7 @@ class LockTimeout(Conflict):
 
 
 class LockUnavailable(Unavailable, LockTimeout):
-    """The wait for a lock has ended without an answer of the cluster, so the lock may be free."""
+    """The cluster did not respond before the wait timed out, so the lock may be free."""
 
 
 class Unanswered(Unavailable, OutcomeUnknown):
@@ -27,4 +27,4 @@ class Unanswered(Unavailable, OutcomeUnknown):
 
 
 class SelfDeadlock(LockTimeout):
-    """A lock was requested within its own block, which would have to end first."""
+    """A lock was requested inside a block that already holds it, which would deadlock."""

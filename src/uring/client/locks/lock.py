@@ -40,9 +40,9 @@ def _check_wait(wait: float | None) -> float | None:
 
 @define(eq=False, on_setattr=setters.NO_OP)  # converters would slow down each assignment
 class Lock(FencedKey):
-    """One turn at the lock ``name``, by :meth:`uring.client.Client.lock`; use each only once.
+    """A distributed lock, returned by :meth:`uring.client.Client.lock`; use each object once.
 
-    ``async with`` acquires and releases it; its end raises LockLost if the lock was lost meanwhile.
+    ``async with`` acquires and releases it, and raises LockLost on exit if the lock was lost.
     """
 
     _context: Context
@@ -72,26 +72,26 @@ class Lock(FencedKey):
 
     @property
     def key(self) -> str:
-        """The key of this turn; empty before it exists."""
+        """The key that represents this holder or waiter; empty until it is created."""
         return lock_key(self.name, self.lease) if self.lease else ""
 
     @property
     def lease(self) -> int:
-        """The lease of the key, to attach other keys that the lock's end deletes; 0 without one."""
+        """The lock's lease, or 0 if it has none.  Keys attached to it are deleted with the lock."""
         return self._lease.id if self._lease is not None else 0
 
     @property
     def is_held(self) -> bool:
-        """Whether the lock is certainly held now: False before another process can have it.
+        """Whether the lock is still held; turns False before another process can acquire it.
 
-        It can be read from any thread.
+        Safe to read from any thread.
         """
         lease = self._lease
         return self._acquired and lease is not None and lease.seconds_left > 0
 
     @property
     def title(self) -> str:
-        """The name of the lock in messages."""
+        """The lock's name, as shown in messages."""
         return f"the lock {self.name!r}"
 
     async def __aenter__(self) -> Self:
@@ -118,14 +118,14 @@ class Lock(FencedKey):
             self._runtime.log.warn("{loss}", loss=self._loss)  # the other error is raised
 
     async def acquire(self) -> int:
-        """Wait for the lock; return its fencing token.
+        """Wait for the lock, and return its fencing token.
 
-        Raises LockTimeout when ``wait`` is over; if no node has answered, that is a
-        LockUnavailable.  Raises another Unavailable if no node could serve for the time-out of the
-        client, or for a third of ``ttl`` if that is longer.  After an error or a cancellation,
-        nothing remains for longer than ``ttl``.
+        Raises LockTimeout after ``wait`` seconds, or its subclass LockUnavailable if no node
+        responded.  Raises another Unavailable error if the cluster is unavailable for the client's
+        timeout or a third of ``ttl``, whichever is longer.  Anything left behind by an error or a
+        cancellation expires within ``ttl``.
 
-        Raises SelfDeadlock at once within a block that would have to end first.
+        Raises SelfDeadlock immediately if an enclosing block already holds the lock.
         """
         self._check_caller(is_block=False, is_blocking=False)
         return await self._acquire()
@@ -198,9 +198,9 @@ class Lock(FencedKey):
         return named
 
     async def release(self) -> None:
-        """Release the lock, within some seconds, also if this call is cancelled.
+        """Release the lock within a few seconds, even if this call is cancelled.
 
-        Never raises: if no node can be reached, the client goes on trying in the background.
+        Never raises: if no node is reachable, the client retries in the background.
         """
         await self._release(RELEASE_SECONDS)
 

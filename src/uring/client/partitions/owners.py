@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @frozen
 class Owner:
-    """The owner of a partition, with the value, the name and the zone of the worker."""
+    """The worker that owns a partition, with its value, name and zone."""
 
     number: int
     """The number of the partition."""

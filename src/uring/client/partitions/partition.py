@@ -22,9 +22,9 @@ LOAD_MAX = 1e100
 
 @define(eq=False)
 class Partition(FencedKey):
-    """A partition that this worker owns, with ``run``, ``put``, ``txn`` and ``fence`` of a lock.
+    """A partition this worker owns; ``run``, ``put``, ``txn`` and ``fence`` work as on a lock.
 
-    Another worker gets it after the work in :meth:`run` has ended, or when the lease has ended.
+    It moves to another worker only after the work in :meth:`run` finishes or the lease expires.
     """
 
     _calls: KeyCalls
@@ -63,18 +63,18 @@ class Partition(FencedKey):
 
     @property
     def title(self) -> str:
-        """The name of the partition in messages."""
+        """The partition's name, as shown in messages."""
         return f"partition {self.number} of {self.key.split('/')[1]!r}"
 
     @property
     def is_held(self) -> bool:
-        """Whether this worker certainly owns the partition: False before another can get it."""
+        """Whether this worker still owns the partition; turns False before another can own it."""
         return self._loss is None and self._is_valid()
 
     async def run(self, work: Awaitable[T]) -> T:
-        """Await ``work``, and cancel it when the partition is lost; then raise LockLost.
+        """Await ``work``; if the partition is lost, cancel the work and raise LockLost.
 
-        No other worker gets the partition before ``work`` has ended, unless the lease has ended.
+        No other worker gets the partition until ``work`` finishes or the lease expires.
         """
         if self._loss is not None:
             getattr(work, "close", lambda: None)()
@@ -87,11 +87,11 @@ class Partition(FencedKey):
             self._check_end()
 
     def add_load(self, amount: float = 1) -> None:
-        """Count work that was done, in any unit that all workers use: jobs, bytes or seconds.
+        """Report completed work, in any unit that all workers share: jobs, bytes or seconds.
 
-        With ``balance="load"``, partitions are distributed by their load per second; otherwise,
-        this has no effect.  It sends no request, and works in any thread.  Raises ValueError or
-        TypeError unless ``amount`` is a finite number of at least 0.
+        With ``balance="load"``, partitions are balanced by their load per second; otherwise, this
+        has no effect.  It sends no request, and is thread-safe.  Raises ValueError or TypeError
+        unless ``amount`` is a finite, non-negative number.
         """
         if not hasattr(amount, "__float__"):
             raise InvalidType(f"a load must be a number, not {amount!r}")
@@ -106,7 +106,7 @@ class Partition(FencedKey):
         self._lose(reason)
 
     def give_up(self) -> None:
-        """Offer the partition to another worker, because the work fails here."""
+        """Offer the partition to another worker, because its work keeps failing on this one."""
         self._has_failed = True
         self._lose("its work fails")
 
@@ -115,7 +115,7 @@ class Partition(FencedKey):
             self._on_failing(self.number, is_failing)
 
     def release_op(self) -> dict[str, Any]:
-        """Return the operation that tells the keeper that the work has ended."""
+        """Return the operation that tells the keeper that the work has stopped."""
         value = {"count": self.count, "next": self.next, "released": True}
         text = msgspec.json.encode({**value, "failed": self._has_failed}).decode()
         return put_op(self.key, text)

@@ -46,10 +46,10 @@ def check_name(name: str) -> str:
 
 @define(eq=False)
 class Partitions:
-    """The partitions ``name``, made by :meth:`uring.client.Client.partitions`.
+    """A set of partitions that workers share; see :meth:`uring.client.Client.partitions`.
 
-    ``async with`` joins the workers that share them.  ``async for`` then yields each partition that
-    this worker gets, until :meth:`stop` is called.
+    ``async with`` joins as a worker.  ``async for`` then yields each partition assigned to this
+    worker, until :meth:`stop` is called.
     """
 
     _context: Context
@@ -100,16 +100,16 @@ class Partitions:
 
     @property
     def now(self) -> list[Partition]:
-        """The partitions that this worker certainly owns now."""
+        """The partitions that this worker currently owns."""
         parts = () if self._membership is None else self._membership.parts.values()
         return [part for part in parts if part.is_held]
 
     @property
     def count(self) -> int:
-        """The present number of partitions.
+        """The current number of partitions.
 
-        In asyncio and Twisted, it is known to a worker, or after :meth:`read_count` or
-        :meth:`owner`.  The blocking client reads it when it is first needed.
+        In asyncio and Twisted, it is available in a worker, or after :meth:`read_count` or
+        :meth:`owner`.  The blocking client fetches it on first use.
         """
         count = (self._followed is not None and self._followed.last_count) or self._count
         if not count:
@@ -120,10 +120,10 @@ class Partitions:
         return count
 
     async def read_count(self) -> int:
-        """Return the number of partitions, which :attr:`count` and :meth:`number` then follow.
+        """Fetch the number of partitions, and keep :attr:`count` and :meth:`number` up to date.
 
-        If there are no such partitions yet, this creates them as the first worker would, or raises
-        NotFound if their number was not given.
+        If the set does not exist yet, this creates it as the first worker would, or raises NotFound
+        if no count was given.
         """
         try:
             self._count = await self._shared_map("count").count()
@@ -141,10 +141,10 @@ class Partitions:
         return partition_number(check_text("key", key), self.count)
 
     async def owner(self, key: str) -> Owner | None:
-        """Return the owner of the partition of ``key``, None while it has none.
+        """Return the worker that owns the partition for ``key``, or None if it has no owner.
 
-        A watch keeps the answer up to date, so that only the first call asks a node.  Raises
-        NotFound if there are no such partitions.
+        Only the first call sends a request; a watch keeps the result up to date.  Raises NotFound
+        if the partition set does not exist.
         """
         check_text("key", key)
         self._start_keepers()
@@ -153,9 +153,10 @@ class Partitions:
         return await owners.owner(key)
 
     async def resize(self, count: int) -> None:
-        """Change the number of partitions to a multiple of the present one.
+        """Change the number of partitions to a multiple of the current number.
 
-        Of N partitions, p becomes p, p + N, p + 2N and so on, after its owner has stopped its work.
+        With N partitions, partition p splits into p, p + N, p + 2N and so on, once its owner has
+        stopped working on it.
         """
         await counting.resize(self._calls, self.name, count)
         if self._followed is not None:  # whose watch may be a moment behind
@@ -235,7 +236,7 @@ class Partitions:
         raise StopAsyncIteration
 
     def stop(self) -> None:
-        """End the iteration.  :meth:`run` then stops all work, hands it over, and returns."""
+        """Stop iterating.  :meth:`run` then stops all work, hands it over, and returns."""
         self._is_stopping = True
         self._changed.notify()
 
@@ -244,12 +245,12 @@ class Partitions:
         self.stop()
 
     async def drain(self, timeout: float | None = None) -> bool:
-        """Hand all partitions of this worker over to others, and get none until :meth:`undrain`.
+        """Hand this worker's partitions over to others, and accept none until :meth:`undrain`.
 
-        Wait until that is done, but for at most ``timeout`` seconds, and return whether it is.  The
-        work continues as long as no other worker can take it.  Work that calls this must not wait,
-        because it has to end first: pass ``timeout=0``.  Raises RuntimeError unless this worker is
-        running, and UringError.
+        Waits up to ``timeout`` seconds, and returns whether the handover is complete.  Work
+        continues here until another worker can take it.  When calling this from the work itself,
+        pass ``timeout=0``, because the handover waits for that work to finish.  Raises RuntimeError
+        if this worker is not running, and UringError if the request fails.
         """
         timeout, membership = check_timeout("timeout", timeout), self._running()
         await membership.set_drained(True)
@@ -257,12 +258,12 @@ class Partitions:
         return membership.is_drained and membership.is_idle
 
     async def undrain(self) -> None:
-        """Get partitions again after :meth:`drain`, or after ``uring partitions drain``."""
+        """Accept partitions again after :meth:`drain` or ``uring partitions drain``."""
         await self._running().set_drained(False)
 
     @property
     def is_drained(self) -> bool:
-        """Whether this worker was told to hand its partitions over, by itself or by an operator."""
+        """Whether this worker has been drained, by its own code or by an operator."""
         return self._membership is not None and self._membership.is_drained
 
     def _running(self) -> Membership:
@@ -275,9 +276,9 @@ class Partitions:
     ) -> None:
         """Run ``work(partition)`` for each partition that this worker owns, until SIGTERM.
 
-        Before a partition moves to another worker, its work is told to stop, and must end.  If that
-        takes longer than ``stop_within`` seconds, this process is killed.  Work that returns or
-        fails is started again after a pause.
+        Before a partition moves to another worker, its work is told to stop.  If stopping takes
+        longer than ``stop_within`` seconds, this process is killed.  Work that returns or raises is
+        restarted with backoff.
         """
         self._runtime.check_work(work)
         await self._run(partial(self._runtime.call_work, work), stop_within)

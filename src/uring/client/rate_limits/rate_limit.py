@@ -30,7 +30,7 @@ REFILL_SECONDS_MAX = 100 * 366 * 24 * 3600
 
 
 class RateLimited(Exception):
-    """The rate limit has no room for a call within the time to wait.
+    """The rate limit would not allow the call within the ``wait`` time.
 
     A job that does not catch this is snoozed.
     """
@@ -48,7 +48,7 @@ class RateLimited(Exception):
 
 
 class RateLimit:
-    """The rate limit ``name``, made by :meth:`uring.client.Client.rate_limit`."""
+    """A rate limit shared by all processes; see :meth:`uring.client.Client.rate_limit`."""
 
     name: str
     _can_fork = True
@@ -70,10 +70,10 @@ class RateLimit:
             raise InvalidValue(f"rate={rate!r} is too low: a burst would take more than 100 years")
 
     async def acquire(self, cost: int = 1, *, wait: float | timedelta | None = None) -> None:
-        """Wait until the limit has room for ``cost`` calls, and use it.
+        """Wait until the rate limit allows ``cost`` calls, and count them against it.
 
-        Raises RateLimited, and reserves nothing, if that would take longer than ``wait`` seconds.
-        None means no limit.  Raises UringError if no node answers.
+        Raises RateLimited, and reserves nothing, if that would take longer than ``wait`` seconds;
+        None waits forever.  Raises UringError if no node responds.
         """
         if check_number("cost", cost, 1) > self._burst:
             raise InvalidValue(f"cost={cost} can never be granted with burst={self._burst}")
@@ -107,7 +107,7 @@ class RateLimit:
         return time, delay > 0
 
     async def pause(self, seconds: float | timedelta) -> None:
-        """Grant no calls to any process for ``seconds``, as after the HTTP status 429."""
+        """Block calls from all processes for ``seconds``, for example after an HTTP 429."""
         duration = _check_duration("the pause", seconds, 0)
         storage = Storage.of(self._context)
         await storage.update(self.name, lambda state, now: (state.pause(now.wall + duration), None))

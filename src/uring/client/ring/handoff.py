@@ -32,24 +32,24 @@ _log = Logger(namespace="uring.ring")
 
 
 class Vnodes(Protocol):
-    """The storage of a ring member, which the user implements.
+    """The storage interface that you implement for a ring member.
 
-    All methods are coroutines and may raise: the transfer is then repeated later.  ``began``
-    identifies a transfer; later ones have higher numbers.  A new transfer of a vnode replaces the
-    data of earlier ones.
+    All methods are coroutines.  If one raises, the transfer is retried later.  ``began`` identifies
+    a transfer; later transfers have higher numbers.  A new transfer of a vnode replaces the data
+    from earlier ones.
     """
 
     async def opened(self, vnode: int) -> None:
-        """Prepare to serve ``vnode``, which this member owns now.
+        """Prepare to serve ``vnode``, which this member now owns.
 
-        Called after a start for each vnode that is owned, and after one was received.
+        Called at startup for each vnode the member owns, and whenever it receives one.
         """
 
     async def frozen(self, vnode: int) -> None:
-        """Finish all requests for ``vnode``, which is about to be sent and is not served now."""
+        """Finish all requests for ``vnode``, which is out of service and about to be sent."""
 
     async def chunk(self, vnode: int, number: int) -> bytes | None:
-        """Return a part of a frozen vnode, None after the last; the same at each call."""
+        """Return a chunk of a frozen vnode, or None after the last; must be deterministic."""
 
     async def closed(self, vnode: int) -> None:
         """Delete ``vnode``: another member owns it, and has all of its data.

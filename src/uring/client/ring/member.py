@@ -31,16 +31,16 @@ _log = Logger(namespace="uring.ring")
 
 @define(eq=False, init=False)
 class RingMember:
-    """Takes part in the ring of the cluster as ``name``.
+    """A worker that joins the cluster's ring as ``name``.
 
     Other members connect to ``host`` and ``port``.  ``instance`` distinguishes this node from
-    others that might use the same name: choose it once, and store it with the data.  ``ttl`` is
-    that of its lease, in seconds; the time-out of the client must be shorter.  A token of the
-    client must have the role write, and no prefixes.
+    others that might use the same name: choose it once, and store it with the data.  ``ttl`` is the
+    lease's TTL in seconds, and must exceed the client's timeout.  If the client uses a token, it
+    needs the write role and no prefix restrictions.
 
     The arguments are ``client, name, host, port, instance, vnodes, ttl, weight, zone, parallel``.
-    The form that begins with ``reactor, endpoints`` instead, and ends with ``timeout, trust,
-    token``, is deprecated.
+    The form that starts with ``reactor, endpoints`` and ends with ``timeout, trust, token`` is
+    deprecated.
     """
 
     _client: Client
@@ -117,7 +117,7 @@ class RingMember:
         return len(self._pending)
 
     async def start(self) -> None:
-        """Listen, join, and read the ring; returns when the owned vnodes can be served.
+        """Start listening, join the ring, and return once this member can serve its vnodes.
 
         Raises RuntimeError if none of them can be opened.
         """
@@ -134,7 +134,7 @@ class RingMember:
             Deferred.fromCoroutine(loop()).addErrback(self._failed)
 
     def stop(self) -> None:
-        """Stop serving and renewing.  This member keeps its vnodes until it starts again."""
+        """Stop serving and renewing the lease.  The member keeps its vnodes for its next start."""
         self._running = False
         self._disconnect(self._socket)
         if self._port is not None:
@@ -143,9 +143,9 @@ class RingMember:
             Deferred.fromCoroutine(self._client.close())
 
     def serves(self, vnode: int) -> bool:
-        """Tell whether this node certainly owns ``vnode``, and is not handing it over.
+        """Return whether this node still owns ``vnode`` and is not handing it over.
 
-        Call this for each request, and act on it at once: the lease may end at any time.
+        Call this for each request, and act on it immediately: the lease can expire at any time.
         """
         is_valid = self._seconds() < self._valid_until
         return is_valid and vnode in self._owned and vnode not in self._frozen

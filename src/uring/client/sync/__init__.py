@@ -75,10 +75,11 @@ if not TYPE_CHECKING:  # which would take every name for a valid one
 
 
 class Client(BaseClient):
-    """A client of a cluster, whose calls block.
+    """A blocking uring client.
 
-    It can be created at import time, shared by threads, and used after a fork: the child connects
-    again, and holds nothing of its parent.  A background thread renews the leases.
+    You can create it at import time, share it between threads, and use it after a fork: the child
+    reconnects, and inherits none of its parent's locks or leases.  A background thread renews
+    leases.
     """
 
     _can_fork = True

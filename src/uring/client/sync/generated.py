@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 
 
 class Watch(Facade, core="uring.client.watches.watch.Watch"):
-    """An iterator over changes and snapshots, by :meth:`Client.watch`."""
+    """An iterator over changes; see :meth:`Client.watch`."""
 
     _core: CoreWatch
 
@@ -72,7 +72,7 @@ class Watch(Facade, core="uring.client.watches.watch.Watch"):
 
     @property
     def is_connected(self) -> bool:
-        """Whether a node sends the changes now."""
+        """Whether the watch is currently connected to a node."""
         return self._get(lambda: self._core.is_connected)
 
     def __enter__(self) -> Self:
@@ -83,22 +83,22 @@ class Watch(Facade, core="uring.client.watches.watch.Watch"):
         self._wait(self._core.__aexit__, *raised)
 
     def read(self, timeout: float | None = None) -> News | None:
-        """Return the next change or snapshot; None after ``timeout`` seconds, or at the end."""
+        """Return the next change or snapshot, or None on ``timeout`` or once closed."""
         return self._wait(self._core.read, timeout)
 
     def start(self) -> None:
-        """Begin to connect; iterating does that by itself."""
+        """Start connecting; iterating does this automatically."""
         self._call(self._core.start)
 
     def close(self) -> None:
-        """End the watch; news that are waiting can still be read."""
+        """Close the watch; changes that were already received can still be read."""
         self._wait(self._core.close)
 
 
 class Lock(Facade, core="uring.client.locks.lock.Lock"):
-    """One turn at the lock ``name``, by :meth:`Client.lock`; use each only once.
+    """A distributed lock, returned by :meth:`Client.lock`; use each object once.
 
-    ``with`` acquires and releases it; its end raises LockLost if the lock was lost meanwhile.
+    ``with`` acquires and releases it, and raises LockLost on exit if the lock was lost.
     """
 
     _core: CoreLock
@@ -110,53 +110,53 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
 
     @property
     def is_held(self) -> bool:
-        """Whether the lock is certainly held now: False before another process can have it.
+        """Whether the lock is still held; turns False before another process can acquire it.
 
-        It can be read from any thread.
+        Safe to read from any thread.
         """
         return self._get_held(lambda: self._core.is_held, in_child=False)
 
     @property
     def key(self) -> str:
-        """The key of this turn; empty before it exists."""
+        """The key that represents this holder or waiter; empty until it is created."""
         return self._get(lambda: self._core.key)
 
     @property
     def title(self) -> str:
-        """The name of the lock in messages."""
+        """The lock's name, as shown in messages."""
         return self._get(lambda: self._core.title)
 
     @property
     def fence(self) -> dict[str, Any]:
-        """The comparison that lets a transaction succeed only while the key is held."""
+        """A comparison that makes a transaction fail unless the key is still held."""
         return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait until the key is lost or released, but for at most ``timeout`` seconds.
+        """Wait up to ``timeout`` seconds for the key to be lost or released.
 
-        Return True if it is not held any more, so that the work must stop.
+        Return True if the key is no longer held, in which case the work must stop.
         """
         return self._wait(self._core.wait_lost, timeout)
 
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
     ) -> TxnResult:
-        """Run ``then`` if every comparison holds and the key is still held.
+        """Run the operations ``then`` if all comparisons succeed and the key is still held.
 
-        Raises LockLost, without any effect, if the key is not held.  For a transaction with an else
+        Raises LockLost and changes nothing if the key is not held.  For a transaction with an else
         branch, use :attr:`fence`.
         """
         return self._wait(self._core.txn, compare, then)
 
     def put(self, key: str, value: Value) -> int:
-        """Store ``value``, and return its revision.  Raises LockLost if nothing was stored."""
+        """Store ``value`` and return its revision, or raise LockLost if no longer the holder."""
         return self._wait(self._core.put, key, value)
 
     def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        """Call blocking code in a thread of its own, and return its result.
+        """Call blocking code in a separate thread, and return its result.
 
-        A thread cannot be cancelled, so this returns or raises only after the thread has ended; the
-        code should look at :attr:`is_held` from time to time.  Raises LockLost as :meth:`run` does.
+        Threads cannot be cancelled, so this always waits for the thread to finish; the code should
+        check :attr:`is_held` regularly.  Raises LockLost, like :meth:`run`.
         """
         return self._wait(self._core.to_thread, function, *args, **kwargs)
 
@@ -187,7 +187,7 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
 
     @property
     def lease(self) -> int:
-        """The lease of the key, to attach other keys that the lock's end deletes; 0 without one."""
+        """The lock's lease, or 0 if it has none.  Keys attached to it are deleted with the lock."""
         return self._get(lambda: self._core.lease)
 
     def __enter__(self) -> Self:
@@ -197,43 +197,43 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
         self._wait(self._core.__aexit__, kind, *raised)
 
     def acquire(self) -> int:
-        """Wait for the lock; return its fencing token.
+        """Wait for the lock, and return its fencing token.
 
-        Raises LockTimeout when ``wait`` is over; if no node has answered, that is a
-        LockUnavailable.  Raises another Unavailable if no node could serve for the time-out of the
-        client, or for a third of ``ttl`` if that is longer.  After an error or a cancellation,
-        nothing remains for longer than ``ttl``.
+        Raises LockTimeout after ``wait`` seconds, or its subclass LockUnavailable if no node
+        responded.  Raises another Unavailable error if the cluster is unavailable for the client's
+        timeout or a third of ``ttl``, whichever is longer.  Anything left behind by an error or a
+        cancellation expires within ``ttl``.
 
-        Raises SelfDeadlock at once within a block that would have to end first.
+        Raises SelfDeadlock immediately if an enclosing block already holds the lock.
         """
         return self._wait(self._core.acquire)
 
     def release(self) -> None:
-        """Release the lock, within some seconds, also if this call is cancelled.
+        """Release the lock within a few seconds, even if this call is cancelled.
 
-        Never raises: if no node can be reached, the client goes on trying in the background.
+        Never raises: if no node is reachable, the client retries in the background.
         """
         self._wait(self._core.release)
 
 
 class Leadership(Lock, core="uring.client.locks.elections.Leadership"):
-    """One candidacy: a :class:`uring.client.Lock` that can proclaim values."""
+    """A candidacy in an election: a :class:`uring.client.Lock` that can publish values."""
 
     _core: CoreLeadership
 
     def proclaim(self, value: Value) -> int:
-        """Publish another ``value``; return its revision.  Raises LockLost."""
+        """Publish a new ``value`` and return its revision; raises LockLost if not the leader."""
         return self._wait(self._core.proclaim, value)
 
     def resign(self) -> None:
-        """Another name for :meth:`release`."""
+        """An alias for :meth:`release`."""
         self._wait(self._core.resign)
 
 
 class Election(Facade, core="uring.client.locks.elections.Election"):
-    """The election ``name``, made by :meth:`Client.election`.
+    """A leader election, returned by :meth:`Client.election`.
 
-    ``ttl`` and ``witness`` are those of a lock.
+    ``ttl`` and ``witness`` work as they do for a lock.
     """
 
     _core: CoreElection
@@ -257,30 +257,31 @@ class Election(Facade, core="uring.client.locks.elections.Election"):
     def run(self, lead: Callable[[Leadership], Any], value: Value | None = None) -> None:
         """Call ``lead(leadership)`` whenever this process is elected, until SIGTERM.
 
-        ``value`` is published, by default the host and the process.  After a loss, ``lead`` is told
-        to stop, and this campaigns again.  SIGTERM and :meth:`stop` also tell it to stop, and
-        resign when it has.  If ``lead`` returns or raises as the leader, this resigns and does the
-        same.  While no node can be reached, this keeps trying.
+        The leader publishes ``value``, which defaults to the host and process.  If leadership is
+        lost, ``lead`` is told to stop, and the process campaigns again.  SIGTERM and :meth:`stop`
+        also tell ``lead`` to stop, and then resign.  If ``lead`` returns or raises while it is the
+        leader, this resigns and passes on the result or exception.  While no node is reachable,
+        this keeps reconnecting.
         """
         self._wait(self._core.run, lead, value)
 
     def stop(self) -> None:
-        """Let :meth:`run` resign and return."""
+        """Make :meth:`run` resign and return."""
         self._call(self._core.stop)
 
     def leader(self) -> Leader | None:
-        """Return the present leader, None if there is none."""
+        """Return the current leader, or None if there is none."""
         return self._wait(self._core.leader)
 
     def observe(self) -> Iterator[Leader | None]:
-        """Iterate over the leaders and their last proclamations; None without a leader."""
+        """Yield the leader whenever it or its value changes, or None while there is no leader."""
         return self._iterate(self._core.observe)
 
 
 class Partition(Facade, core="uring.client.partitions.partition.Partition"):
-    """A partition that this worker owns, with ``run``, ``put``, ``txn`` and ``fence`` of a lock.
+    """A partition this worker owns; ``run``, ``put``, ``txn`` and ``fence`` work as on a lock.
 
-    Another worker gets it after the work in :meth:`run` has ended, or when the lease has ended.
+    It moves to another worker only after the work in :meth:`run` finishes or the lease expires.
     """
 
     _core: CorePartition
@@ -292,7 +293,7 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
 
     @property
     def is_held(self) -> bool:
-        """Whether this worker certainly owns the partition: False before another can get it."""
+        """Whether this worker still owns the partition; turns False before another can own it."""
         return self._get_held(lambda: self._core.is_held, in_child=False)
 
     @property
@@ -301,40 +302,40 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
 
     @property
     def title(self) -> str:
-        """The name of the partition in messages."""
+        """The partition's name, as shown in messages."""
         return self._get(lambda: self._core.title)
 
     @property
     def fence(self) -> dict[str, Any]:
-        """The comparison that lets a transaction succeed only while the key is held."""
+        """A comparison that makes a transaction fail unless the key is still held."""
         return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait until the key is lost or released, but for at most ``timeout`` seconds.
+        """Wait up to ``timeout`` seconds for the key to be lost or released.
 
-        Return True if it is not held any more, so that the work must stop.
+        Return True if the key is no longer held, in which case the work must stop.
         """
         return self._wait(self._core.wait_lost, timeout)
 
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
     ) -> TxnResult:
-        """Run ``then`` if every comparison holds and the key is still held.
+        """Run the operations ``then`` if all comparisons succeed and the key is still held.
 
-        Raises LockLost, without any effect, if the key is not held.  For a transaction with an else
+        Raises LockLost and changes nothing if the key is not held.  For a transaction with an else
         branch, use :attr:`fence`.
         """
         return self._wait(self._core.txn, compare, then)
 
     def put(self, key: str, value: Value) -> int:
-        """Store ``value``, and return its revision.  Raises LockLost if nothing was stored."""
+        """Store ``value`` and return its revision, or raise LockLost if no longer the holder."""
         return self._wait(self._core.put, key, value)
 
     def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        """Call blocking code in a thread of its own, and return its result.
+        """Call blocking code in a separate thread, and return its result.
 
-        A thread cannot be cancelled, so this returns or raises only after the thread has ended; the
-        code should look at :attr:`is_held` from time to time.  Raises LockLost as :meth:`run` does.
+        Threads cannot be cancelled, so this always waits for the thread to finish; the code should
+        check :attr:`is_held` regularly.  Raises LockLost, like :meth:`run`.
         """
         return self._wait(self._core.to_thread, function, *args, **kwargs)
 
@@ -363,24 +364,24 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
         return self._get(lambda: self._core.next)
 
     def add_load(self, amount: float = 1) -> None:
-        """Count work that was done, in any unit that all workers use: jobs, bytes or seconds.
+        """Report completed work, in any unit that all workers share: jobs, bytes or seconds.
 
-        With ``balance="load"``, partitions are distributed by their load per second; otherwise,
-        this has no effect.  It sends no request, and works in any thread.  Raises ValueError or
-        TypeError unless ``amount`` is a finite number of at least 0.
+        With ``balance="load"``, partitions are balanced by their load per second; otherwise, this
+        has no effect.  It sends no request, and is thread-safe.  Raises ValueError or TypeError
+        unless ``amount`` is a finite, non-negative number.
         """
         self._call(self._core.add_load, amount)
 
     def give_up(self) -> None:
-        """Offer the partition to another worker, because the work fails here."""
+        """Offer the partition to another worker, because its work keeps failing on this one."""
         self._call(self._core.give_up)
 
 
 class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
-    """The partitions ``name``, made by :meth:`Client.partitions`.
+    """A set of partitions that workers share; see :meth:`Client.partitions`.
 
-    ``with`` joins the workers that share them.  ``for`` then yields each partition that
-    this worker gets, until :meth:`stop` is called.
+    ``with`` joins as a worker.  ``for`` then yields each partition assigned to this
+    worker, until :meth:`stop` is called.
     """
 
     _core: CorePartitions
@@ -399,24 +400,24 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
 
     @property
     def now(self) -> list[Partition]:
-        """The partitions that this worker certainly owns now."""
+        """The partitions that this worker currently owns."""
         return self._get_held(lambda: self._core.now, in_child=())
 
     @property
     def count(self) -> int:
-        """The present number of partitions.
+        """The current number of partitions.
 
-        In asyncio and Twisted, it is known to a worker, or after :meth:`read_count` or
-        :meth:`owner`.  The blocking client reads it when it is first needed.
+        In asyncio and Twisted, it is available in a worker, or after :meth:`read_count` or
+        :meth:`owner`.  The blocking client fetches it on first use.
         """
         self._load()
         return self._get(lambda: self._core.count)
 
     def read_count(self) -> int:
-        """Return the number of partitions, which :attr:`count` and :meth:`number` then follow.
+        """Fetch the number of partitions, and keep :attr:`count` and :meth:`number` up to date.
 
-        If there are no such partitions yet, this creates them as the first worker would, or raises
-        NotFound if their number was not given.
+        If the set does not exist yet, this creates it as the first worker would, or raises NotFound
+        if no count was given.
         """
         return self._wait(self._core.read_count)
 
@@ -426,17 +427,18 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
         return self._call(self._core.number, key)
 
     def owner(self, key: str) -> Owner | None:
-        """Return the owner of the partition of ``key``, None while it has none.
+        """Return the worker that owns the partition for ``key``, or None if it has no owner.
 
-        A watch keeps the answer up to date, so that only the first call asks a node.  Raises
-        NotFound if there are no such partitions.
+        Only the first call sends a request; a watch keeps the result up to date.  Raises NotFound
+        if the partition set does not exist.
         """
         return self._wait(self._core.owner, key)
 
     def resize(self, count: int) -> None:
-        """Change the number of partitions to a multiple of the present one.
+        """Change the number of partitions to a multiple of the current number.
 
-        Of N partitions, p becomes p, p + N, p + 2N and so on, after its owner has stopped its work.
+        With N partitions, partition p splits into p, p + N, p + 2N and so on, once its owner has
+        stopped working on it.
         """
         self._wait(self._core.resize, count)
 
@@ -453,42 +455,42 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
         return self._wait(self._core.__anext__)
 
     def stop(self) -> None:
-        """End the iteration.  :meth:`run` then stops all work, hands it over, and returns."""
+        """Stop iterating.  :meth:`run` then stops all work, hands it over, and returns."""
         self._call(self._core.stop)
 
     def drain(self, timeout: float | None = None) -> bool:
-        """Hand all partitions of this worker over to others, and get none until :meth:`undrain`.
+        """Hand this worker's partitions over to others, and accept none until :meth:`undrain`.
 
-        Wait until that is done, but for at most ``timeout`` seconds, and return whether it is.  The
-        work continues as long as no other worker can take it.  Work that calls this must not wait,
-        because it has to end first: pass ``timeout=0``.  Raises RuntimeError unless this worker is
-        running, and UringError.
+        Waits up to ``timeout`` seconds, and returns whether the handover is complete.  Work
+        continues here until another worker can take it.  When calling this from the work itself,
+        pass ``timeout=0``, because the handover waits for that work to finish.  Raises RuntimeError
+        if this worker is not running, and UringError if the request fails.
         """
         return self._wait(self._core.drain, timeout)
 
     def undrain(self) -> None:
-        """Get partitions again after :meth:`drain`, or after ``uring partitions drain``."""
+        """Accept partitions again after :meth:`drain` or ``uring partitions drain``."""
         self._wait(self._core.undrain)
 
     @property
     def is_drained(self) -> bool:
-        """Whether this worker was told to hand its partitions over, by itself or by an operator."""
+        """Whether this worker has been drained, by its own code or by an operator."""
         return self._get(lambda: self._core.is_drained)
 
     def run(self, work: Callable[[Partition], Any], stop_within: float | None = None) -> None:
         """Run ``work(partition)`` for each partition that this worker owns, until SIGTERM.
 
-        Before a partition moves to another worker, its work is told to stop, and must end.  If that
-        takes longer than ``stop_within`` seconds, this process is killed.  Work that returns or
-        fails is started again after a pause.
+        Before a partition moves to another worker, its work is told to stop.  If stopping takes
+        longer than ``stop_within`` seconds, this process is killed.  Work that returns or raises is
+        restarted with backoff.
         """
         self._wait(self._core.run, work, stop_within)
 
 
 class Assignment(Facade, core="uring.client.assignments.assignment.Assignment"):
-    """An item that this worker holds, with ``is_held``, ``wait_lost`` and ``txn`` of a lock.
+    """An item that this worker holds; ``is_held``, ``wait_lost`` and ``txn`` work as on a lock.
 
-    It is lost when it is removed, gets new data, or moves to another worker.
+    The worker loses the item when it is removed, gets new data, or moves to another worker.
     """
 
     _core: CoreAssignment
@@ -500,9 +502,10 @@ class Assignment(Facade, core="uring.client.assignments.assignment.Assignment"):
 
     @property
     def is_held(self) -> bool:
-        """Whether this worker certainly owns the item: False before another can get it.
+        """Whether this worker still owns the item; turns False before another can own it.
 
-        A removal or a change is noticed a moment later; only :meth:`txn` is refused immediately.
+        The worker notices a removal or a change after a short delay, but :meth:`txn` fails
+        immediately.
         """
         return self._get_held(lambda: self._core.is_held, in_child=False)
 
@@ -513,7 +516,7 @@ class Assignment(Facade, core="uring.client.assignments.assignment.Assignment"):
 
     @property
     def title(self) -> str:
-        """The name of the item in messages."""
+        """The item's name, as shown in messages."""
         return self._get(lambda: self._core.title)
 
     @property
@@ -522,31 +525,31 @@ class Assignment(Facade, core="uring.client.assignments.assignment.Assignment"):
         return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait until the key is lost or released, but for at most ``timeout`` seconds.
+        """Wait up to ``timeout`` seconds for the key to be lost or released.
 
-        Return True if it is not held any more, so that the work must stop.
+        Return True if the key is no longer held, in which case the work must stop.
         """
         return self._wait(self._core.wait_lost, timeout)
 
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
     ) -> TxnResult:
-        """Run ``then`` if every comparison holds and the key is still held.
+        """Run the operations ``then`` if all comparisons succeed and the key is still held.
 
-        Raises LockLost, without any effect, if the key is not held.  For a transaction with an else
+        Raises LockLost and changes nothing if the key is not held.  For a transaction with an else
         branch, use :attr:`fence`.
         """
         return self._wait(self._core.txn, compare, then)
 
     def put(self, key: str, value: Value) -> int:
-        """Store ``value``, and return its revision.  Raises LockLost if nothing was stored."""
+        """Store ``value`` and return its revision, or raise LockLost if no longer the holder."""
         return self._wait(self._core.put, key, value)
 
     def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        """Call blocking code in a thread of its own, and return its result.
+        """Call blocking code in a separate thread, and return its result.
 
-        A thread cannot be cancelled, so this returns or raises only after the thread has ended; the
-        code should look at :attr:`is_held` from time to time.  Raises LockLost as :meth:`run` does.
+        Threads cannot be cancelled, so this always waits for the thread to finish; the code should
+        check :attr:`is_held` regularly.  Raises LockLost, like :meth:`run`.
         """
         return self._wait(self._core.to_thread, function, *args, **kwargs)
 
@@ -561,12 +564,12 @@ class Assignment(Facade, core="uring.client.assignments.assignment.Assignment"):
 
     @property
     def fences(self) -> list[dict[str, Any]]:
-        """The comparisons that let a transaction succeed only while the item is held."""
+        """Comparisons that make a transaction fail unless this worker still holds the item."""
         return self._get(lambda: self._core.fences)
 
 
 class Assignments(Facade, core="uring.client.assignments.assignments.Assignments"):
-    """The set of items ``name``, made by :meth:`Client.assignments`."""
+    """A set of items that workers share; see :meth:`Client.assignments`."""
 
     _core: CoreAssignments
     _can_fork = True
@@ -628,21 +631,21 @@ class Assignments(Facade, core="uring.client.assignments.assignments.Assignments
         self._wait(self._core.run, work, stop_within, max_items=max_items)
 
     def stop(self) -> None:
-        """Let :meth:`run` stop all work, hand the items over to other workers, and return."""
+        """Make :meth:`run` stop all work, hand the items over to other workers, and return."""
         self._call(self._core.stop)
 
 
 class Member(Facade, core="uring.client.groups.Member"):
-    """The membership of this process in a group, by :meth:`Group.join`.
+    """This process's membership in a group, returned by :meth:`Group.join`.
 
-    ``with`` joins and leaves.  If the lease is lost meanwhile, the member joins again.
+    ``with`` joins and leaves the group.  If its lease expires, the member rejoins.
     """
 
     _core: CoreMember
 
     @property
     def key(self) -> str:
-        """The current key of this member; empty without one."""
+        """This member's current key, or an empty string if it has none."""
         return self._get(lambda: self._core.key)
 
     @property
@@ -657,16 +660,16 @@ class Member(Facade, core="uring.client.groups.Member"):
         self._wait(self._core.__aexit__, kind, *raised)
 
     def start(self) -> Self:
-        """Join the group, until :meth:`close`.  Raises UringError."""
+        """Join the group, and stay in it until :meth:`close`.  Raises UringError on failure."""
         return self._wait(self._core.start)
 
     def close(self) -> None:
-        """Leave the group.  If no node can be reached, the client does it in the background."""
+        """Leave the group.  If no node is reachable, the client retries in the background."""
         self._wait(self._core.close)
 
 
 class Group(Facade, core="uring.client.groups.Group"):
-    """The group ``name``, made by :meth:`Client.group`."""
+    """A group of processes for service discovery; see :meth:`Client.group`."""
 
     _core: CoreGroup
 
@@ -679,16 +682,16 @@ class Group(Facade, core="uring.client.groups.Group"):
         return self._call(self._core.join, value)
 
     def members(self) -> list[Value]:
-        """Return the values of the members, in the order in which they have joined."""
+        """Return the members' values, in the order in which they joined."""
         return self._wait(self._core.members)
 
     def observe(self) -> Iterator[list[Value]]:
-        """Iterate over the results of :meth:`members`: the present one, and each new one."""
+        """Yield the current result of :meth:`members`, and a new one after each change."""
         return self._iterate(self._core.observe)
 
 
 class Run(Facade, core="uring.client.jobs.run.Run"):
-    """One attempt to run a job, with ``token``, ``put``, ``txn`` and ``wait_lost`` of a lock."""
+    """One attempt to run a job; ``token``, ``put``, ``txn`` and ``wait_lost`` work as on a lock."""
 
     _core: CoreRun
 
@@ -699,52 +702,52 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
 
     @property
     def is_held(self) -> bool:
-        """Whether this is certainly the only run: False before another one can start.
+        """Whether this process still holds the run; turns False before another attempt can start.
 
-        It can be read from any thread.
+        Safe to read from any thread.
         """
         return self._get_held(lambda: self._core.is_held, in_child=False)
 
     @property
     def key(self) -> str:
-        """The key that exists during this attempt."""
+        """The key that marks this attempt as running."""
         return self._get(lambda: self._core.key)
 
     @property
     def title(self) -> str:
-        """The name of the run in messages."""
+        """The run's name, as shown in messages."""
         return self._get(lambda: self._core.title)
 
     @property
     def fence(self) -> dict[str, Any]:
-        """The comparison that lets a transaction succeed only while the key is held."""
+        """A comparison that makes a transaction fail unless the key is still held."""
         return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait until the key is lost or released, but for at most ``timeout`` seconds.
+        """Wait up to ``timeout`` seconds for the key to be lost or released.
 
-        Return True if it is not held any more, so that the work must stop.
+        Return True if the key is no longer held, in which case the work must stop.
         """
         return self._wait(self._core.wait_lost, timeout)
 
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
     ) -> TxnResult:
-        """Run ``then`` if every comparison holds and the run is still held.
+        """Run the operations ``then`` if all comparisons succeed and the run is still held.
 
-        Raises LockLost, without any effect, if the run is not held.
+        Raises LockLost and changes nothing if the run is not held.
         """
         return self._wait(self._core.txn, compare, then)
 
     def put(self, key: str, value: Value) -> int:
-        """Store ``value``, and return its revision.  Raises LockLost if nothing was stored."""
+        """Store ``value`` and return its revision, or raise LockLost if no longer the holder."""
         return self._wait(self._core.put, key, value)
 
     def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        """Call blocking code in a thread of its own, and return its result.
+        """Call blocking code in a separate thread, and return its result.
 
-        A thread cannot be cancelled, so this returns or raises only after the thread has ended; the
-        code should look at :attr:`is_held` from time to time.  Raises LockLost as :meth:`run` does.
+        Threads cannot be cancelled, so this always waits for the thread to finish; the code should
+        check :attr:`is_held` regularly.  Raises LockLost, like :meth:`run`.
         """
         return self._wait(self._core.to_thread, function, *args, **kwargs)
 
@@ -785,7 +788,7 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
 
 
 class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
-    """The schedule ``name``, made by :meth:`Client.schedule`."""
+    """A recurring job, returned by :meth:`Client.schedule`."""
 
     _core: CoreSchedule
 
@@ -795,57 +798,72 @@ class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
 
     @property
     def is_stopping(self) -> bool:
-        """Whether this process waits for its job in order to stop; a long job may hurry then."""
+        """Whether this process is waiting for its job to finish so that it can shut down.
+
+        A long job can check this to finish early.
+        """
         return self._get(lambda: self._core.is_stopping)
 
     def stop(self) -> None:
-        """Start no more runs in this process."""
+        """Stop starting new runs in this process."""
         self._call(self._core.stop)
 
     def run(self, job: Callable[[Run], JobResult]) -> None:
-        """Call ``job(run)`` for each run that this process gets, until SIGTERM or :meth:`stop`.
+        """Call ``job(run)`` for each run that this process claims, until SIGTERM or :meth:`stop`.
 
-        Both wait for a job that is running.  A cancellation or Ctrl-C tells it to stop, and
-        another process repeats the run.  While no node can be reached, this keeps trying.
+        Both let a running job finish.  Cancellation or Ctrl-C tells the job to stop, and another
+        process retries the run.  While no node is reachable, this keeps reconnecting.
         """
         self._wait(self._core.run, job)
 
     def start(self, job: Callable[[Run], JobResult]) -> None:
-        """Do as :meth:`run` does, in the background, until :meth:`stop` or ``client.close()``."""
+        """Like :meth:`run`, but in the background, until :meth:`stop` or ``client.close()``."""
         self._call(self._core.start, job)
 
     def local_run(
         self, due: datetime | None = None, token: int = 1, *, is_last_attempt: bool = True
     ) -> Run:
-        """Return a run with which a test can call the job.  It is always held."""
+        """Return a run to pass to the job in a test.  The run is always held."""
         return self._call(self._core.local_run, due, token, is_last_attempt=is_last_attempt)
 
     def history(self) -> list[PastRun]:
-        """Return the recent attempts that have ended, the newest first.  Raises NotFound."""
+        """Return the most recent finished attempts, newest first.
+
+        Raises NotFound if the schedule does not exist.
+        """
         return self._wait(self._core.history)
 
     def pause(self) -> None:
-        """Let no process start a run until :meth:`resume`.  Raises NotFound."""
+        """Stop all processes from starting runs until :meth:`resume`.
+
+        Raises NotFound if the schedule does not exist.
+        """
         self._wait(self._core.pause)
 
     def resume(self) -> None:
-        """End a pause, whose due times are skipped.  Raises NotFound."""
+        """Resume a paused schedule, skipping the runs that were due during the pause.
+
+        Raises NotFound if the schedule does not exist.
+        """
         self._wait(self._core.resume)
 
     def trigger(self) -> None:
-        """Let one of the processes start an additional run, also in a pause.  Raises NotFound."""
+        """Request an extra run, even if the schedule is paused.
+
+        Raises NotFound if the schedule does not exist.
+        """
         self._wait(self._core.trigger)
 
     def remove(self) -> None:
-        """Delete the state and the history; a process that runs the schedule creates it anew.
+        """Delete the schedule's state and history; a process that still runs it recreates it.
 
-        Raises NotFound, or Conflict during a run.
+        Raises NotFound if the schedule does not exist, or Conflict during a run.
         """
         self._wait(self._core.remove)
 
 
 class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
-    """The set of timers ``name``, made by :meth:`Client.timers`."""
+    """A named set of timers, returned by :meth:`Client.timers`."""
 
     _core: CoreTimers
 
@@ -855,11 +873,14 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
 
     @property
     def is_stopping(self) -> bool:
-        """Whether this process waits for its job in order to stop; a long job may hurry then."""
+        """Whether this process is waiting for its job to finish so that it can shut down.
+
+        A long job can check this to finish early.
+        """
         return self._get(lambda: self._core.is_stopping)
 
     def stop(self) -> None:
-        """Start no more runs in this process."""
+        """Stop starting new runs in this process."""
         self._call(self._core.stop)
 
     def set(
@@ -877,10 +898,10 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
     ) -> Timer:
         """Set the timer ``name``, replacing any existing one, and return it.
 
-        It is due once, ``after`` some seconds or ``at`` a time, or recurs like a schedule.  A
-        recurring timer that is set again with the same ``cron`` or ``every`` keeps its due time and
-        its retries.  The job gets ``data``, which is JSON of a limited size
-        (docs/reference/limits.md).  With ``replace=False``, an existing timer stays as it is.
+        The timer fires once, ``after`` a number of seconds or ``at`` a given time, or recurs like a
+        schedule.  Setting a recurring timer again with the same ``cron`` or ``every`` keeps its due
+        time and retries.  The job receives ``data``, which is JSON of limited size
+        (docs/reference/limits.md).  With ``replace=False``, an existing timer is left unchanged.
         Raises ValueError or TypeError for an invalid argument.
         """
         return self._wait(
@@ -905,22 +926,22 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         self._wait(self._core.set_many, timers, replace=replace)
 
     def check(self, name: str, **arguments: Any) -> None:
-        """Raise what :meth:`set` would raise for invalid arguments, without a request."""
+        """Validate arguments as :meth:`set` does, without sending a request."""
         self._call(self._core.check, name, **arguments)
 
     def cancel(self, name: str) -> bool:
-        """Delete the timer ``name``, and return whether there was one.  A running job continues."""
+        """Delete the timer ``name``, and return whether it existed.  A running job continues."""
         return self._wait(self._core.cancel, name)
 
     def retry(self, name: str) -> bool:
-        """Make the failed run of the timer ``name`` due now, and return whether there was one.
+        """Retry the failed run of the timer ``name`` now; return False if there is none.
 
-        The run keeps its ``due`` and ``id``.  If it was given up, it gets all its retries again.
+        The run keeps its ``due`` and ``id``.  If it was given up, its retry count is reset.
         """
         return self._wait(self._core.retry, name)
 
     def retry_failed(self, prefix: str = "") -> int:
-        """Retry all failed timers whose names begin with ``prefix``, and return their number."""
+        """Retry all failed timers whose names start with ``prefix``, and return how many."""
         return self._wait(self._core.retry_failed, prefix)
 
     def history(self, name: str) -> list[PastRun]:
@@ -935,7 +956,7 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         return self._wait(self._core.get, name)
 
     def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer]:
-        """Return the timers whose names begin with ``prefix``, by name; at most ``limit``."""
+        """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name."""
         return self._wait(self._core.list, prefix, limit=limit)
 
     def run(
@@ -949,10 +970,10 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
     ) -> None:
-        """Call ``job(run)`` for each timer that this process gets, until SIGTERM or :meth:`stop`.
+        """Call ``job(run)`` for each timer this process claims, until SIGTERM or :meth:`stop`.
 
-        Up to ``concurrency`` jobs run at a time.  The other options, and the ways of ending, are
-        those of a schedule.
+        Up to ``concurrency`` jobs run at a time.  The other options and the shutdown behavior are
+        the same as for a schedule.
         """
         self._wait(
             self._core.run,
@@ -976,7 +997,7 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
     ) -> None:
-        """Do as :meth:`run` does, in the background, until :meth:`stop` or ``client.close()``."""
+        """Like :meth:`run`, but in the background, until :meth:`stop` or ``client.close()``."""
         self._call(
             self._core.start,
             job,
@@ -997,14 +1018,14 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         *,
         is_last_attempt: bool = True,
     ) -> Run:
-        """Return a run with which a test can call the job.  It is always held."""
+        """Return a run to pass to the job in a test.  The run is always held."""
         return self._call(
             self._core.local_run, name, data, due, token, is_last_attempt=is_last_attempt
         )
 
 
 class RateLimit(Facade, core="uring.client.rate_limits.rate_limit.RateLimit"):
-    """The rate limit ``name``, made by :meth:`Client.rate_limit`."""
+    """A rate limit shared by all processes; see :meth:`Client.rate_limit`."""
 
     _core: CoreRateLimit
     _can_fork = True
@@ -1014,22 +1035,23 @@ class RateLimit(Facade, core="uring.client.rate_limits.rate_limit.RateLimit"):
         return self._get(lambda: self._core.name)
 
     def acquire(self, cost: int = 1, *, wait: float | timedelta | None = None) -> None:
-        """Wait until the limit has room for ``cost`` calls, and use it.
+        """Wait until the rate limit allows ``cost`` calls, and count them against it.
 
-        Raises RateLimited, and reserves nothing, if that would take longer than ``wait`` seconds.
-        None means no limit.  Raises UringError if no node answers.
+        Raises RateLimited, and reserves nothing, if that would take longer than ``wait`` seconds;
+        None waits forever.  Raises UringError if no node responds.
         """
         self._wait(self._core.acquire, cost, wait=wait)
 
     def pause(self, seconds: float | timedelta) -> None:
-        """Grant no calls to any process for ``seconds``, as after the HTTP status 429."""
+        """Block calls from all processes for ``seconds``, for example after an HTTP 429."""
         self._wait(self._core.pause, seconds)
 
 
 class Settings(Facade, Mapping[str, Decoded], core="uring.client.live_settings.Settings"):
-    """The keys with a prefix, by :meth:`Client.settings`; names lack the prefix.
+    """A live mapping of the keys under a prefix; see :meth:`Client.settings`.
 
-    ``with`` reads them, and follows their changes.  Reading a value then asks no node.
+    ``with`` loads the values and keeps them up to date, so reading one sends no request.
+    Names do not include the prefix.
     """
 
     _core: CoreSettings
@@ -1048,34 +1070,34 @@ class Settings(Facade, Mapping[str, Decoded], core="uring.client.live_settings.S
         return self._call(self._core.__len__)
 
     def keys(self) -> KeysView[str]:
-        """Return the names of a :meth:`snapshot`."""
+        """Return the names of all settings, from one :meth:`snapshot`."""
         self._load()
         return self._call(self._core.keys)
 
     def values(self) -> ValuesView[Decoded]:
-        """Return the values of a :meth:`snapshot`."""
+        """Return the values of all settings, from one :meth:`snapshot`."""
         self._load()
         return self._call(self._core.values)
 
     def items(self) -> ItemsView[str, Decoded]:
-        """Return the names and values of a :meth:`snapshot`."""
+        """Return the (name, value) pairs of all settings, from one :meth:`snapshot`."""
         self._load()
         return self._call(self._core.items)
 
     def snapshot(self) -> Mapping[str, Decoded]:
-        """Return all values of one revision, as a mapping that never changes."""
+        """Return an immutable mapping of all values, as of a single revision."""
         self._load()
         return self._call(self._core.snapshot)
 
     @property
     def revision(self) -> int:
-        """The revision of the values."""
+        """The revision that the current values reflect."""
         self._load()
         return self._get(lambda: self._core.revision)
 
     @property
     def is_current(self) -> bool:
-        """Whether the values have caught up, none is invalid, and a node sends their changes."""
+        """Whether all values are up to date and valid, and the watch is connected."""
         return self._get_held(lambda: self._core.is_current, in_child=False)
 
     @property
@@ -1084,10 +1106,10 @@ class Settings(Facade, Mapping[str, Decoded], core="uring.client.live_settings.S
         return self._get(lambda: self._core.invalid)
 
     def changes(self) -> Iterator[set[str]]:
-        """Iterate over the sets of names that have changed, until the settings are closed.
+        """Yield each set of names that changed, until the settings are closed.
 
-        It begins with those that have changed since the values were last read.  A slow reader gets
-        the names of several transactions together.
+        The first set holds the names that changed since the values were last read.  If you iterate
+        slowly, several transactions are merged into one set.
         """
         self._load()
         return self._iterate(self._core.changes)
@@ -1099,11 +1121,14 @@ class Settings(Facade, Mapping[str, Decoded], core="uring.client.live_settings.S
         self._wait(self._core.__aexit__, *raised)
 
     def start(self) -> Self:
-        """Read the values, and follow them until :meth:`close`.  Raises UringError."""
+        """Load the values, and keep them up to date until :meth:`close`.
+
+        Raises UringError if they cannot be loaded.
+        """
         return self._wait(self._core.start)
 
     def close(self) -> None:
-        """Stop following the changes; the last values can still be read."""
+        """Stop watching for changes; the last values remain readable."""
         self._wait(self._core.close)
 
 
@@ -1119,28 +1144,29 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def batch(
         self, commands: Sequence[tuple[str, Mapping[str, Any]]], *, stale: bool = False
     ) -> list[Reply]:
-        """Send commands of keys and values in one request, up to the limit ``batch_commands``.
+        """Send several key-value commands in one request, up to the ``batch_commands`` limit.
 
-        ``commands`` are (name, fields), such as ("Put", {"key": "k", "store": "v"}); names are Get,
-        Put, Delete, Cas.  Returns their replies in the same order; each may be a refusal.  They are
-        no transaction, and are not sent again if their outcome is unknown, unless all are Get.
+        ``commands`` are (name, fields) pairs, such as ("Put", {"key": "k", "store": "v"}), where
+        the name is Get, Put, Delete or Cas.  Returns the replies in the same order; any of them may
+        be an error.  A batch is not a transaction.  If its outcome is unknown, it is retried only
+        if every command is a Get.
         """
         return self._wait(self._core.batch, commands, stale=stale)
 
     def status(self) -> dict[str, Any]:
-        """Return the status of the node: id, role, term, leader, members ..."""
+        """Return the node's status, including its id, role, term, leader and members."""
         return self._wait(self._core.status)
 
     def timeline(self, last: int = 86400) -> dict[str, Any]:
-        """Return the events that the node has seen in the last seconds."""
+        """Return the events that the node has seen recently."""
         return self._wait(self._core.timeline, last)
 
     def warnings(self, last: int = 86400) -> dict[str, Any]:
-        """Return the warnings that the node has logged in the last seconds."""
+        """Return the warnings that the node has logged recently."""
         return self._wait(self._core.warnings, last)
 
     def findings(self) -> dict[str, Any]:
-        """Return the problems of the cluster that the node knows of."""
+        """Return the cluster problems that the node has detected."""
         return self._wait(self._core.findings)
 
     def cluster(self) -> list[dict[str, Any]]:
@@ -1148,33 +1174,33 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.cluster)
 
     def checks(self) -> str:
-        """Return the result of each check of /readyz, one a line; needs no token."""
+        """Return the results of the /readyz health checks, one per line; needs no token."""
         return self._wait(self._core.checks)
 
     def probe_disk(self) -> list[float]:
-        """Return how long some synced writes to the node's disk take now, in milliseconds."""
+        """Time a few synced writes to the node's disk, and return the durations in milliseconds."""
         return self._wait(self._core.probe_disk)
 
     def version(self) -> str:
         return self._wait(self._core.version)
 
     def members(self) -> dict[int, str]:
-        """Return id -> address of every member, as far as this node knows."""
+        """Return a mapping of member IDs to addresses, as known to the connected node."""
         return self._wait(self._core.members)
 
     def is_member(self, node_id: int) -> bool:
         return self._wait(self._core.is_member, node_id)
 
     def add_member(self, node_id: int, address: str | None = None) -> None:
-        """Add a member, and wait until it votes.
+        """Add a member, and wait until it becomes a voter.
 
-        ``address`` is needed if the new node has not connected to the cluster yet.  After
-        StillLearning, the member becomes a voter by itself once it has caught up.
+        ``address`` is required if the new node has not connected to the cluster yet.  If this
+        raises StillLearning, the member becomes a voter automatically once it has caught up.
         """
         self._wait(self._core.add_member, node_id, address)
 
     def remove_member(self, node_id: int, force: bool = False) -> None:
-        """Remove a member; if the running voters would then be no majority, only with ``force``."""
+        """Remove a member; requires ``force`` if the cluster would lose its quorum."""
         self._wait(self._core.remove_member, node_id, force)
 
     def transfer(self, node_id: int) -> None:
@@ -1184,13 +1210,13 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def add_token(
         self, role: str, name: str = "", prefixes: Sequence[str] = (), certificate: bool = False
     ) -> dict[str, Any]:
-        """Create a token, and return its fields; ``token`` is the secret, which is shown only once.
+        """Create a token and return its fields; the secret, ``token``, is shown only once.
 
-        ``role`` is read, write or admin.  Raises Conflict if the first token is not an admin's.
-        After OutcomeUnknown, look for the token by its name and remove it: its secret is lost.
+        ``role`` is read, write or admin.  Raises Conflict if the first token is not an admin token.
+        After OutcomeUnknown, the secret is lost: find the token by name and remove it.
 
-        With ``certificate``, there is no secret: clients whose certificates have the common name
-        ``name`` get the role.
+        With ``certificate``, there is no secret: the role goes to clients whose certificate has the
+        common name ``name``.
         """
         return self._wait(self._core.add_token, role, name, prefixes, certificate)
 
@@ -1199,18 +1225,18 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.tokens)
 
     def remove_token(self, token_id: str) -> None:
-        """Remove a token; raises NotFound if there is none, Conflict for the last admin's."""
+        """Remove a token; raises NotFound if it is missing, Conflict for the last admin token."""
         self._wait(self._core.remove_token, token_id)
 
     def ring_size(self) -> int | None:
-        """Return the number of vnodes, None while it is not set."""
+        """Return the number of vnodes, or None if it has not been set."""
         return self._wait(self._core.ring_size)
 
     def set_ring_size(self, size: int, hold: bool | None = None) -> None:
-        """Set the number of vnodes, once; raises Conflict if the ring has another size.
+        """Set the number of vnodes; raises Conflict if it is already set to another value.
 
-        With ``hold``, the vnodes of a worker that has ended wait for its return.  Otherwise, others
-        get them without their data.  This can be changed later.
+        With ``hold``, the vnodes of a worker that has exited wait for it to return.  Otherwise,
+        they move to other workers without their data.  ``hold`` can be changed later.
         """
         self._wait(self._core.set_ring_size, size, hold)
 
@@ -1218,7 +1244,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.ring_nodes)
 
     def add_ring_node(self, node: str) -> list[RingNode]:
-        """Add a node and return the whole ring; raises PreconditionFailed before it has a size."""
+        """Add a node and return the ring; raises PreconditionFailed if the ring has no size yet."""
         return self._wait(self._core.add_ring_node, node)
 
     def remove_ring_node(self, node: str) -> list[RingNode]:
@@ -1232,11 +1258,11 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         weights: Mapping[str, int] | None = None,
         zones: Mapping[str, str] | None = None,
     ) -> dict[str, Any]:
-        """Return the effects of a change of the ring; its "plan" is for :meth:`commit_ring`."""
+        """Preview a change to the ring; pass the result's "plan" to :meth:`commit_ring`."""
         return self._wait(self._core.plan_ring, add, remove, weights, zones)
 
     def commit_ring(self, plan: dict[str, Any]) -> list[RingNode]:
-        """Make exactly the planned change, or raise Conflict; return the whole ring."""
+        """Apply a planned change and return the ring; raises Conflict if the plan is outdated."""
         return self._wait(self._core.commit_ring, plan)
 
     def ring_vnode(self, vnode: int) -> dict[str, Any]:
@@ -1244,26 +1270,26 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.ring_vnode, vnode)
 
     def ring_handoffs(self, start: int = 0) -> dict[str, Any]:
-        """Return the limits, the nodes that take part, and the pending hand-offs."""
+        """Return the handoff limits, the participating nodes, and the pending handoffs."""
         return self._wait(self._core.ring_handoffs, start)
 
     def abandon_ring_node(self, node: str) -> int:
-        """Give the vnodes of a worker that will not be back to others; return their number."""
+        """Reassign the vnodes of a worker that is gone for good, and return how many moved."""
         return self._wait(self._core.abandon_ring_node, node)
 
     def all_locks(self, prefix: str = "", stale: bool = False) -> list[dict[str, Any]]:
-        """Return the locks and elections that are held, by name, with holders and waiters."""
+        """Return all held locks and elections by name, with their holders and waiters."""
         return self._wait(self._core.all_locks, prefix, stale)
 
     def lock_queue(self, name: str) -> dict[str, Any] | None:
-        """Return the holders and waiters of a lock or an election, None if it is free."""
+        """Return the holders and waiters of a lock or election, or None if it is free."""
         return self._wait(self._core.lock_queue, name)
 
     def break_lock(self, name: str, token: int | None = None) -> dict[str, Any]:
-        """Take a lock from all its holders, or end only the turn with this fencing token.
+        """Remove all holders of a lock, or only the holder or waiter with this fencing token.
 
-        Returns the holders and waiters that were removed.  Their leases are revoked, with all
-        keys.  Raises NotFound if there is nobody to remove.
+        Returns the holders and waiters that were removed.  Their leases are revoked, which deletes
+        all attached keys.  Raises NotFound if there is nobody to remove.
         """
         return self._wait(self._core.break_lock, name, token)
 
@@ -1276,15 +1302,15 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.all_schedules, stale)
 
     def all_timers(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all sets of timers by name, with how many wait, are late or have failed."""
+        """Return all timer sets by name, with counts of waiting, late and failed timers."""
         return self._wait(self._core.all_timers, stale)
 
     def all_assignments(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all sets of items by name, with the numbers of items, errors and workers."""
+        """Return all item sets by name, with counts of items, errors and workers."""
         return self._wait(self._core.all_assignments, stale)
 
     def all_partitions(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all partitions by name, with their workers and the unserved ones."""
+        """Return all partition sets by name, with their workers and unserved partitions."""
         return self._wait(self._core.all_partitions, stale)
 
     @overload
@@ -1300,11 +1326,11 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def get(
         self, key: str, *, stale: bool = False, revision: int = 0, detail: bool = False
     ) -> Value | Item | None:
-        """Return the value of ``key``, None if there is none; bytes if the value is not UTF-8.
+        """Return the value of ``key``, or None if it is missing; non-UTF-8 values are bytes.
 
-        With ``detail``, return an :class:`Item`, which also has the revisions and the lease.  With
-        ``stale``, the node answers at once with the newest value that it knows.  With
-        ``revision``, this is the value at that revision; raises Compacted if it is too old.
+        With ``detail``, return an :class:`Item`, which includes the revisions and the lease.  With
+        ``stale``, the node answers immediately from its own copy, which may be out of date.  With
+        ``revision``, return the value at that revision, or raise Compacted if it is too old.
         """
         return self._wait(self._core.get, key, stale=stale, revision=revision, detail=detail)
 
@@ -1317,26 +1343,26 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         absent: bool = False,
         lease: int = 0,
     ) -> int:
-        """Store ``value``, a text or bytes, and return its revision.
+        """Store ``value``, a string or bytes, and return its revision.
 
-        Raises PreconditionFailed if the key is not at ``revision``, or exists although it should be
-        ``absent``.  The end of ``lease`` deletes the key.
+        Raises PreconditionFailed if the key is not at ``revision``, or if it exists and ``absent``
+        is set.  The key is deleted when ``lease`` expires or is revoked.
         """
         return self._wait(self._core.put, key, value, revision=revision, absent=absent, lease=lease)
 
     def delete(self, key: str, *, revision: int | None = None) -> Value | None:
-        """Delete ``key``; return the value that it had, None if there was none.
+        """Delete ``key``, and return its previous value, or None if it did not exist.
 
         Raises PreconditionFailed if the key is not at ``revision``.
         """
         return self._wait(self._core.delete, key, revision=revision)
 
     def cas(self, key: str, check: Value | None, store: Value) -> Swap:
-        """Store ``store`` if ``key`` has the value ``check`` (None: if it does not exist)."""
+        """Compare and swap: set ``key`` to ``store`` if its value is ``check`` (None: absent)."""
         return self._wait(self._core.cas, key, check, store)
 
     def look(self, key: str, *, stale: bool = False, revision: int = 0) -> Item | None:
-        """Another name for :meth:`get` with ``detail=True``."""
+        """An alias for :meth:`get` with ``detail=True``."""
         return self._wait(self._core.look, key, stale=stale, revision=revision)
 
     def store(
@@ -1348,22 +1374,22 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         absent: bool = False,
         lease: int = 0,
     ) -> int:
-        """Another name for :meth:`put`."""
+        """An alias for :meth:`put`."""
         return self._wait(
             self._core.store, key, value, revision=revision, absent=absent, lease=lease
         )
 
     def remove(self, key: str, *, revision: int | None = None) -> Value | None:
-        """Another name for :meth:`delete`."""
+        """An alias for :meth:`delete`."""
         return self._wait(self._core.remove, key, revision=revision)
 
     def page(
         self, prefix: str = "", cursor: str | None = None, limit: int = 100, revision: int = 0
     ) -> Page:
-        """Return up to ``limit`` keys that begin with ``prefix``, in order.
+        """Return up to ``limit`` keys that start with ``prefix``, in order.
 
-        With ``revision``, they are those of that revision.  docs/reference/limits.md has the
-        largest size of a page.
+        With ``revision``, return the keys as of that revision.  See docs/reference/limits.md for
+        the maximum page size.
         """
         return self._wait(self._core.page, prefix, cursor, limit, revision)
 
@@ -1382,41 +1408,42 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         *,
         repeatable: bool | None = None,
     ) -> TxnResult:
-        """Run ``then`` if every comparison holds, else ``otherwise``: see :func:`compare`.
+        """Run ``then`` if all comparisons succeed, or else ``otherwise``; see :func:`compare`.
 
-        A transaction is ``repeatable`` if it does no harm when it is carried out twice.  This
-        matters only if the data is in etcd, which has no room for a marker beside large ones.
+        Pass ``repeatable`` if the transaction is idempotent.  This only matters when the data is
+        stored in etcd, where a large transaction leaves no room for the marker that detects
+        duplicates.
         """
         return self._wait(self._core.txn, compare, then, otherwise, repeatable=repeatable)
 
     def grant(self, ttl: float) -> int:
-        """Create a lease of ``ttl`` seconds (from 1) and return its ID."""
+        """Create a lease that lasts ``ttl`` seconds (at least 1), and return its ID."""
         return self._wait(self._core.grant, ttl)
 
     def keep_alive(self, lease: int) -> float:
-        """Renew ``lease``, and return its TTL in seconds; raises NotFound if it has ended."""
+        """Renew ``lease``, and return its TTL in seconds; raises NotFound if it has expired."""
         return self._wait(self._core.keep_alive, lease)
 
     def revoke(self, lease: int) -> None:
-        """End ``lease`` and delete its keys; raises NotFound if it has ended already."""
+        """Revoke ``lease`` and delete its keys; raises NotFound if it is already gone."""
         self._wait(self._core.revoke, lease)
 
     def lease_keys(self, lease: int) -> list[str]:
-        """Return the keys attached to ``lease``; raises NotFound if it has ended."""
+        """Return the keys attached to ``lease``; raises NotFound if it has expired."""
         return self._wait(self._core.lease_keys, lease)
 
     def lease_ttl(self, lease: int) -> float:
-        """Return the TTL of ``lease`` in seconds; raises NotFound if it has ended."""
+        """Return the TTL of ``lease`` in seconds; raises NotFound if it has expired."""
         return self._wait(self._core.lease_ttl, lease)
 
     @property
     def timeout(self) -> float:
-        """The seconds that a call may take."""
+        """The timeout of each call, in seconds."""
         return self._get(lambda: self._core.timeout)
 
     @property
     def address(self) -> str:
-        """The node that is asked next, as host:port."""
+        """The host:port of the node that gets the next request."""
         return self._get(lambda: self._core.address)
 
     def __enter__(self) -> Self:
@@ -1426,30 +1453,30 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         self._wait(self._core.__aexit__, kind, *raised)
 
     def close(self) -> None:
-        """Stop partitions, schedules and elections, and end all watches and connections.
+        """Stop all partitions, schedules and elections, and close watches and connections.
 
-        This waits until other workers can get the partitions, but at most for the time-out.
+        Waits, up to the client's timeout, until other workers can take over the partitions.
 
-        The holders of locks get LockLost.  Others get these locks when the holders have released
-        them, or when the leases have ended.
+        Lock holders get LockLost.  Their locks become free once they release them or their leases
+        expire.
         """
         self._wait(self._core.close)
 
     def follow_test_node(self) -> Self:
-        """Use the node of a test while there is one, as a client without endpoints does.
+        """Use the test node instead of the configured endpoints while a test runs one.
 
-        This is for endpoints from the settings of a program.  Returns the client.
+        A client without endpoints always does this.  Returns the client.
         """
         return self._call(self._core.follow_test_node)
 
     def move_on(self) -> None:
-        """Ask the next endpoint from now on."""
+        """Switch to the next endpoint."""
         self._call(self._core.move_on)
 
     def backup(self, file: BinaryIO, progress: Callable[[int], None] | None = None) -> None:
-        """Write a backup of the cluster's state to ``file``; ``progress`` gets sizes in bytes.
+        """Write a backup of the cluster to ``file``, and report byte counts to ``progress``.
 
-        After Unavailable, the file is incomplete, and cannot be restored.
+        If this raises Unavailable, the file is incomplete and cannot be restored.
         """
         self._wait(self._core.backup, file, progress)
 
@@ -1461,11 +1488,11 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         start: int | None = None,
         snapshot: bool = False,
     ) -> Watch:
-        """Watch the changes of ``channel`` ("kv", "mring", "uring"), of keys with ``prefix``.
+        """Watch ``channel`` ("kv", "mring" or "uring") for changes to keys with ``prefix``.
 
-        The first change is that of revision ``start`` (to resume: ``next`` of another watch), or
-        the next one if None.  With ``snapshot``, the present keys come first.  The watch continues
-        at the next endpoint when a connection is lost.
+        The watch begins at revision ``start``, or with the next change if that is None.  To resume
+        another watch, pass its ``next``.  With ``snapshot``, the current keys are delivered first.
+        If the connection is lost, the watch fails over to the next endpoint.
         """
         return self._call(self._core.watch, channel, prefix=prefix, start=start, snapshot=snapshot)
 
@@ -1480,16 +1507,17 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         limit: int | None = None,
         shared: bool = False,
     ) -> Lock:
-        """Return a turn at the lock ``name``: ``with client.lock("jobs") as lock``.
+        """Return the lock ``name``, not yet acquired: ``with client.lock("jobs") as lock``.
 
-        If the holder dies, the lock is free after ``ttl`` seconds.  ``wait`` is the longest
-        time to wait for it; None means no limit.  ``value`` is stored in the key, by default the
-        host and the process.  With ``witness``, a small second process releases the lock at once
-        when this one has died, and renews it while this one cannot.  Raises ValueError or TypeError
-        for an invalid argument.
+        If the holder dies, the lock is released after ``ttl`` seconds.  ``wait`` is the timeout for
+        acquiring it; None waits forever.  ``value`` is stored in the lock's key, and defaults to
+        the host and process.  With ``witness``, a small helper process releases the lock as soon as
+        this process dies, and renews it while this process is blocked.  Raises ValueError or
+        TypeError for an invalid argument.
 
-        With ``limit``, up to so many can hold the lock.  With ``shared``, any number of readers
-        can, but none beside a holder without it.  Turns always go in the order of arrival.
+        With ``limit``, the lock is a semaphore for that many holders.  With ``shared``, it is a
+        read lock: any number of readers can hold it, but not together with an exclusive holder.
+        Waiters always get the lock in order of arrival.
         """
         return self._call(
             self._core.lock,
@@ -1513,11 +1541,11 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         limit: int | None = None,
         shared: bool = False,
     ) -> Callable[[Callable[P, T]], Callable[P, T]]:
-        """Return a decorator, with which each call of a function takes a turn at a lock.
+        """Return a decorator that holds a lock during each call of the function.
 
-        A ``name`` such as "customer/{customer}" is filled from the arguments of the call.  The
-        options are those of :meth:`lock`.  Raises ValueError or TypeError for an invalid argument,
-        and the decorator does so for an unknown field, or for a function of the wrong kind.
+        Fields in ``name``, as in "customer/{customer}", are filled in from the call's arguments.
+        Takes the same options as :meth:`lock`.  Raises ValueError or TypeError for an invalid
+        argument, as does the decorator for an unknown field or the wrong kind of function.
         """
         from uring.client.locks.decorator import decorator
 
@@ -1538,7 +1566,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def election(
         self, name: str, ttl: float = TTL_SECONDS, *, witness: bool | None = None
     ) -> Election:
-        """Return the election ``name``.  The options are those of :meth:`lock`.
+        """Return the leader election ``name``.  Takes the same options as :meth:`lock`.
 
         By default, :meth:`Election.run` uses the witness, and :meth:`Election.campaign` does not.
         """
@@ -1559,18 +1587,18 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
     ) -> Schedule:
-        """Return the schedule ``name``, whose job runs in one of the processes that run it.
+        """Return the schedule ``name``: a recurring job that runs in one process each time.
 
-        It is due at the times of the expression ``cron`` in the time ``zone``, or ``every`` so many
-        seconds.  ``missed`` says which of the times at which nobody could run are run later.  A job
-        that raises is retried up to ``retries`` times.  ``backoff=(5, 3600)`` waits 5, 10, 20 and
-        at most 3600 seconds in between; it can also be a function of the number of failures.  If a
-        machine fails, its runs are retried after ``ttl`` seconds.  The name alone is enough to
-        pause, resume, trigger or remove the schedule.
+        The job is due according to the ``cron`` expression in the time ``zone``, or at intervals of
+        ``every`` seconds.  ``missed`` controls which missed runs are made up later.  A job that
+        raises is retried up to ``retries`` times.  ``backoff=(5, 3600)`` waits 5, 10, 20 and at
+        most 3600 seconds between attempts; ``backoff`` can also be a function of the number of
+        failures.  If a machine fails, its runs are retried after ``ttl`` seconds.  You only need
+        the name to pause, resume, trigger or remove a schedule.
 
-        A run whose job ends its process is given up after ``max_attempts``.  A run has failed after
-        ``time_limit`` seconds, and with ``on_stuck="kill"``, a job that still does not end is
-        killed with its process.  Raises ValueError or TypeError for an invalid argument.
+        A run that keeps crashing its process is given up after ``max_attempts``.  A run fails when
+        it exceeds ``time_limit`` seconds; with ``on_stuck="kill"``, the process is killed if the
+        job still does not stop.  Raises ValueError or TypeError for an invalid argument.
         """
         return self._call(
             self._core.schedule,
@@ -1590,16 +1618,16 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def timers(
         self, name: str, *, ttl: float = TTL_SECONDS, keep: float | timedelta | None = None
     ) -> Timers:
-        """Return the set of timers ``name``, which any process can set, cancel and run.
+        """Return the timer set ``name``, whose timers any process can set, cancel and run.
 
         If a machine fails, its runs are retried after ``ttl`` seconds.  Attempts and cancellations
-        stay in the history for ``keep`` seconds.  That is stored with the set, so None leaves it as
-        it is, and 0 turns the history off.
+        stay in the history for ``keep`` seconds.  ``keep`` is stored with the set: None leaves it
+        unchanged, and 0 turns the history off.
         """
         return self._call(self._core.timers, name, ttl=ttl, keep=keep)
 
     def run_schedules(self) -> None:
-        """Do as :meth:`Schedule.run` does, for all schedules and timers that ``start`` begins."""
+        """Like :meth:`Schedule.run`, but for all schedules and timers started with ``start``."""
         self._wait(self._core.run_schedules)
 
     def around_jobs(self, hook: Hook) -> Hook:
@@ -1622,8 +1650,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     ) -> RateLimit:
         """Return the rate limit ``name``, which all processes share.
 
-        It grants ``rate`` calls in ``per`` seconds, and up to ``burst`` together after an idle
-        time.  Raises ValueError or TypeError for an invalid argument.
+        It allows ``rate`` calls every ``per`` seconds, and bursts of up to ``burst`` calls after an
+        idle period.  Raises ValueError or TypeError for an invalid argument.
         """
         return self._call(self._core.rate_limit, name, rate, per, burst=burst)
 
@@ -1640,7 +1668,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._call(self._core.settings, prefix, decode=decode, lazy=lazy)
 
     def group(self, name: str, ttl: float = TTL_SECONDS, *, witness: bool = True) -> Group:
-        """Return the group ``name``, for service discovery.  The options are those of a lock."""
+        """Return the group ``name``, for service discovery.  Takes the same options as a lock."""
         return self._call(self._core.group, name, ttl, witness=witness)
 
     def assignments(
@@ -1658,10 +1686,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         silent_for: float | None = None,
         on_stuck: Literal["kill"] | None = None,
     ) -> Assignments:
-        """Return the set of items with the name ``assignments``; one worker serves each item.
+        """Return the item set named ``assignments``; each item is assigned to one worker.
 
-        Workers share the items in ``count`` partitions, rounded up to a power of two.  The other
-        options describe this worker, as for :meth:`partitions`.  Raises ValueError or TypeError for
+        The items are spread over ``count`` partitions, rounded up to a power of two.  The other
+        options describe this worker, as in :meth:`partitions`.  Raises ValueError or TypeError for
         an invalid argument.
         """
         return self._call(
@@ -1695,16 +1723,16 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         on_stuck: Literal["kill"] | None = None,
         balance: Literal["count", "load"] = "count",
     ) -> Partitions:
-        """Return the partitions of work with the name ``partitions``, which workers share.
+        """Return the partition set named ``partitions``, which divides work among workers.
 
-        The first worker determines their ``count``.  After a planned stop, the partitions of a
-        worker with a ``name`` wait ``grace`` seconds for its return.  If its machine fails, others
-        get them after ``ttl`` seconds.  The share of a worker is in proportion to its ``weight``.
-        With ``balance="load"``, this is its share of what :meth:`Partition.add_load` counts.
-        :meth:`Partitions.owner` returns ``value`` and ``zone`` to other clients.  With
-        ``keep_on``, work continues while no node can be reached.  docs/reference/partitions.md
-        describes ``silent_for`` and ``on_stuck``.  Raises ValueError or TypeError for an invalid
-        argument.
+        The first worker sets the ``count``.  After a graceful stop, a worker with a ``name`` has
+        ``grace`` seconds to return before its partitions move.  If its machine fails, other workers
+        take over after ``ttl`` seconds.  Each worker's share is proportional to its ``weight``;
+        with ``balance="load"``, shares are measured in the load reported to
+        :meth:`Partition.add_load`.  Other clients can read ``value`` and ``zone`` with
+        :meth:`Partitions.owner`.  With ``keep_on``, work continues while no node is reachable.  See
+        docs/reference/partitions.md for ``silent_for`` and ``on_stuck``.  Raises ValueError or
+        TypeError for an invalid argument.
         """
         return self._call(
             self._core.partitions,

@@ -24,7 +24,7 @@ class Status:
         raise self.exception()
 
     def exception(self) -> UringError:
-        """Return the exception that a refusal stands for."""
+        """Return the exception that corresponds to this error response."""
         return error_from(self.code, self.error)
 
 

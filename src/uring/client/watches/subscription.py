@@ -20,7 +20,7 @@ T = TypeVar("T")
 class Subscription(Generic[T]):
     """The events of one channel, in order: ``async for event in subscription``.
 
-    Ends when the socket is closed; raises Overloaded when it was not read fast enough.
+    Iteration stops when the socket closes, and raises Overloaded if you read too slowly.
     """
 
     _changed: Condition

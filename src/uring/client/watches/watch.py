@@ -39,7 +39,7 @@ class Change:
 
 @frozen
 class Snapshot:
-    """A piece of the state at ``revision``; discard earlier state when it ``begins``."""
+    """Part of the state at ``revision``; if ``begins`` is true, discard any earlier state."""
 
     revision: int
     items: tuple[dict[str, Any], ...]
@@ -52,7 +52,7 @@ News: TypeAlias = Change | Snapshot
 
 @define(eq=False)
 class Watch(Subscription[News]):
-    """An asynchronous iterator over changes and snapshots, by :meth:`uring.client.Client.watch`."""
+    """An asynchronous iterator over changes; see :meth:`uring.client.Client.watch`."""
 
     _context: Context
     prefix: str = ""
@@ -88,7 +88,7 @@ class Watch(Subscription[News]):
 
     @property
     def is_connected(self) -> bool:
-        """Whether a node sends the changes now."""
+        """Whether the watch is currently connected to a node."""
         return self._subscribed and self._feed.is_open
 
     @property
@@ -116,7 +116,7 @@ class Watch(Subscription[News]):
         await self.close()
 
     async def read(self, timeout: float | None = None) -> News | None:
-        """Return the next change or snapshot; None after ``timeout`` seconds, or at the end."""
+        """Return the next change or snapshot, or None on ``timeout`` or once closed."""
         if self._running is None and not self._queue:
             self.start()
         if await self._changed.until(lambda: self._queue or self._end, timeout):
@@ -132,14 +132,14 @@ class Watch(Subscription[News]):
         return news
 
     def start(self) -> None:
-        """Begin to connect; iterating does that by itself."""
+        """Start connecting; iterating does this automatically."""
         if isinstance(self._end, StopAsyncIteration):
             self._end = None
             self._context.state.resources[self] = None
             self._running = self._context.runtime.start(self._run())
 
     async def close(self) -> None:
-        """End the watch; news that are waiting can still be read."""
+        """Close the watch; changes that were already received can still be read."""
         self._stop()
 
     async def _abandon(self) -> None:

@@ -31,8 +31,8 @@ class _Settings(Settings[Any], core=f"{__name__}._Core"):
 
 
 def live_settings(prefix: str) -> Settings[Any]:
-    """Return the keys with ``prefix`` as a mapping that follows their changes; values are JSON.
+    """Return a live mapping of the keys under ``prefix``, with values decoded from JSON.
 
-    The first read connects.  See :meth:`uring.client.sync.Client.settings`.
+    It connects on the first read.  See :meth:`uring.client.sync.Client.settings`.
     """
     return cast("Settings[Any]", present(_Core(prefix)))

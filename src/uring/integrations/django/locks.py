@@ -27,11 +27,11 @@ def atomic_lock(
     witness: bool = False,
     using: str = DEFAULT_DB_ALIAS,
 ) -> Iterator[Lock]:
-    """Hold the lock ``name``, and run the block in a transaction of the database ``using``.
+    """Hold the lock ``name``, and run the block in a transaction on the database ``using``.
 
-    The next holder begins after the outermost transaction has ended.  Raises LockTimeout if that
-    takes more than ``wait`` seconds, and LockLost if the lock was lost; the block then has no
-    effect in the database.  ``ttl`` and ``witness`` are those of ``client.lock``.
+    The next holder starts only after the outermost transaction commits or rolls back.  Raises
+    LockTimeout after waiting ``wait`` seconds, and LockLost if the lock was lost; either way, the
+    block has no effect on the database.  ``ttl`` and ``witness`` work as in ``client.lock``.
     """
 
     def make_lock(seconds: float | None) -> Lock:

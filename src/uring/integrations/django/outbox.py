@@ -30,7 +30,7 @@ def backlog(using: str = DEFAULT_DB_ALIAS) -> Backlog:
 
 
 def start_relay() -> None:
-    """Relay the leftover rows of all databases in the background, until ``client.close()``."""
+    """Relay leftover outbox rows from all databases in the background, until ``client.close()``."""
     for using in _databases():
         backend = DjangoBackend(using)
         backend.wait(Outbox(backend).start_relay())

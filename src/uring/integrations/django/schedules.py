@@ -53,11 +53,11 @@ def schedule(
     using: str = DEFAULT_DB_ALIAS,
     **options: Unpack[ScheduleOptions],
 ) -> Callable[[F], F]:
-    """Let ``manage.py uring_worker`` call the decorated function at each due time.
+    """Register the decorated function as a scheduled job for ``manage.py uring_worker``.
 
-    ``name`` is by default the dotted path of the function, and ``zone`` is ``TIME_ZONE``.  With
-    ``atomic``, the function runs in a transaction of the database ``using``, which is committed
-    once for each run.  ``manage.py check`` reports invalid arguments.
+    ``name`` defaults to the function's dotted path, and ``zone`` to ``TIME_ZONE``.  With
+    ``atomic``, the function runs in a transaction on the database ``using``, which commits once per
+    run.  ``manage.py check`` reports invalid arguments.
     """
     if callable(cron):
         raise TypeError('@schedule needs arguments, as in @schedule(cron="0 3 * * *")')

@@ -30,9 +30,9 @@ _STORED: Any = object()
 
 
 class UringMixin(_Base):
-    """Gives each test a node without keys, as ``self.uring_node``, in place of the real cluster.
+    """Gives each test an empty node, ``self.uring_node``, in place of the real cluster.
 
-    It must precede ``TestCase`` among the base classes.  ``setUpTestData`` has a node of its own.
+    List it before ``TestCase`` in the base classes.  ``setUpTestData`` gets its own node.
     """
 
     uring_node: UringNode
@@ -67,11 +67,11 @@ def run_job(
     data: Any = _STORED,
     due: datetime | None = None,
 ) -> Any:
-    """Call a job as the worker does, but now, in this thread and its transaction.
+    """Call a job as the worker would, but immediately, in this thread and its transaction.
 
-    A handler needs the name of a ``timer``, which must be set unless ``data`` is given, and is not
-    changed.  Calls of a schedule with the same ``due`` are attempts of one run.  Returns the result
-    of ``function``, and passes its exception on.
+    For a timer handler, pass the name of a ``timer``.  The timer must exist unless you pass
+    ``data``, and is left unchanged.  For a schedule, calls with the same ``due`` count as attempts
+    of one run.  Returns the result of ``function``, or propagates its exception.
     """
     due = as_aware(due)
     kind = ScheduledJob if timer is None else Handler

@@ -30,7 +30,7 @@ F = TypeVar("F", bound="Callable[[Run], JobResult]")
 
 @frozen
 class TimerSet:
-    """The timers with the name ``name``, made by :func:`timers`."""
+    """A named set of timers, returned by :func:`timers`."""
 
     name: str
     ttl: float
@@ -42,10 +42,10 @@ class TimerSet:
         return client.timers(prefixed(self.name), ttl=self.ttl, keep=self.keep)
 
     def set(self, name: str, **options: Unpack[TimerArguments]) -> Timer | None:
-        """Set or replace the timer ``name``; ``zone`` is by default ``TIME_ZONE``.
+        """Set or replace the timer ``name``; ``zone`` defaults to ``TIME_ZONE``.
 
-        UUIDs, decimals, dates and times in ``data`` become strings.
-        In a transaction, this returns None, and the change is committed with the transaction.
+        UUIDs, decimals, dates and times in ``data`` become strings.  Inside a transaction, this
+        returns None, and the change commits with the transaction.
         """
         timers, given = self._timers, _for_client(options)
         rows = rows_to_set(timers, name, given)
@@ -60,20 +60,20 @@ class TimerSet:
         change_timers(own.name, self.using, rows, partial(own.set_many, timers, replace=replace))
 
     def cancel(self, name: str) -> bool | None:
-        """Delete the timer ``name``, and return whether there was one.
+        """Delete the timer ``name``, and return whether it existed.
 
-        In a transaction, this returns None, and the change is committed with the transaction.
+        Inside a transaction, this returns None, and the change commits with the transaction.
         """
         timers = self._timers
         rows = rows_to_cancel(timers, name)
         return change_timers(timers.name, self.using, rows, partial(timers.cancel, name))
 
     def retry(self, name: str) -> bool:
-        """Make a failed timer due now, even in a transaction; return whether there was one."""
+        """Retry a failed timer now, without waiting for a commit; return False if there is none."""
         return self._timers.retry(name)
 
     def retry_failed(self, prefix: str = "") -> int:
-        """Retry the failed timers whose names begin with ``prefix``, and return their number."""
+        """Retry all failed timers whose names start with ``prefix``, and return how many."""
         return self._timers.retry_failed(prefix)
 
     def history(self, name: str) -> list[PastRun]:
@@ -81,7 +81,7 @@ class TimerSet:
         return self._timers.history(name)
 
     def get(self, name: str) -> Timer | None:
-        """Return the timer ``name``, without the changes that wait for a commit."""
+        """Return the timer ``name``, ignoring changes that are waiting for a commit."""
         return self._timers.get(name)
 
     def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer]:
@@ -95,9 +95,10 @@ class TimerSet:
         using: str | None = None,
         **options: Unpack[HandlerOptions],
     ) -> Callable[[F], F]:
-        """Let ``manage.py uring_worker`` call the decorated function for each timer that is due.
+        """Register the decorated function for ``manage.py uring_worker`` to call on due timers.
 
-        ``atomic`` and ``using`` are as for :func:`schedule`; ``using`` is by default the set's.
+        ``atomic`` and ``using`` work as in :func:`schedule`; ``using`` defaults to the set's
+        database.
         """
 
         def register(function: F) -> F:
@@ -123,9 +124,10 @@ def timers(
     using: str | None = None,
     keep: float | timedelta | None = None,
 ) -> TimerSet:
-    """Return the set of timers ``name``; see :meth:`uring.client.sync.Client.timers`.
+    """Return the timer set ``name``; see :meth:`uring.client.sync.Client.timers`.
 
-    Changes commit with the database ``using``, by default with the one that has a transaction.
+    Changes commit with the database ``using``, or by default with whichever database has an open
+    transaction.
     """
     return TimerSet(name, ttl, using, keep)
 

@@ -72,9 +72,9 @@ class Database:
         name: str | None = None,
         **options: Unpack[ScheduleOptions],
     ) -> Callable[[F], F]:
-        """Let the worker call ``function(run, session)``, whose transaction commits once per run.
+        """Register ``function(run, session)`` as a scheduled job that commits once per run.
 
-        ``name`` is by default the dotted path of the function.
+        ``name`` defaults to the function's dotted path.
         """
         return self._jobs.schedule(cron, name, options)
 
@@ -89,9 +89,9 @@ class Database:
     ) -> AbstractContextManager[Lock]:
         """Hold the lock ``name``, and run the block in a savepoint of ``session``.
 
-        The next holder begins after the session's transaction has ended.  Raises LockTimeout if
-        that takes more than ``wait`` seconds, and LockLost if the lock was lost; the block then has
-        no effect in the database.
+        The next holder starts only after the session's transaction commits or rolls back.  Raises
+        LockTimeout after waiting ``wait`` seconds, and LockLost if the lock was lost; either way,
+        the block has no effect on the database.
         """
         return self._core.lock(session, name, wait, ttl, witness)
 
@@ -104,7 +104,7 @@ class Database:
         self._worker.run()
 
     def stop(self) -> None:
-        """Start no more runs in this process."""
+        """Stop starting new runs in this process."""
         self._worker.stop()
 
     def __enter__(self) -> Self:
@@ -122,10 +122,11 @@ class Database:
         data: Any = STORED,
         due: datetime | None = None,
     ) -> Any:
-        """For tests: call a job now, as the worker does, and return its result.
+        """For tests: call a job immediately, as the worker would, and return its result.
 
-        A handler needs the name of a ``timer``, which must be set unless ``data`` is given, and is
-        not changed.  Calls of a schedule with the same ``due`` are attempts of one run.
+        For a timer handler, pass the name of a ``timer``.  The timer must exist unless you pass
+        ``data``, and is left unchanged.  For a schedule, calls with the same ``due`` count as
+        attempts of one run.
         """
         return self._jobs.run_job(function, timer, data, due)
 
@@ -135,9 +136,9 @@ class Database:
 
 
 class TimerSet:
-    """A set of timers, made by :meth:`Database.timers`.
+    """A named set of timers, returned by :meth:`Database.timers`.
 
-    A change commits with its ``session``.  With None instead, it takes effect immediately.
+    Each change commits with the ``session`` you pass, or takes effect immediately if that is None.
     """
 
     def __init__(self, jobs: Jobs, make_timers: Callable[[], Timers]) -> None:
@@ -163,7 +164,7 @@ class TimerSet:
         return self._make_timers().history(name)
 
     def get(self, name: str) -> Timer | None:
-        """Return the timer ``name``, without the changes that wait in the outbox."""
+        """Return the timer ``name``, ignoring changes that are still in the outbox."""
         return self._make_timers().get(name)
 
     def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer]:
@@ -171,13 +172,13 @@ class TimerSet:
         return self._make_timers().list(prefix, limit=limit)
 
     def retry(self, name: str) -> bool:
-        """Make a failed timer due now, and return whether there was one."""
+        """Retry a failed timer now; return False if there is none."""
         return self._make_timers().retry(name)
 
     def retry_failed(self, prefix: str = "") -> int:
-        """Retry the failed timers whose names begin with ``prefix``, and return their number."""
+        """Retry all failed timers whose names start with ``prefix``, and return how many."""
         return self._make_timers().retry_failed(prefix)
 
     def handler(self, **options: Unpack[HandlerOptions]) -> Callable[[F], F]:
-        """Let the worker call ``function(run, session)`` for each timer that is due."""
+        """Register ``function(run, session)`` for the worker to call on each due timer."""
         return self._jobs.handler(self._make_timers, options)

@@ -33,7 +33,7 @@ T = TypeVar("T")
 
 
 class Schedule(Service):
-    """The schedule ``name``, made by :meth:`uring.client.Client.schedule`."""
+    """A recurring job, returned by :meth:`uring.client.Client.schedule`."""
 
     def __init__(
         self,
@@ -61,21 +61,21 @@ class Schedule(Service):
     # -- running ---------------------------------------------------------------------------------
 
     async def run(self, job: Callable[[Run], Awaitable[Any]]) -> None:
-        """Call ``job(run)`` for each run that this process gets, until SIGTERM or :meth:`stop`.
+        """Call ``job(run)`` for each run that this process claims, until SIGTERM or :meth:`stop`.
 
-        Both wait for a job that is running.  A cancellation or Ctrl-C tells it to stop, and
-        another process repeats the run.  While no node can be reached, this keeps trying.
+        Both let a running job finish.  Cancellation or Ctrl-C tells the job to stop, and another
+        process retries the run.  While no node is reachable, this keeps reconnecting.
         """
         await self._run(partial(self._begin, job))
 
     def start(self, job: Callable[[Run], Awaitable[Any]]) -> None:
-        """Do as :meth:`run` does, in the background, until :meth:`stop` or ``client.close()``."""
+        """Like :meth:`run`, but in the background, until :meth:`stop` or ``client.close()``."""
         self._begin(job, None)
 
     def local_run(
         self, due: datetime | None = None, token: int = 1, *, is_last_attempt: bool = True
     ) -> Run:
-        """Return a run with which a test can call the job.  It is always held."""
+        """Return a run to pass to the job in a test.  The run is always held."""
         time = now_ms(self._runtime) if due is None else check_time("due", due)
         due = (self._timetable or Timetable(None, None, "UTC")).as_datetime(time)
         name, token = self.name, check_number("token", token, 1)
@@ -121,27 +121,39 @@ class Schedule(Service):
     # -- from any process ------------------------------------------------------------------------
 
     async def history(self) -> list[PastRun]:
-        """Return the recent attempts that have ended, the newest first.  Raises NotFound."""
+        """Return the most recent finished attempts, newest first.
+
+        Raises NotFound if the schedule does not exist.
+        """
         return await self._steer(partial(control.history, self._context.calls, self.name))
 
     async def pause(self) -> None:
-        """Let no process start a run until :meth:`resume`.  Raises NotFound."""
+        """Stop all processes from starting runs until :meth:`resume`.
+
+        Raises NotFound if the schedule does not exist.
+        """
         await self._steer(partial(control.pause, self._context.calls, self.name))
 
     async def resume(self) -> None:
-        """End a pause, whose due times are skipped.  Raises NotFound."""
+        """Resume a paused schedule, skipping the runs that were due during the pause.
+
+        Raises NotFound if the schedule does not exist.
+        """
         now = now_ms(self._runtime)
         await self._steer(partial(control.resume, self._context.calls, self.name, now))
 
     async def trigger(self) -> None:
-        """Let one of the processes start an additional run, also in a pause.  Raises NotFound."""
+        """Request an extra run, even if the schedule is paused.
+
+        Raises NotFound if the schedule does not exist.
+        """
         now = now_ms(self._runtime)
         await self._steer(partial(control.trigger, self._context.calls, self.name, now))
 
     async def remove(self) -> None:
-        """Delete the state and the history; a process that runs the schedule creates it anew.
+        """Delete the schedule's state and history; a process that still runs it recreates it.
 
-        Raises NotFound, or Conflict during a run.
+        Raises NotFound if the schedule does not exist, or Conflict during a run.
         """
         await control.remove(self._context.calls, self.name)
 

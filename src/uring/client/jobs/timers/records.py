@@ -33,7 +33,7 @@ class TimerArguments(TypedDict, total=False):
 
 @frozen
 class Timer:
-    """A timer that waits, runs, or is given up."""
+    """A timer that is waiting, running, or has been given up."""
 
     name: str
     due: datetime

@@ -51,7 +51,7 @@ CHECKS_PER_TURN = 1000
 
 
 class Timers(Service):
-    """The set of timers ``name``, made by :meth:`uring.client.Client.timers`."""
+    """A named set of timers, returned by :meth:`uring.client.Client.timers`."""
 
     def __init__(
         self, context: Context, name: str, ttl: float, keep: float | timedelta | None
@@ -80,10 +80,10 @@ class Timers(Service):
     ) -> Timer:
         """Set the timer ``name``, replacing any existing one, and return it.
 
-        It is due once, ``after`` some seconds or ``at`` a time, or recurs like a schedule.  A
-        recurring timer that is set again with the same ``cron`` or ``every`` keeps its due time and
-        its retries.  The job gets ``data``, which is JSON of a limited size
-        (docs/reference/limits.md).  With ``replace=False``, an existing timer stays as it is.
+        The timer fires once, ``after`` a number of seconds or ``at`` a given time, or recurs like a
+        schedule.  Setting a recurring timer again with the same ``cron`` or ``every`` keeps its due
+        time and retries.  The job receives ``data``, which is JSON of limited size
+        (docs/reference/limits.md).  With ``replace=False``, an existing timer is left unchanged.
         Raises ValueError or TypeError for an invalid argument.
         """
         record = make_record(job_time(self._runtime), after, at, cron, every, zone, missed, data)
@@ -105,22 +105,22 @@ class Timers(Service):
         await change_in_bulk(self._context.calls, self._keys, changes)
 
     def check(self, name: str, **arguments: Any) -> None:
-        """Raise what :meth:`set` would raise for invalid arguments, without a request."""
+        """Validate arguments as :meth:`set` does, without sending a request."""
         prepare_change(job_time(self._runtime), name, arguments)
 
     async def cancel(self, name: str) -> bool:
-        """Delete the timer ``name``, and return whether there was one.  A running job continues."""
+        """Delete the timer ``name``, and return whether it existed.  A running job continues."""
         return (await self._change(TimerChange(_check_name(name), None))).existed
 
     async def retry(self, name: str) -> bool:
-        """Make the failed run of the timer ``name`` due now, and return whether there was one.
+        """Retry the failed run of the timer ``name`` now; return False if there is none.
 
-        The run keeps its ``due`` and ``id``.  If it was given up, it gets all its retries again.
+        The run keeps its ``due`` and ``id``.  If it was given up, its retry count is reset.
         """
         return await self._retry([_check_name(name)]) > 0
 
     async def retry_failed(self, prefix: str = "") -> int:
-        """Retry all failed timers whose names begin with ``prefix``, and return their number."""
+        """Retry all failed timers whose names start with ``prefix``, and return how many."""
         index, cursor, count = self._keys.failed, None, 0
         while True:
             page = await self._context.calls.page(
@@ -157,7 +157,7 @@ class Timers(Service):
         return None if record is None else as_timer(name, record)
 
     async def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer]:
-        """Return the timers whose names begin with ``prefix``, by name; at most ``limit``."""
+        """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name."""
         most = None if limit is None else check_number("limit", limit, 1)
         prefix, cursor, found = self._keys.timer + check_text("prefix", prefix), None, []
         while True:
@@ -182,10 +182,10 @@ class Timers(Service):
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
     ) -> None:
-        """Call ``job(run)`` for each timer that this process gets, until SIGTERM or :meth:`stop`.
+        """Call ``job(run)`` for each timer this process claims, until SIGTERM or :meth:`stop`.
 
-        Up to ``concurrency`` jobs run at a time.  The other options, and the ways of ending, are
-        those of a schedule.
+        Up to ``concurrency`` jobs run at a time.  The other options and the shutdown behavior are
+        the same as for a schedule.
         """
         options = Options.check(retries, max_attempts, time_limit, on_stuck, backoff)
         await self._run(partial(self._begin, job, concurrency, options))
@@ -201,7 +201,7 @@ class Timers(Service):
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
     ) -> None:
-        """Do as :meth:`run` does, in the background, until :meth:`stop` or ``client.close()``."""
+        """Like :meth:`run`, but in the background, until :meth:`stop` or ``client.close()``."""
         options = Options.check(retries, max_attempts, time_limit, on_stuck, backoff)
         self._begin(job, concurrency, options, None)
 
@@ -214,7 +214,7 @@ class Timers(Service):
         *,
         is_last_attempt: bool = True,
     ) -> Run:
-        """Return a run with which a test can call the job.  It is always held."""
+        """Return a run to pass to the job in a test.  The run is always held."""
         now, after = job_time(self._runtime), 0 if due is None else None
         record = make_record(now, after, due, None, None, "UTC", "last", data)
         timer, key = as_timer(_check_name(name), record), self._keys.run + name
