@@ -101,6 +101,13 @@ class SqliteTests(DatabaseTestCase):
         scoped.commit()
         self.assertIsNotNone(self.client.timers("test.a").get("b"))
 
+    def test_sessions_without_autobegin_are_supported(self):
+        self.sessions.configure(autobegin=False)
+        job = self.timers.handler()(lambda run, session: run.data)
+        with self.sessions.begin() as session:
+            self.timers.set(session, "a", after=60, data=17)
+        self.assertEqual((self.stored(), self.database.run_job(job, "a")), ({"a": 17}, 17))
+
     def test_waiting_cancellation_skips_the_job(self):
         @self.timers.handler()
         def remind(run, session):

@@ -76,7 +76,8 @@ class Outbox:
                         raise
                     sweeper.unreachable = timers
                     self.backend.log.warning("timers wait in the outbox for the cluster: %s", error)
-            is_done = is_done and (deleted == len(batch) or not table.read(batch))
+            if sweeper.unreachable or (deleted < len(batch) and table.read(batch)):
+                is_done = False
         return is_done
 
     def _ask_briefly(self, request: Callable[[KeyCalls], Awaitable[T]]) -> T:

@@ -87,7 +87,7 @@ class SessionBackend(Backend):
         keep_days: int,
     ) -> None:
         # A scoped_session would return the caller's own session.
-        self.new_session = getattr(sessions, "session_factory", sessions)
+        self._sessions = getattr(sessions, "session_factory", sessions)
         self.context, self.schema = context, schema
         self._prefix, self._keep_days = prefix, keep_days
 
@@ -98,6 +98,12 @@ class SessionBackend(Backend):
     @property
     def keep_days(self) -> int:
         return self._keep_days
+
+    def new_session(self) -> Any:
+        """Return a session of the program's kind, for a job or a relay."""
+        session = self._sessions()
+        self.unwrap(session).autobegin = True
+        return session
 
     @contextmanager
     def connect(self) -> Iterator[Connection]:
