@@ -39,6 +39,15 @@ def test_subscription_during_an_outage_ends_the_trial(
     assert web.get("/tenants/acme").json()["state"] == "subscribed"
 
 
+def test_service_is_not_ready_during_an_outage(web: TestClient, uring_node: UringNode) -> None:
+    assert web.get("/ready").status_code == 200
+    with uring_node.unreachable():
+        web.post("/tenants/acme/subscription")  # its relay notices the outage
+        answer = web.get("/ready")
+    assert answer.status_code == 503
+    assert "no node answers" in answer.json()["problems"][0]
+
+
 def test_report_comes_at_the_chosen_time(web: TestClient, uring_node: UringNode) -> None:
     web.put("/tenants/acme/report", json={"report_at": "17:30", "zone": "Asia/Tokyo"})
     uring_node.advance(days=1)

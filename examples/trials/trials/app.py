@@ -50,6 +50,12 @@ async def unavailable(request: Request, error: Unavailable) -> JSONResponse:
     return JSONResponse({"detail": "try again later"}, 503)
 
 
+@app.get("/ready")
+async def ready() -> JSONResponse:
+    health = client.health()
+    return JSONResponse({"problems": health.problems}, 200 if health.ok else 503)
+
+
 @app.post("/tenants", status_code=201)
 async def sign_up(form: SignUp) -> None:
     try:
