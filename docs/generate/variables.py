@@ -7,34 +7,33 @@ from uring.server.config_file import variables
 from uring.server.options import Options
 
 _OF_CLIENTS = {
-    "URING_ENDPOINTS": "The nodes of the cluster, separated by commas",
+    "URING_ENDPOINTS": "Cluster nodes, comma-separated",
     "URING_TOKEN": "The access token",
-    "URING_TOKEN_FILE": "A file with the access token; it overrides `URING_TOKEN`",
-    "URING_CA": "A file with the certificate authorities to trust",
-    "URING_CERT": "A file with the client's certificate",
-    "URING_KEY": "A file with the private key of this certificate",
-    "URING_TIMEOUT": "The time limit of a call",
+    "URING_TOKEN_FILE": "Access token file; overrides `URING_TOKEN`",
+    "URING_CA": "File of trusted CA certificates",
+    "URING_CERT": "Client certificate file",
+    "URING_KEY": "Its private key file",
+    "URING_TIMEOUT": "The timeout of each call",
     "URING_TRUST_CLOCK": "`1` lets a worker start jobs by its own [clock](schedules.md#clocks), "
-    "even if that is far ahead of the cluster's",
-    "URING_UP_DIR": "The directory in which `uring up` registers its cluster, in place of "
-    "`/tmp/uring-UID`",
-    "URING_OUTPUT": "Only for the command: `text` or `json`",
-    "URING_SETTINGS": "Only for the command: the [settings file](command-line.md#which-cluster)",
-    "URING_PATIENCE": "Only for the command, and deprecated: how long to try again, while "
-    "`URING_TIMEOUT` limits each attempt",
+    "even if far ahead of the cluster's",
+    "URING_UP_DIR": "Where `uring up` registers its cluster, instead of `/tmp/uring-UID`",
+    "URING_OUTPUT": "CLI only: `text` or `json`",
+    "URING_SETTINGS": "CLI only: the [settings file](command-line.md#which-cluster)",
+    "URING_PATIENCE": "CLI only, deprecated: how long to retry, while `URING_TIMEOUT` limits "
+    "each attempt",
 }
 _OF_NODES = {
-    "URING_CONFIG": "The TOML file with options, as `--config`",
-    "URING_PEER_SECRET": "The secret that all nodes share, in place of `--peer-secret-file`",
-    "URING_HEALTH": "The address that the health check of the container image asks",
+    "URING_CONFIG": "The TOML options file, like `--config`",
+    "URING_PEER_SECRET": "The nodes' shared secret, instead of `--peer-secret-file`",
+    "URING_HEALTH": "The address for the container image's health check",
 }
 _FOR_PROGRAMS = {
     "URING_LOCK_TOKEN": ("`uring lock`, `elect`, `cron`", "The fencing token"),
-    "URING_LOCK_KEY": ("`uring lock`, `elect`, `cron`", "The key of the lock"),
-    "URING_DUE": ("`uring cron`", "The due time of the run, in ISO 8601"),
-    "URING_ATTEMPT": ("`uring cron`", "The number of the attempt, from 1"),
-    "URING_RUN_ID": ("`uring cron`", "An ID that is the same for all attempts of a run"),
-    "URING_PARTITIONS": ("`uring run`", "The name of the partitions"),
+    "URING_LOCK_KEY": ("`uring lock`, `elect`, `cron`", "The lock's key"),
+    "URING_DUE": ("`uring cron`", "The run's due time, in ISO 8601"),
+    "URING_ATTEMPT": ("`uring cron`", "The attempt number, from 1"),
+    "URING_RUN_ID": ("`uring cron`", "An ID shared by all attempts of a run"),
+    "URING_PARTITIONS": ("`uring run`", "The partition set's name"),
     "URING_WITNESS": ("`uring run`", "Internal: the connection to the witness"),
     "URING_TESTING": (
         "nodes for tests",

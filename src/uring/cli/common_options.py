@@ -67,8 +67,8 @@ OPTIONS = (
         type=Parsed("endpoints", parse_endpoints),
         show_envvar=True,
         metavar="HOST:PORT,...",
-        help="Nodes of the cluster; one is enough.  For TLS write https://HOST:PORT.  "
-        "[default: the cluster that runs on this machine]",
+        help="Cluster nodes; one is enough.  For TLS, use https://HOST:PORT.  [default: the "
+        "cluster on this machine]",
     ),
     _option(
         "--ca",
@@ -95,14 +95,14 @@ OPTIONS = (
         "--token-file",
         show_envvar=True,
         metavar="FILE",
-        help="File with your access token.  You can also set URING_TOKEN to the token itself.",
+        help="File with your access token.  Or set URING_TOKEN to the token itself.",
     ),
     _option(
         *("--output", "-o"),
         type=click.Choice(["text", "json", "table"]),
         metavar="[text|json]",
         show_envvar=True,
-        help="Form of the output.  [default: text on a terminal, JSON in a pipe or file]",
+        help="Output format.  [default: text on a terminal, JSON in a pipe or file]",
     ),
     *(
         _option(
@@ -118,7 +118,7 @@ OPTIONS = (
         type=Duration(0.001, 3600),
         default="10s",
         show_default=True,
-        help="How long to try, also at other nodes and during an election.",
+        help="How long to keep trying, including retries and failover.",
     ),
     _option(
         "--patience",

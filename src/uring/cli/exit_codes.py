@@ -39,7 +39,7 @@ MEANINGS = {
     FINDINGS: '"uring doctor" has found a problem',
     NOT_EXECUTABLE: "the program to run cannot be executed",
     NO_COMMAND: "the program to run does not exist",
-    BY_SIGNAL: "plus the number of the signal that has ended the program",
+    BY_SIGNAL: "plus the number of the signal that killed the program",
     INTERRUPTED: "interrupted by Ctrl-C",
 }
 TABLE = "\b\nExit codes:\n" + "\n".join(

@@ -22,21 +22,21 @@ class PeerLimits:
     """A frame between nodes.  A larger one closes the connection before it is read, so all nodes
     must have the same limit."""
     outbox_bytes: int = 32 * 1024 * 1024
-    """The frames that wait for a slow node.  Further ones are dropped; Raft sends them again."""
+    """Frames queued for a slow node.  More are dropped; Raft resends them."""
     hello_seconds: float = 5.0
-    """The time from the start of a connection between nodes until both have accepted it."""
+    """The handshake timeout between nodes."""
     frame_seconds: float = 10.0
-    """The time from the first byte of a frame to the last."""
+    """The timeout for a frame, from its first byte."""
     strangers: int = 64
-    """Incoming connections of nodes that are not authenticated yet.  Further ones are closed."""
+    """Incoming peer connections not yet authenticated.  More are closed."""
     strangers_per_address: int = 16
-    """The part of ``peer_strangers`` that may come from one address."""
+    """Like ``peer_strangers``, but per address."""
     silence_seconds: float = 5.0
-    """The time until an incoming connection must show its protocol."""
+    """The time an incoming connection has to show its protocol."""
     undecided: int = 1024
     """Connections that have not shown their protocol yet.  The oldest one is then closed."""
     clients_per_address: int = 5000
-    """The connections of clients from one address.  A further one gets 503, and is closed."""
+    """Client connections per address.  More get 503, and are closed."""
 
 
 class FrameError(ValueError):

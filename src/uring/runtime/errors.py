@@ -33,7 +33,7 @@ class CertificateExpired(TlsFailed):
 
 
 class CertificateNotValidYet(TlsFailed):
-    """The certificate of a node is not valid yet, so one of the clocks is probably wrong."""
+    """The node's certificate is not valid yet, so a clock is probably wrong."""
 
     code = "certificate_not_valid_yet"
 
@@ -51,7 +51,7 @@ class CertificateRefused(TlsFailed):
 
 
 class OwnCertificateExpired(CertificateRefused):
-    """The node has refused the certificate of the client, because it is no longer valid."""
+    """The node rejected the client's certificate because it has expired."""
 
     code = "own_certificate_expired"
 

@@ -19,9 +19,9 @@ class NodeLimits:
     """Limits of the commands that wait for an answer."""
 
     waiting_commands: int = 100_000
-    """The commands of all clients that wait for an answer.  Further ones get 503."""
+    """Pending commands from all clients.  More get 503."""
     waiting_bytes: int = 64 << 20
-    """The size of the commands that wait for an answer.  Further ones get 503."""
+    """The total size of pending commands.  More get 503."""
 
 
 GROUPS: dict[str, Any] = {"": Limits, "peer_": PeerLimits, "node_": NodeLimits}

@@ -67,54 +67,48 @@ def _number(default: int | None, low: int, high: int, help_: str, **more: Any) -
 @frozen(kw_only=True)
 class Settings:
     endpoint: str = _option(
-        "127.0.0.1:8080", "Address of this node, for peers and clients alike", short="e"
+        "127.0.0.1:8080", "This node's address, for peers and clients", short="e"
     )
     node_id: int = _number(1, 1, NODE_ID_MAX, "ID of this node", name="id", short="i")
     bootstrap: bool = _option(
-        False, "Found a new cluster with this node as its first member", short="b"
+        False, "Create a new cluster with this node as its first member", short="b"
     )
     initial_cluster: str | None = _option(
-        None, "Nodes that form a new cluster by themselves: 1=HOST:PORT,2=HOST:PORT,..."
+        None, "Nodes that form a new cluster automatically: 1=HOST:PORT,2=HOST:PORT,..."
     )
     initial_wait_for_all: bool = _option(
         False,
-        "Form the --initial-cluster only when all its nodes have answered that they are empty",
+        "Form the --initial-cluster only once all its nodes report being empty",
     )
     initial_token: str | None = _option(None, "First admin token of a new cluster, as ID:SHA256")
     ring_size: int | None = _number(
-        None, 1, SIZE_MAX, "Vnodes of the ring, with --bootstrap", short="r"
+        None, 1, SIZE_MAX, "Number of ring vnodes, with --bootstrap", short="r"
     )
-    http: str | None = _option(None, "Listen for HTTP and WebSocket at this address, too")
-    etcd: str | None = _option(None, "Serve etcd's API at this address, for etcd's clients")
+    http: str | None = _option(None, "Additional address for HTTP and WebSocket")
+    etcd: str | None = _option(None, "Serve the etcd API at this address")
     engine: str | None = _option(
         None, "Keep all data in this etcd cluster: etcd://HOST:PORT,HOST:PORT"
     )
     data_dir: str = _option(None, "The data directory [default: ./raft-leveldb-<id>]", short="d")
-    advertise: str | None = _option(None, "HOST:PORT by which other nodes reach this one")
-    insecure: bool = _option(
-        False, "Listen for other machines even without TLS or authentication of peers"
-    )
-    client_ca: str | None = _option(None, "Authority whose certificates clients must show")
-    peer_ca: str | None = _option(None, "Authority whose certificates other nodes must show")
-    peer_cert: str | None = _option(
-        None, "This node's certificate for other nodes: node-<id>.uring"
-    )
+    advertise: str | None = _option(None, "HOST:PORT at which other nodes reach this one")
+    insecure: bool = _option(False, "Accept remote connections without TLS or peer authentication")
+    client_ca: str | None = _option(None, "CA that must have signed client certificates")
+    peer_ca: str | None = _option(None, "CA that must have signed peer certificates")
+    peer_cert: str | None = _option(None, "This node's peer certificate: node-<id>.uring")
     peer_key: str | None = _option(None, "Private key of --peer-cert")
-    peer_secret_file: str | None = _option(
-        None, "Secret that all nodes share, where they have no TLS"
-    )
-    heartbeat_ms: int = _number(100, 1, MILLISECONDS_MAX, "Time between a leader's heartbeats")
+    peer_secret_file: str | None = _option(None, "Shared secret for nodes without TLS")
+    heartbeat_ms: int = _number(100, 1, MILLISECONDS_MAX, "Heartbeat interval")
     election_ms: int = _number(
         1000,
         3,
         MILLISECONDS_MAX,
-        "Time without a leader before an election; at least three heartbeats",
+        "Election timeout; at least three heartbeats",
     )
     request_timeout_ms: int = _number(
-        5000, 1, MILLISECONDS_MAX, "Time before a client is told that the outcome is unknown"
+        5000, 1, MILLISECONDS_MAX, "Request timeout, after which the outcome is unknown"
     )
-    journal_mb: int = _number(64, 16, 2**20, "Size of the journal of a new data directory, in MiB")
-    cache_mb: int = _number(128, 1, 1024, "Memory for recently used keys and values, in MiB")
+    journal_mb: int = _number(64, 16, 2**20, "Journal size for a new data directory, in MiB")
+    cache_mb: int = _number(128, 1, 1024, "Key and value cache size, in MiB")
     snapshot_entries: int = _number(
         100_000, 1, 2**40, "Flush the database and compact the log after this many entries"
     )
@@ -122,33 +116,31 @@ class Settings:
         None, 4096, 2**50, "Flush and compact after this many bytes [default: half of the journal]"
     )
     trailing_entries: int = _number(
-        10_000, 0, 2**40, "Maximum number of entries that a compaction keeps for followers"
+        10_000, 0, 2**40, "Maximum entries kept for followers after compaction"
     )
-    history_age_s: int = _number(600, 0, 366 * 86400, "Time for which changes are kept, in seconds")
-    history_entries: int | None = _number(None, 8, 2**40, "Maximum number of revisions to keep")
+    history_age_s: int = _number(600, 0, 366 * 86400, "History retention, in seconds")
+    history_entries: int | None = _number(None, 8, 2**40, "Maximum revisions to keep")
     history_bytes: int | None = _number(
         None,
         4096,
         2**50,
-        f"Maximum size of the changes that are kept [default: {format_size(HISTORY_CAP_BYTES)}]",
+        f"Maximum history size [default: {format_size(HISTORY_CAP_BYTES)}]",
     )
     client_compacts: bool = _option(
-        False, "Keep changes of any age until a client compacts them, or they reach a limit"
+        False, "Keep history until a client compacts it, or it reaches a limit"
     )
     etcd_progress_ms: int = _number(
-        5000, 500, MILLISECONDS_MAX, "Time between progress notifications for etcd's clients"
+        5000, 500, MILLISECONDS_MAX, "Progress notification interval for etcd clients"
     )
     backup_dir: str | None = _option(None, "Existing directory for periodic backups")
-    backup_interval_s: int = _number(
-        3600, 1, 366 * 86400, "Time from one backup to the next, in seconds"
-    )
+    backup_interval_s: int = _number(3600, 1, 366 * 86400, "Backup interval, in seconds")
     backup_keep: int = _number(24, 1, 2**20, "Backups to keep in --backup-dir")
-    cluster_name: str = _option("", "Name of the cluster, for the dashboard")
+    cluster_name: str = _option("", "Cluster name, for the dashboard")
     disk_reserve_mb: int = _number(
-        128, 0, 2**30, "Refuse new data when the disk has less free space, in MiB; 0 for no check"
+        128, 0, 2**30, "Refuse new data below this much free disk space, in MiB; 0 disables"
     )
     quota_mb: int = _number(
-        0, 0, 2**30, "Refuse new data when keys and values exceed this size, in MiB; 0 for no limit"
+        0, 0, 2**30, "Refuse new data above this total size, in MiB; 0 disables"
     )
     json_logs: bool | None
     """Whether log lines are JSON.  None: text on a terminal, otherwise JSON."""
@@ -203,8 +195,8 @@ class Options(usage.Options):
             if default is False
         ),
         ["no-json", "n", "Log text, as on a terminal"],
-        ["json", None, "Log one JSON object on each line, as in a pipe or a file"],
-        ["check-config", None, "Show the configuration, check that a node would start, and end"],
+        ["json", None, "Log JSON lines, as in a pipe or file"],
+        ["check-config", None, "Show and validate the configuration, then exit"],
     ]
     optParameters = [
         *(
@@ -212,12 +204,12 @@ class Options(usage.Options):
             for name, short, default, text, bounds in _OPTIONS.values()
             if default is not False
         ),
-        ["config", "c", None, "TOML file with options; URING_CONFIG names one, too"],
+        ["config", "c", None, "TOML options file; or set URING_CONFIG"],
         [
             "max-connections",
             None,
             Limits().connections,
-            "Maximum number of clients' connections; the same as --limit connections=N",
+            "Maximum client connections; same as --limit connections=N",
             values.Integer("max-connections", 1, 2**20),
         ],
     ]
@@ -284,7 +276,7 @@ class Options(usage.Options):
         self["limits"][name.strip().replace("-", "_")] = value
 
     def opt_allow_host(self, name: str) -> None:
-        """Another name under which clients may address this node; more than once for several."""
+        """Another host name that clients may use for this node; repeatable."""
         if not _HOST.fullmatch(name):
             raise usage.UsageError(
                 f"--allow-host={name!r} is no host name: write it without a port"
@@ -292,7 +284,7 @@ class Options(usage.Options):
         self["allow-hosts"].append(canonical(name))
 
     def opt_peer(self, addresses: str) -> None:
-        """Address of another node; may be given more than once, or with commas."""
+        """Address of another node; repeatable, or comma-separated."""
         for address in split_list(addresses) or [""]:
             self._add_peer(address)
 

@@ -21,75 +21,75 @@ CODES = (200, 201, 400, 403, 404, 409, 412, 413, 421, 500, 503, 504, 507)
 """Status codes that have a series from the start."""
 
 _HISTOGRAMS = {
-    "log_write": ("log_write_seconds", "Writing and syncing one batch of the log"),
-    "batch_entries": ("log_batch_entries", "Entries in one synced batch of the log"),
-    "commit": ("commit_seconds", "From proposing a batch of this node's clients to applying it"),
-    "apply": ("apply_seconds", "Applying committed entries, in one reactor turn"),
-    "reactor_delay": ("reactor_delay_seconds", "How late the reactor was with its tick"),
+    "log_write": ("log_write_seconds", "Time to write and sync a log batch"),
+    "batch_entries": ("log_batch_entries", "Entries per synced log batch"),
+    "commit": ("commit_seconds", "Time from proposing a local batch to applying it"),
+    "apply": ("apply_seconds", "Time applying entries, per reactor turn"),
+    "reactor_delay": ("reactor_delay_seconds", "Reactor tick delay"),
 }
 _COUNTERS = {
-    "commands": ("commands_applied", "Commands applied, from the clients of all nodes"),
+    "commands": ("commands_applied", "Commands applied, from all nodes' clients"),
     "entries": ("entries_applied", "Log entries applied"),
-    "leader_changes": ("leader_changes", "Times that this node saw another leader, or none"),
-    "journal_waits": ("journal_waits", "Writes of the log that had to wait for a flush"),
+    "leader_changes": ("leader_changes", "Leader changes or losses seen by this node"),
+    "journal_waits": ("journal_waits", "Log writes that waited for a flush"),
     "messages": ("websocket_messages", "WebSocket messages received"),
-    "backups": ("backups", "Periodic backups that are complete"),
-    "backup_failures": ("backup_failures", "Periodic backups that failed"),
+    "backups": ("backups", "Completed periodic backups"),
+    "backup_failures": ("backup_failures", "Failed periodic backups"),
 }
 _PARTITION_DETAILS = {
-    "partitions_paused": "Partitions that an operator has paused",
-    "partitions_set_aside": "Partitions that are set aside because they end their workers",
-    "partitions_too_heavy": "Partitions with more load than a worker should have",
-    "partition_workers_drained": "Workers that are drained",
-    "partition_workers_on_probation": "Workers that get no partitions yet because they crashed",
-    "partition_imbalance": "The load of the fullest worker, relative to the best that is possible",
+    "partitions_paused": "Partitions paused by an operator",
+    "partitions_set_aside": "Partitions set aside for crashing their workers",
+    "partitions_too_heavy": "Partitions exceeding a worker's fair share of load",
+    "partition_workers_drained": "Drained workers",
+    "partition_workers_on_probation": "Workers denied partitions after crashing",
+    "partition_imbalance": "The busiest worker's load, relative to the optimum",
 }
 _SCHEDULES = {
-    "overdue": ("schedule_overdue_seconds", "How late a run is that has not started, or 0"),
-    "failed": ("schedule_failed", "Whether the last run has failed"),
-    "crashes": ("schedule_crashes", "Attempts in a row in which the process has ended"),
-    "hanging": ("schedule_hanging", "Whether a run has passed its time limit, or blocks the next"),
+    "overdue": ("schedule_overdue_seconds", "How overdue the next run is, or 0"),
+    "failed": ("schedule_failed", "Whether the last run failed"),
+    "crashes": ("schedule_crashes", "Consecutive attempts in which the process died"),
+    "hanging": ("schedule_hanging", "Whether a run exceeded its time limit, or blocks the next"),
     "paused": ("schedule_paused", "Whether a schedule is paused"),
-    "processes": ("schedule_processes", "Processes that run a schedule"),
+    "processes": ("schedule_processes", "Processes running a schedule"),
 }
 _TIMERS = {
-    "waiting": ("timers_waiting", "Timers that wait for their due time"),
-    "late": ("timers_late", f"Timers that should have started at least {OVERDUE_SECONDS} s ago"),
-    "overdue": ("timers_overdue_seconds", "How late the first late timer is, or 0"),
+    "waiting": ("timers_waiting", "Timers not yet due"),
+    "late": ("timers_late", f"Timers at least {OVERDUE_SECONDS} s overdue"),
+    "overdue": ("timers_overdue_seconds", "How overdue the oldest late timer is, or 0"),
     "running": ("timers_running", "Timers whose job is running"),
-    "longest_run": ("timers_longest_run_seconds", "How long the oldest running job has lasted"),
-    "failed": ("timers_failed", "Timers whose last attempt has failed"),
-    "crashing": ("timers_crashing", "Timers whose process has ended in several attempts in a row"),
-    "hanging": ("timers_hanging", "Timers that have passed their time limit, or block a next run"),
-    "workers": ("timers_workers", "Workers that run a set of timers"),
+    "longest_run": ("timers_longest_run_seconds", "Age of the oldest running job"),
+    "failed": ("timers_failed", "Timers whose last attempt failed"),
+    "crashing": ("timers_crashing", "Timers whose process died in several consecutive attempts"),
+    "hanging": ("timers_hanging", "Timers that exceeded their time limit, or block their next run"),
+    "workers": ("timers_workers", "Workers running a timer set"),
 }
 _GAUGES = {
     "term": "The node's term",
-    "last_index": "The last entry of the log",
-    "first_index": "The first entry that the log still has",
+    "last_index": "The last log entry",
+    "first_index": "The first retained log entry",
     "commit_index": "The last entry known to be committed",
     "applied_index": "The last entry applied",
-    "log_bytes": "Bytes of the entries that the log keeps",
-    "journal_bytes": "Bytes of the journal since the last flush of the database",
-    "database_bytes": "Bytes of the tables and of the value log of the database",
-    "waiting_commands": "Commands without an answer yet",
-    "waiting_bytes": "Bytes of the commands without an answer yet",
-    "waiting_reads": "Linearizable reads without an answer yet",
-    "leases": "Leases whose time this node measures, as the leader",
-    "cluster_version": "The cluster version, as far as this node has applied the log",
-    "cluster_version_supported": "The highest cluster version that this node's program supports",
-    "feature_level": "The earlier name of uring_cluster_version",
-    "feature_level_supported": "The earlier name of uring_cluster_version_supported",
+    "log_bytes": "Size of the retained log",
+    "journal_bytes": "Journal bytes since the last database flush",
+    "database_bytes": "Size of the database's tables and value log",
+    "waiting_commands": "Pending commands",
+    "waiting_bytes": "Size of pending commands",
+    "waiting_reads": "Pending linearizable reads",
+    "leases": "Leases this node tracks as leader",
+    "cluster_version": "The cluster version this node has applied",
+    "cluster_version_supported": "The highest cluster version this node supports",
+    "feature_level": "Alias of uring_cluster_version",
+    "feature_level_supported": "Alias of uring_cluster_version_supported",
     "backup_last_timestamp_seconds": "When the newest periodic backup was taken, or 0",
-    "backup_last_bytes": "The size of the newest periodic backup",
-    "backup_last_duration_seconds": "How long the last backup of this process has taken",
-    "backup_interval_seconds": "The time between periodic backups, or 0 without --backup-dir",
+    "backup_last_bytes": "Size of the newest periodic backup",
+    "backup_last_duration_seconds": "Duration of this process's last backup",
+    "backup_interval_seconds": "The backup interval, or 0 without --backup-dir",
     "backup_foreign_clusters": "Unrelated clusters that have backups in --backup-dir",
-    "disk_free_bytes": "Bytes left where the data is; -1 if unknown",
+    "disk_free_bytes": "Free space on the data disk; -1 if unknown",
     "uptime_seconds": "Seconds since the node started",
-    "connections": "Connections of HTTP clients",
-    "websockets": "Connections of WebSocket clients",
-    "reactor_delay_max_seconds": "The longest delay of the reactor since the start",
+    "connections": "HTTP client connections",
+    "websockets": "WebSocket client connections",
+    "reactor_delay_max_seconds": "Longest reactor delay since startup",
 }
 
 
@@ -103,16 +103,16 @@ class NodeCollector(Collector):
         status, gauges = self.engine.status(), self.engine.gauges()
         gauges["connections"], gauges["websockets"] = self.counts()
         yield core.InfoMetricFamily(
-            "uring", "The version of the node", {"version": str(status["version"])}
+            "uring", "The node's version", {"version": str(status["version"])}
         )
         for name, text in _GAUGES.items():
             yield _gauge(name, text, gauges.get(name, status.get(name, 0)))
         roles = {role: int(role == status["role"]) for role in ROLES}
-        yield _labelled("role", "1 for the role that the node has", "role", roles)
+        yield _labelled("role", "1 for the node's current role", "role", roles)
         yield _gauge("has_leader", "Whether the node knows a leader", status["leader"] is not None)
         yield _gauge("faults", "Faults that /status lists", len(status["faults"]))
         yield _labelled("limit", "The limits that --limit sets", "name", self.bounds)
-        text, ends = "When a file of certificates expires", self.engine.measures.certificates
+        text, ends = "When a certificate file expires", self.engine.measures.certificates
         yield _labelled("certificate_expiry_timestamp_seconds", text, "file", ends)
         yield from self._measures()
         yield from self._peers()
@@ -120,12 +120,12 @@ class NodeCollector(Collector):
 
     def _partitions(self) -> Iterator[core.Metric]:
         vnodes = self.engine.measures.unserved_vnodes
-        yield _gauge("ring_vnodes_unserved", "Vnodes of the ring whose worker has ended", vnodes)
+        yield _gauge("ring_vnodes_unserved", "Vnodes whose worker has exited", vnodes)
         found = self.engine.measures.partitions
         texts = {
             "partitions": "The number of partitions",
             "partition_workers": "Workers that share partitions",
-            "partitions_unserved": "Partitions that nobody serves, for any reason",
+            "partitions_unserved": "Unserved partitions, for any reason",
         }
         for place, (name, text) in enumerate(texts.items()):
             yield _labelled(name, text, "name", {key: found[key][place] for key in sorted(found)})
@@ -134,9 +134,9 @@ class NodeCollector(Collector):
             values = {key: each[name] for key, each in details if name in each}
             yield _labelled(name, text, "name", values)
         crashes = self.engine.measures.partition_crashes
-        text, counter = "Crashes of workers that this leader has seen", core.CounterMetricFamily
+        text, counter = "Worker crashes seen by this leader", core.CounterMetricFamily
         yield _labelled("partition_worker_crashes", text, "name", crashes, counter)
-        text = "Partitions that this leader has moved"
+        text = "Partitions moved by this leader"
         moves = counter("uring_partition_moves", text, labels=["name", "reason"])
         for labels, number in sorted(self.engine.measures.partition_moves.items()):
             moves.add_metric(labels, number)
@@ -162,7 +162,7 @@ class NodeCollector(Collector):
             return _labelled(f"peer_{name}", text, "id", values)
 
         yield labelled("connected", "Whether a peer is connected", "connected")
-        text = "The last entry that a peer has reported as applied"
+        text = "The last entry a peer reported applying"
         yield labelled("applied_index", text, "applied_index")
         text = "The last round trip to a peer"
         yield labelled("round_trip_seconds", text, "round_trip_ms", 0.001)

@@ -41,8 +41,8 @@ def assignments(context: click.Context) -> None:
 @assignments.command("list")
 @click.argument("set_name", metavar="[SET]", required=False)
 @click.argument("prefix", default="", type=KEY_PREFIX)
-@click.option("--failing", is_flag=True, help="Only items whose work fails or does not stop.")
-@click.option("--partition", type=click.IntRange(0), metavar="N", help="Only those of partition N.")
+@click.option("--failing", is_flag=True, help="Only items whose work fails or will not stop.")
+@click.option("--partition", type=click.IntRange(0), metavar="N", help="Only items in partition N.")
 @with_client
 def list_(
     client: Client,
@@ -52,7 +52,7 @@ def list_(
     failing: bool,
     partition: int | None,
 ) -> None:
-    """List the items of SET whose names begin with PREFIX, or count those of all sets."""
+    """List the items of SET whose names start with PREFIX, or summarize all sets."""
     if set_name is None:
         if failing or partition is not None:
             raise click.UsageError("--failing and --partition need a SET")
@@ -76,7 +76,7 @@ def list_(
 @_name
 @with_client
 def show_(client: Client, settings: Settings, set_name: str, name: str) -> None:
-    """Show the item NAME of SET, with its data, its owner and its last error."""
+    """Show the item NAME of SET, with its data, owner and last error."""
     found = client.assignments(set_name).get(name)
     if found is None:
         raise _missing(set_name, name)

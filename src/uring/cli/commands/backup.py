@@ -43,11 +43,11 @@ def file_errors(path: Path) -> Iterator[None]:
 @click.option("--force", is_flag=True, help="Replace FILE regardless of its content.")
 @with_settings
 def backup(settings: Settings, file: Path, force: bool) -> None:
-    """Write the whole state of the cluster to FILE, while the cluster keeps running.
+    """Back up the running cluster to FILE.
 
-    The members are asked one after the other, the most up-to-date first, until one gives a whole
-    backup.  An existing FILE is replaced only by a backup of the same cluster that is at least as
-    new, so a regular job can always write to the same FILE.
+    Members are tried in turn, the most up-to-date first, until one delivers a complete backup.  An
+    existing FILE is replaced only by a backup of the same cluster that is at least as new, so a
+    scheduled job can always write to the same FILE.
     """
     with file_errors(file):
         target = file.resolve()

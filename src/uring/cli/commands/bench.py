@@ -38,30 +38,30 @@ SECONDS = 10.0
 )  # fmt: skip
 @click.option(
     "--window", type=click.IntRange(1, 1024), default=16, show_default=True,
-    help="Requests under way for each client.",
+    help="Requests in flight per client.",
 )  # fmt: skip
 @click.option(
     "--size", type=Size(2**20), default=100, show_default=True,
-    help="Bytes of a value.",
+    help="Value size in bytes.",
 )  # fmt: skip
 @click.option(
     "--reads", type=click.IntRange(0, 100), default=50, show_default=True,
-    help="Linearizable reads among the requests, in percent.",
+    help="Percentage of linearizable reads.",
 )  # fmt: skip
 @click.option(
     "--keys", type=click.IntRange(1, 10**6), default=1000, show_default=True,
-    help="Number of different keys.",
+    help="Number of distinct keys.",
 )  # fmt: skip
-@click.option("--count", type=click.IntRange(1, 10**9), help="End after so many requests.")
+@click.option("--count", type=click.IntRange(1, 10**9), help="Stop after this many requests.")
 @click.option(
     "--seconds", type=Duration(0.1, 3600),
-    help=f"End after this time.  [default: {SECONDS:g}s, unless there is --count]",
+    help=f"Stop after this time.  [default: {SECONDS:g}s, unless --count is given]",
 )  # fmt: skip
 @click.option(
     "--prefix", default=PREFIX, show_default=True,
-    help="Keys begin with this and a name that nobody has used.",
+    help="Key prefix; a unique name is appended.",
 )  # fmt: skip
-@click.option("--clean", is_flag=True, help="Only remove the keys that a killed run has left.")
+@click.option("--clean", is_flag=True, help="Only delete the keys left by a killed run.")
 @with_client
 def bench(
     client: Client,
@@ -77,12 +77,10 @@ def bench(
     prefix: str,
     clean: bool,
 ) -> None:
-    """Put a load on the cluster, over WebSockets, and show its speed.
+    """Benchmark the cluster over WebSockets, using all endpoints.
 
-    Its keys are removed afterwards, also after Ctrl-C.  The clients share all endpoints.
-
-    The load can slow down other clients.  In a cluster that is in use, choose few clients and a
-    small window.
+    The benchmark deletes its keys afterwards, even after Ctrl-C.  It can slow down other clients,
+    so in production, use few clients and a small window.
     """
     if not prefix:
         raise click.UsageError("--prefix is empty: that would be every key")

@@ -164,7 +164,7 @@ def _require_data_of_uring(reader: EtcdClient) -> None:
 @click.argument("source", metavar="FROM")
 @click.argument("target", metavar="TO")
 @click.argument("prefix", default="", type=KEY_PREFIX)
-@click.option("--follow", is_flag=True, help="Copy changes, too, until Ctrl-C.")
+@click.option("--follow", is_flag=True, help="Keep copying changes until Ctrl-C.")
 @click.option("--from-login", metavar="FILE", help="File with NAME:PASSWORD for FROM.")
 @click.option("--to-login", metavar="FILE", help="File with NAME:PASSWORD for TO.")
 @click.pass_obj
@@ -177,19 +177,19 @@ def copy(
     from_login: str | None,
     to_login: str | None,
 ) -> None:
-    """Copy the keys that begin with PREFIX, or all keys, between etcd and uring.
+    """Copy all keys, or those that start with PREFIX, between etcd and uring.
 
-    FROM and TO are addresses for etcd's clients, such as 10.0.0.1:2379 or https://10.0.0.1:2379,
-    followed by ?ca=FILE&cert=FILE&key=FILE if necessary; a node of uring needs the option --etcd
-    for this.  uring takes any NAME, and a token as PASSWORD.  etcd://10.0.0.1:2379 stands for the
-    data of processes with --engine; without PREFIX, rings are copied, too.
+    FROM and TO are etcd client addresses, such as 10.0.0.1:2379 or https://10.0.0.1:2379,
+    optionally followed by ?ca=FILE&cert=FILE&key=FILE.  A uring node must run with --etcd, and
+    accepts any NAME, with a token as PASSWORD.  etcd://10.0.0.1:2379 refers to the data stored with
+    --engine; without PREFIX, rings are copied too.
 
-    Existing keys are replaced, and others remain.  Keys with a lease, and the owners of partitions,
-    are left out: the programs store them again.  Stop all programs that write before you copy, or
-    use --follow: stop them later, press Ctrl-C, and start them with the new address.
+    Existing keys are overwritten; other keys are kept.  Leased keys and partition owners are
+    skipped, because your programs recreate them.  Stop all writers first, or use --follow: stop
+    them later, press Ctrl-C, and restart them with the new address.
 
-    The revision of TO is raised to that of FROM, so that fencing tokens do not fall.  If that is
-    not possible, the command says so.
+    TO's revision is raised to match FROM's, so fencing tokens never decrease.  The command tells
+    you if that is impossible.
     """
     with errors_as_exits():
         reader = EtcdClient(settings, source, _login(from_login, "--from-login"))

@@ -39,23 +39,23 @@ class CommandFailed(Exception):
     type=click.Choice(get_args(Missed)),
     default="last",
     show_default=True,
-    help="Which of the times at which nobody could run are run later.",
+    help="Which missed runs to make up.",
 )
 @click.option(
     "--retries",
     type=click.IntRange(0),
     default=0,
     show_default=True,
-    help="How often a failed run is repeated.",
+    help="How often to retry a failed run.",
 )
 @click.option(
     "--max-attempts",
     type=click.IntRange(1),
     metavar="N",
-    help="Give a run up after N attempts, also if they have ended this process.",
+    help="Give up on a run after N attempts, including crashes.",
 )
 @click.option(
-    "--time-limit", type=Duration(0.001), help="Stop COMMAND after this time; the run has failed."
+    "--time-limit", type=Duration(0.001), help="Stop COMMAND and fail the run after this time."
 )
 @TTL
 @reaping_orphans
@@ -68,13 +68,13 @@ def cron(
     command: tuple[str, ...],
     **options: Any,
 ) -> None:
-    """Run COMMAND at the times of EXPRESSION, on one of the machines that run this.
+    """Run COMMAND on a schedule, on one of the machines running this command.
 
     For example: uring cron backup "0 3 * * *" -- ./backup.sh
 
-    EXPRESSION is that of cron, with an optional first field for seconds, or an interval like 5m.
-    A run has failed if the exit code is not 0.  If this process dies during a run, COMMAND is
-    stopped, and another process repeats the run.  SIGTERM waits for COMMAND.
+    EXPRESSION is a cron expression, with an optional first field for seconds, or an interval like
+    5m.  A nonzero exit code fails the run.  If this process dies during a run, COMMAND is stopped,
+    and another process retries the run.  SIGTERM waits for COMMAND.
 
     COMMAND gets the variables URING_DUE (ISO 8601), URING_ATTEMPT, URING_RUN_ID (the same for all
     attempts of a run), URING_LOCK_TOKEN and URING_LOCK_KEY.

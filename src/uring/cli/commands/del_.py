@@ -22,13 +22,13 @@ _PAGE = 1000
 
 @click.command("del")
 @click.argument("key")
-@click.option("--prefix", is_flag=True, help="Delete all keys that begin with KEY.")
+@click.option("--prefix", is_flag=True, help="Delete all keys that start with KEY.")
 @if_revision_option
 @with_client
 def del_(
     client: Client, settings: Settings, key: str, prefix: bool, if_revision: int | None
 ) -> None:
-    """Delete KEY, and print the value it had."""
+    """Delete KEY, and print its previous value."""
     if prefix:
         if if_revision is not None:
             raise click.UsageError("--if-revision is for one key, and not for a --prefix")

@@ -33,17 +33,17 @@ DEPTH_MAX = 2
 @click.option(
     "--config", "-c", type=UserPath(exists=True, dir_okay=False), help="A node's TOML file."
 )
-@click.option("--data-dir", "-d", type=UserPath(), help="Its data directory, if not in FILE.")
+@click.option("--data-dir", "-d", type=UserPath(), help="Its data directory, if not set in FILE.")
 @click.argument("words", nargs=-1, type=click.UNPROCESSED, metavar="[-- NODE-OPTIONS...]")
 @with_settings
 def doctor(
     settings: Settings, config: str | None, data_dir: str | None, words: tuple[str, ...]
 ) -> None:
-    """Look at the whole cluster, name what is wrong, and say what to type.
+    """Diagnose the cluster's problems, and suggest commands to fix them.
 
-    Asks every endpoint, and every member that they know of.  With a node's options (as in
-    "uring doctor twist uring -e HOST:PORT -i 2", or by --config) it looks at this machine as
-    well: port, directory, disk and files, whether the node runs or not.
+    Queries every endpoint and every member they know.  Given a node's options (as in "uring doctor
+    twist uring -e HOST:PORT -i 2", or with --config), it also checks the port, directory, disk and
+    files on this machine, even if the node is down.
     """
     if data_dir and not (words or config):
         raise click.UsageError(

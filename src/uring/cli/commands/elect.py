@@ -36,12 +36,12 @@ def elect(
     ttl: float,
     wait: float | None,
 ) -> None:
-    """Take part in the election NAME, and run COMMAND as the leader.
+    """Campaign in the election NAME, and run COMMAND while leading.
 
     For example: uring elect main "$(hostname)" -- ./main.sh
 
-    VALUE tells others who the leader is.  COMMAND runs as it does under "uring lock".  Without
-    VALUE, print the current leader.
+    VALUE identifies the leader to others.  COMMAND runs as under "uring lock".  Without VALUE,
+    print the current leader.
     """
     election = client.election(name, ttl)
     if value is not None and not listen:

@@ -30,7 +30,7 @@ HOW_TO_INCLUDE = "; --include-running includes them"
 include_running_option = click.option(
     "--include-running",
     is_flag=True,
-    help="Include the keys of running locks, elections and workers.",
+    help="Include the keys of active locks, elections and workers.",
 )
 
 
@@ -85,14 +85,13 @@ def complete(work: Coroutine[Any, Any, None]) -> None:
 @include_running_option
 @with_client
 def export(client: Client, settings: Settings, prefix: str, include_running: bool) -> None:
-    """Print all keys that begin with PREFIX, or all keys, for "uring import".
+    """Print all keys, or those that start with PREFIX, for "uring import".
 
-    Each line is one JSON object with "key" and "value".  Bytes that are not UTF-8 are printed as
-    {"base64": "..."}.  A key that a lease will delete has a "ttl" as well, in seconds.  The keys of
-    running locks, elections and workers are left out, because they are true only at this moment.
+    Each line is a JSON object with "key" and "value", and for leased keys a "ttl" in seconds.
+    Non-UTF-8 bytes are printed as {"base64": "..."}.  The short-lived keys of active locks,
+    elections and workers are skipped.
 
-    Changes that happen during an export may or may not be included.  For an exact copy of the whole
-    cluster, use "uring backup".
+    Changes made during the export may be missed.  For an exact copy, use "uring backup".
     """
     exporting = Export(cast(BaseClient, AwaitableClient(client)), include_running)
     complete(_print(exporting.records(prefix)))

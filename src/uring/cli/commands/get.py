@@ -20,7 +20,7 @@ revision_option = click.option(
     type=click.IntRange(0),
     default=0,
     metavar="N",
-    help="Read the state as it was at this revision.",
+    help="Read the state at this revision.",
 )
 
 
@@ -36,11 +36,11 @@ def item_json(item: Item) -> dict[str, Any]:
 
 @click.command()
 @click.argument("key")
-@click.option("--stale", is_flag=True, help="Answer faster, with a value that may be outdated.")
+@click.option("--stale", is_flag=True, help="Respond faster, with a possibly stale value.")
 @revision_option
 @with_client
 def get(client: Client, settings: Settings, key: str, stale: bool, revision: int) -> None:
-    """Print the value of KEY.  As JSON, this includes its revisions and its lease."""
+    """Print the value of KEY.  JSON output includes its revisions and lease."""
     item = client.look(key, stale=stale, revision=revision)
     if item is None:
         raise Stop(exit_codes.NOT_FOUND, f"there is no key {key!r}")

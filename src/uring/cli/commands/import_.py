@@ -37,18 +37,18 @@ TOKENS = (
 @include_running_option
 @with_client
 def import_(client: Client, settings: Settings, file: IO[bytes], include_running: bool) -> None:
-    """Store the keys in FILE, or from the standard input, as "uring export" prints them.
+    """Import keys from FILE or standard input, in the format of "uring export".
 
     FILE can also be a JSON array of such objects.
 
-    Existing keys are replaced.  Keys that are not in FILE remain.  The keys of running locks,
-    elections and workers are left out.  With --include-running, they are stored if they do not
-    exist, and block locks and partitions until their time to live is over.
+    Existing keys are overwritten; other keys are kept.  The keys of active locks, elections and
+    workers are skipped.  With --include-running, missing ones are stored, and block locks and
+    partitions until their TTL expires.
 
-    A schedule that has run since the export keeps its state, so that no run is repeated.  A timer
-    is stored unless one with its name exists.
+    A schedule that has run since the export keeps its state, so nothing runs twice.  Existing
+    timers are kept too.
 
-    An import does not raise the revision: in another cluster, fencing tokens begin anew.
+    An import does not raise the revision: in another cluster, fencing tokens start over.
     """
     name = name_of(file)
     with progress_bar(

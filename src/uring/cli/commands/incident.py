@@ -34,14 +34,14 @@ DAY_SECONDS = 86_400
     "--html",
     type=UserPath(dir_okay=False, writable=True, path_type=Path),
     metavar="FILE",
-    help="Write one HTML file, which needs nothing else.",
+    help="Write a self-contained HTML file.",
 )
 @with_settings
 def incident(settings: Settings, last: float, html: Path | None) -> None:
-    """Show what happened to the cluster lately, for the post-mortem.
+    """Report recent cluster events, for a postmortem.
 
-    Asks every member for its timeline, its faults and its warnings, and puts them into one order.
-    On a terminal this is text; elsewhere it is an HTML page: uring incident > incident.html
+    Merges all members' timelines, faults and warnings in order.  Prints text on a terminal, and
+    HTML otherwise: uring incident > incident.html
     """
     view, findings = examine(settings, list(settings.nodes))
     if not view.clusters:

@@ -31,56 +31,55 @@ from uring.cli.settings_file import default_path
     type=UserPath(file_okay=False, path_type=Path),
     default="uring-cluster",
     show_default=True,
-    help="Folder for the files of the cluster.",
+    help="Folder for the cluster's files.",
 )
-@click.option("for_compose", "--compose", is_flag=True, help="Write a project for Docker Compose.")
+@click.option("for_compose", "--compose", is_flag=True, help="Write a Docker Compose project.")
 @click.option(
-    "--nodes", type=click.Choice(["1", "3"]), help="With --compose: how many.  [default: 3]"
+    "--nodes",
+    type=click.Choice(["1", "3"]),
+    help="With --compose: the number of nodes.  [default: 3]",
 )
 @click.option(
     "--port",
     type=click.IntRange(1, 65000),
     metavar="PORT",
-    help="With --compose: the port of the first node on this machine.  [default: 8080]",
+    help="With --compose: the first node's host port.  [default: 8080]",
 )
-@click.option(
-    "for_kubernetes", "--kubernetes", is_flag=True, help="Write manifests for Kubernetes."
-)
+@click.option("for_kubernetes", "--kubernetes", is_flag=True, help="Write Kubernetes manifests.")
 @click.option(
     "--image",
     type=Parsed("image", image_name),
-    help="The image that you have built.  Without it, Compose builds one from the checkout.",
+    help="Your image.  Without it, Compose builds one from the checkout.",
 )
 @click.option(
     "--namespace",
     type=Parsed("name", kubernetes.namespace_name),
-    help="With --kubernetes: a namespace that exists.  [default: a new one, uring]",
+    help="With --kubernetes: an existing namespace.  [default: a new one, uring]",
 )
-@click.option("--renew", is_flag=True, help="Renew the certificates of all nodes and clients.")
+@click.option("--renew", is_flag=True, help="Renew all node and client certificates.")
 @click.option("--add", is_flag=True, help="Prepare one more node, at HOST.")
 @click.option(
     *("node_id", "--id"),
     type=click.IntRange(1, 2**63 - 1),
     metavar="ID",
-    help="With --add: the ID of the node.  [default: the next one]",
+    help="With --add: the node's ID.  [default: the next one]",
 )
 @click.option(
     *("names", "--name"),
     type=Parsed("name", host_name),
     multiple=True,
-    help="A name that all nodes share, for programs: one in DNS, or that of a load balancer.  "
-    "Can be repeated.",
+    help="A DNS or load balancer name that all nodes share, for clients.  Repeatable.",
 )
 @click.option(
     *("clients", "--client"),
     type=Parsed("name", client_name),
     multiple=True,
-    help="Issue a certificate for the client with this name.  Can be repeated.",
+    help="Issue a client certificate with this name.  Repeatable.",
 )
 @click.option(
     "--require-certificates",
     is_flag=True,
-    help="Let the nodes refuse clients without a certificate.",
+    help="Require client certificates.",
 )
 @click.option(
     "--valid-for",
@@ -93,7 +92,7 @@ from uring.cli.settings_file import default_path
     "--settings/--no-settings",
     "installs_settings",
     default=True,
-    help="Let the command uring use the new cluster, unless it has settings.  [default: yes]",
+    help=("Point the uring command at the new cluster, unless already configured.  [default: yes]"),
 )
 def init(
     hosts: tuple[Address, ...],
@@ -113,7 +112,7 @@ def init(
     valid_for: float,
     installs_settings: bool,
 ) -> None:
-    """Write the files of a cluster with TLS and tokens: one folder for each HOST.
+    """Generate the files for a cluster with TLS and tokens, one folder per HOST.
 
     The nodes form their cluster when they start.  The default port is 8080.
 

@@ -16,13 +16,13 @@ _lease_id = click.argument("lease_id", metavar="ID", type=click.IntRange(1, 2**6
 
 @click.group()
 def lease() -> None:
-    """Manage leases.  The keys of a lease are deleted unless it is renewed in time."""
+    """Manage leases.  A lease's keys are deleted unless it is renewed in time."""
 
 
 @lease.command("list")
 @with_client
 def list_(client: Client, settings: Settings) -> None:
-    """List all leases, with their length in seconds, their purpose, and their first key."""
+    """List all leases, with their TTL in seconds, purpose and first key."""
     found = client.all_leases()
     rows = (
         (
@@ -53,7 +53,7 @@ def grant(client: Client, settings: Settings, ttl: float) -> None:
 @_lease_id
 @with_client
 def keep_alive(client: Client, settings: Settings, lease_id: int) -> None:
-    """Renew the lease ID once, and print how many seconds it lasts from now on."""
+    """Renew the lease ID once, and print its TTL in seconds."""
     ttl = client.keep_alive(lease_id)
     show(settings, {"id": lease_id, "ttl": ttl}, f"{ttl:g}")
 
@@ -71,6 +71,6 @@ def show_keys(client: Client, settings: Settings, lease_id: int) -> None:
 @_lease_id
 @with_client
 def revoke(client: Client, settings: Settings, lease_id: int) -> None:
-    """End the lease ID now, and delete its keys."""
+    """Revoke the lease ID, and delete its keys."""
     client.revoke(lease_id)
     show(settings, {"id": lease_id})

@@ -15,11 +15,11 @@ from uring.client.values import key_to_json
 
 @click.command("list")
 @click.argument("prefix", default="", type=KEY_PREFIX)
-@click.option("--keys", is_flag=True, help="Print only the keys, one on each line.")
+@click.option("--keys", is_flag=True, help="Print only the keys, one per line.")
 @revision_option
 @with_client
 def list_(client: Client, settings: Settings, prefix: str, keys: bool, revision: int) -> None:
-    """List the keys that begin with PREFIX, or all keys, in order."""
+    """List all keys, or those that start with PREFIX, in order."""
     rows = []
     for item in client.keys(prefix, revision=revision):
         if settings.json:

@@ -31,7 +31,7 @@ TTL = click.option(
 WAIT = click.option(
     "--wait",
     type=Duration(0),
-    help="How long to wait for the lock; 0: do not wait.  [default: no limit]",
+    help="How long to wait for the lock; 0 fails immediately.  [default: no limit]",
 )
 
 
@@ -40,11 +40,11 @@ _LOCK_HELP = f"""Run COMMAND while holding the lock NAME.
 
 For example: uring lock backup -- ./backup.sh
 
-Without --limit or --shared, only one process at a time can hold a lock.  The exit code is that of
-COMMAND.  If the lock is lost, COMMAND is stopped (SIGTERM, then SIGKILL after {GRACE_SECONDS:g}
+Without --limit or --shared, only one process at a time can hold a lock.  COMMAND's exit code is
+passed on.  If the lock is lost, COMMAND is stopped (SIGTERM, then SIGKILL after {GRACE_SECONDS:g}
 seconds), and the exit code is {exit_codes.LOST}.
 
-COMMAND gets the fencing token in the variable URING_LOCK_TOKEN, and the key of the lock in
+COMMAND gets the fencing token in the variable URING_LOCK_TOKEN, and the lock's key in
 URING_LOCK_KEY.  Without COMMAND, both are printed, and the lock is held until Ctrl-C.
 """
 
@@ -57,7 +57,7 @@ URING_LOCK_KEY.  Without COMMAND, both are printed, and the lock is held until C
 @click.option(
     "--limit", type=click.IntRange(1, 2**63 - 1), metavar="N", help="Allow up to N holders."
 )
-@click.option("--shared", is_flag=True, help="Hold the lock as one of any number of readers.")
+@click.option("--shared", is_flag=True, help="Take a shared (read) lock.")
 @reaping_orphans
 @with_client
 def lock(

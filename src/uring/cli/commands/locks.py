@@ -23,7 +23,7 @@ _HEADS = ("state", "process", "for", "token", "limit")
 @click.group(invoke_without_command=True)
 @click.pass_context
 def locks(context: click.Context) -> None:
-    """Show who holds locks and leads elections, and who waits.  Break a lock."""
+    """Show the holders and waiters of locks and elections, or break a lock."""
     if context.invoked_subcommand is None:
         context.invoke(list_)
 
@@ -32,7 +32,7 @@ def locks(context: click.Context) -> None:
 @click.argument("prefix", default="", type=KEY_PREFIX)
 @with_client
 def list_(client: Client, settings: Settings, prefix: str) -> None:
-    """List the holders and waiters of all locks whose names begin with PREFIX."""
+    """List the holders and waiters of locks whose names start with PREFIX."""
     found = client.all_locks(prefix)
     rows = ((key_text(lock["name"]), *row) for lock in found for row in _rows(lock))
     show_list(settings, found, rows, "lock", *_HEADS)
@@ -54,13 +54,13 @@ def show_(client: Client, settings: Settings, name: str) -> None:
 @click.argument("token", type=click.IntRange(1, 2**63 - 1), required=False)
 @with_client
 def break_(client: Client, settings: Settings, name: str, token: int | None) -> None:
-    """Take the lock NAME from all its holders, so that the next in the queue gets it.
+    """Take the lock NAME from its holders, so that the next waiter gets it.
 
-    With TOKEN, which "uring locks" shows, only the process with this fencing token loses its turn,
-    and nothing happens if the lock has changed hands meanwhile.
+    With TOKEN (shown by "uring locks"), only the process with that fencing token is removed, so
+    nothing happens if the lock has changed hands.
 
-    The lease of a holder is revoked, with all its keys, and its fenced writes fail from then on.
-    It is told to stop, but other work may go on for a moment, or for as long as the process hangs.
+    The holder's lease is revoked, with all its keys, and its fenced writes fail.  It is told to
+    stop, but unfenced work may continue briefly, or for as long as the process hangs.
     """
     if not name:
         raise click.UsageError('NAME is empty; "uring locks" lists the names')

@@ -20,7 +20,7 @@ _node_id = click.argument("node_id", metavar="ID", type=click.IntRange(1, 2**63 
 @click.group(invoke_without_command=True)
 @click.pass_context
 def members(context: click.Context) -> None:
-    """Show or change the members of the cluster."""
+    """Show or change the cluster's members."""
     if context.invoked_subcommand is None:
         context.invoke(list_)
 
@@ -28,9 +28,9 @@ def members(context: click.Context) -> None:
 @members.command("list")
 @with_settings
 def list_(settings: Settings) -> None:
-    """Show the members of the cluster, and which of them do not answer.
+    """List the members, and show which are unreachable.
 
-    Any endpoint will do, also one without a leader, or a node that was removed.
+    Any endpoint works, even a removed node or one without a leader.
     """
     cluster = _cluster(settings)
     leader, status = cluster.leader, cluster.results[0].status
@@ -89,9 +89,9 @@ def add(client: Client, settings: Settings, node_id: int, address: str | None) -
 @_node_id
 @with_client
 def promote(client: Client, settings: Settings, node_id: int) -> None:
-    """Wait until the new member ID has copied all data, and has a vote.
+    """Wait until the new member ID has caught up and become a voter.
 
-    This happens by itself.  If it takes longer than --timeout, the exit code is 4.
+    This happens automatically.  The exit code is 4 if it takes longer than --timeout.
     """
     if not client.is_member(node_id):
         raise Stop(
@@ -103,9 +103,7 @@ def promote(client: Client, settings: Settings, node_id: int) -> None:
 
 @members.command()
 @_node_id
-@click.option(
-    "--force", is_flag=True, help="Also if the running voters are no majority afterwards."
-)
+@click.option("--force", is_flag=True, help="Even if the cluster would lose its quorum.")
 @with_client
 def remove(client: Client, settings: Settings, node_id: int, force: bool) -> None:
     """Remove the member ID from the cluster."""

@@ -46,7 +46,7 @@ _numbers = click.argument(
 @click.group(invoke_without_command=True)
 @click.pass_context
 def partitions(context: click.Context) -> None:
-    """Show and steer the partitions of work that programs share by client.partitions()."""
+    """Show and control the partitions of client.partitions()."""
     if context.invoked_subcommand is None:
         context.invoke(list_)
 
@@ -54,7 +54,7 @@ def partitions(context: click.Context) -> None:
 @partitions.command("list")
 @with_client
 def list_(client: Client, settings: Settings) -> None:
-    """List all partitions by name, with the number that nobody serves."""
+    """List all partition sets, and how many partitions are unserved."""
     found = client.all_partitions()
     rows = (
         (each["name"], each["count"], len(each["workers"]), count_in(each["unserved"]))
@@ -67,7 +67,7 @@ def list_(client: Client, settings: Settings) -> None:
 @_name
 @with_client
 def show_(client: Client, settings: Settings, name: str) -> None:
-    """Show the workers that share the partitions NAME, their processes, and their partitions."""
+    """Show the workers of the set NAME, with their processes and partitions."""
     found = threaded.run(steering.look(client._core, name))
     if settings.json:
         show_json(found)
@@ -115,7 +115,7 @@ def _remarks(found: Mapping[str, Any]) -> Iterator[str]:
 @_name
 @with_client
 def moves(client: Client, settings: Settings, name: str) -> None:
-    """List the recent moves of the partitions NAME with their reasons, the newest first."""
+    """List recent moves in the set NAME and their reasons, newest first."""
     found = threaded.run(steering.look(client._core, name)).get("moves", [])
     rows = (
         (
@@ -135,7 +135,7 @@ def moves(client: Client, settings: Settings, name: str) -> None:
 @click.argument("count", type=click.IntRange(1, COUNT_MAX))
 @with_client
 def resize(client: Client, settings: Settings, name: str, count: int) -> None:
-    """Change the number of the partitions NAME to COUNT, a multiple of the current number."""
+    """Resize the set NAME to COUNT partitions, a multiple of the current number."""
     threaded.run(counting.resize(client._core, name, count))
     show(settings, {"name": name, "count": count}, count)
 
@@ -150,10 +150,10 @@ def resize(client: Client, settings: Settings, name: str, count: int) -> None:
 )
 @with_client
 def drain(client: Client, settings: Settings, name: str, worker: str, wait: float | None) -> None:
-    """Move all partitions NAME away from WORKER, and give it no others.
+    """Move all partitions of the set NAME off WORKER, and assign it no more.
 
-    WORKER is its name, its ID, or HOST:PID.  It stays drained until "undrain", or until its process
-    ends.  It keeps its partitions as long as no other worker can take them.
+    WORKER is a name, an ID, or HOST:PID.  It stays drained until "undrain", or until it exits.  It
+    keeps its partitions until another worker can take them.
     """
     found = _steer(client, name, "drain", worker=worker)
     deadline = time.monotonic() + (wait or 0)
@@ -181,7 +181,7 @@ def _owned_by(found: Mapping[str, Any], worker: str) -> int:
 @_worker
 @with_client
 def undrain(client: Client, settings: Settings, name: str, worker: str) -> None:
-    """Give WORKER partitions NAME again, after a drain or after its crashes."""
+    """Assign partitions to WORKER again, after a drain or crashes."""
     found = _steer(client, name, "undrain", worker=worker)
     show(settings, found, f"{worker} can get partitions")
 
@@ -191,7 +191,7 @@ def undrain(client: Client, settings: Settings, name: str, worker: str) -> None:
 @_numbers
 @with_client
 def pause(client: Client, settings: Settings, name: str, numbers: Sequence[list[int]]) -> None:
-    """Stop the work on some of the partitions NAME, such as 17 or 0-3,5, until "resume"."""
+    """Pause some partitions of the set NAME, such as 17 or 0-3,5, until "resume"."""
     _show_paused(settings, _steer(client, name, "pause", partitions=sorted(set().union(*numbers))))
 
 
@@ -200,7 +200,7 @@ def pause(client: Client, settings: Settings, name: str, numbers: Sequence[list[
 @_numbers
 @with_client
 def resume(client: Client, settings: Settings, name: str, numbers: Sequence[list[int]]) -> None:
-    """Start the work on paused partitions again, or retry those now that are set aside."""
+    """Resume paused partitions, or immediately retry those that were set aside."""
     _show_paused(settings, _steer(client, name, "resume", partitions=sorted(set().union(*numbers))))
 
 
@@ -219,7 +219,7 @@ def _show_paused(settings: Settings, found: Mapping[str, Any]) -> None:
 @_worker
 @with_client
 def end_wait(client: Client, settings: Settings, name: str, worker: str) -> None:
-    """Give the partitions NAME that wait for the stopped WORKER to other workers now."""
+    """Reassign the partitions that are waiting for the stopped WORKER to return."""
     found = _steer(client, name, "end-wait", worker=worker)
     show(settings, found, f"no partition waits for {worker}")
 

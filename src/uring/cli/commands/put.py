@@ -32,9 +32,7 @@ if_revision_option = click.option(
     type=Duration(TTL_SECONDS_MIN, TTL_SECONDS_MAX),
     help="Delete the key after this time, such as 90 (seconds), 5m or 7d.",
 )
-@click.option(
-    "--lease", type=click.IntRange(1), metavar="ID", help="Delete the key when this lease ends."
-)
+@click.option("--lease", type=click.IntRange(1), metavar="ID", help="Attach the key to this lease.")
 @click.option("--if-absent", is_flag=True, help="Only if the key does not exist.")
 @if_revision_option
 @with_client
@@ -48,7 +46,7 @@ def put(
     if_absent: bool,
     if_revision: int | None,
 ) -> None:
-    """Store VALUE under KEY.  If VALUE is "-", it is read from the standard input."""
+    """Store VALUE under KEY.  If VALUE is "-", read it from standard input."""
     if if_absent and if_revision is not None:
         raise click.UsageError("--if-revision and --if-absent exclude each other")
     if ttl is not None and lease is not None:

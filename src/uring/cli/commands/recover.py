@@ -29,15 +29,15 @@ from uring.store.failures import DirectoryError, StoreFailed
 )
 @click.option("--advertise", metavar="HOST:PORT", help="Its new address, if that changes.")
 @click.option("--yes", "-y", is_flag=True, help="Recover.  Without it, show the consequences.")
-@click.option("--admin-token", "token", is_flag=True, help="Only create a new token of role admin.")
+@click.option("--admin-token", "token", is_flag=True, help="Only create a new admin token.")
 def recover(
     node_id: int, data_dir: Path | None, advertise: str | None, yes: bool, token: bool
 ) -> None:
     """Make a surviving node the only member of a new cluster.
 
-    This is the last resort, for a cluster that has lost the majority of its members for good.  The
-    node must be stopped.  With --admin-token, its data stays as it is, and it will accept a new
-    token when it starts: use this when all tokens of role admin are lost.
+    This is the last resort after a permanent loss of quorum.  Stop the node first.  If you have
+    lost all admin tokens, use --admin-token: the node keeps its data, and accepts a new token once
+    restarted.
     """
     if yes and token:
         raise click.UsageError("--yes is for a lost quorum, --admin-token for lost tokens")

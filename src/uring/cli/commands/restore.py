@@ -34,7 +34,7 @@ WRONG_CLOCK = (
     type=UserPath(path_type=Path),
     help="A new or empty directory.  [default: raft-leveldb-<id>]",
 )
-@click.option("--check", is_flag=True, help="Only check that the backup is complete and undamaged.")
+@click.option("--check", is_flag=True, help="Only verify the backup.")
 @click.pass_obj
 def restore(
     settings: Settings,
@@ -44,10 +44,10 @@ def restore(
     data_dir: Path | None,
     check: bool,
 ) -> None:
-    """Create the data of a new cluster, with one node, from the backup FILE.
+    """Create the data directory of a new single-node cluster from the backup FILE.
 
-    It first shows the backup's cluster, time and number of keys, and warns if another backup in the
-    same directory is much fuller.  With --check, it does only that.
+    First shows the backup's cluster, time and key count, and warns if another backup in the same
+    directory has far more data.  With --check, it stops there.
     """
     with file_errors(file):
         if check:

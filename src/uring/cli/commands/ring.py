@@ -39,7 +39,7 @@ def ring(context: click.Context) -> None:
 @ring.command("show")
 @with_client
 def show_(client: Client, settings: Settings) -> None:
-    """Show the nodes of the ring, the vnodes of each, and vnodes that are not served."""
+    """Show the ring's nodes, their vnodes, and any unserved vnodes."""
     nodes = client.ring_nodes()
     _show_ring(settings, nodes)
     workers = client.ring_handoffs()["nodes"] if nodes and not settings.json else ()
@@ -56,8 +56,7 @@ def show_(client: Client, settings: Settings) -> None:
 @click.option(
     "--hold/--no-hold",
     default=None,
-    help="Whether vnodes wait for a worker that has ended (the default), or go to other workers "
-    "without their data.",
+    help="Whether vnodes wait for an exited worker (the default), or move without their data.",
 )
 @with_client
 def size(client: Client, settings: Settings, vnodes: int | None, hold: bool | None) -> None:
@@ -94,7 +93,7 @@ def remove(client: Client, settings: Settings, node: str) -> None:
 @click.argument("node")
 @with_client
 def abandon(client: Client, settings: Settings, node: str) -> None:
-    """Give up the data of NODE, whose process has ended: other workers get its vnodes."""
+    """Abandon the data of NODE, which has exited, and reassign its vnodes."""
     taken = client.abandon_ring_node(node)  # refused if its process is running
     with suppress(NotFound):  # it was removed before, or has no more vnodes
         client.remove_ring_node(node)
@@ -145,7 +144,7 @@ def _repeated(*names: str, parse: Any = str, **more: Any) -> Any:
     "--weight", "weights", parse=_weight_of_node, metavar="NAME=WEIGHT", help="Change a weight."
 )
 @_repeated("--zone", "zones", parse=_pair, metavar="NAME=ZONE", help="Change a zone.")
-@click.option("--out", type=UserFile("wb"), help='File for the plan, to be used by "commit".')
+@click.option("--out", type=UserFile("wb"), help='Save the plan to this file, for "commit".')
 @with_client
 def plan(
     client: Client,
@@ -156,9 +155,9 @@ def plan(
     zones: Sequence[tuple[str, str]],
     out: Any,
 ) -> None:
-    """Show what a change of the ring would move, without changing anything.
+    """Preview a change to the ring.
 
-    The options can be repeated.  All of them together are one change.
+    The options are repeatable, and together form one change.
     """
     if not (add or remove or weights or zones):
         raise click.UsageError("name at least one change: --add, --remove, --weight, --zone")
@@ -195,9 +194,9 @@ def _given_away(relocations: Mapping[str, Any]) -> dict[str, int]:
 @click.argument("file", type=UserFile("rb"), metavar="PLAN")
 @with_client
 def commit(client: Client, settings: Settings, file: Any) -> None:
-    """Carry out the PLAN that "uring ring plan --out FILE" wrote, and show the ring.
+    """Apply a PLAN saved by "uring ring plan --out FILE", and show the ring.
 
-    If the ring has changed since then, nothing happens, and the exit code is 3: plan again.
+    If the ring has changed since, nothing happens, and the exit code is 3: plan again.
     """
     planned = read_document(file, name_of(file))
     if isinstance(planned, dict) and isinstance(planned.get("plan"), dict):

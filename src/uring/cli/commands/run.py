@@ -19,15 +19,15 @@ from uring.client.witness.program import interpreter_arguments
 @click.argument("name")
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
 def run(name: str, command: tuple[str, ...]) -> None:
-    """Run COMMAND, a worker that shares the partitions NAME with others.
+    """Run COMMAND as a worker of the partition set NAME.
 
     For example, in a container: uring run jobs -- python worker.py
 
-    If COMMAND is killed, other workers get its partitions at once.  Without "uring run", this works
-    unless COMMAND is the first process of a container, with which all its other processes end.
+    If COMMAND is killed, its partitions fail over immediately.  You only need this wrapper if
+    COMMAND would be a container's first process, whose exit kills all the others.
 
-    COMMAND gets the signals that are sent to this process, and NAME in URING_PARTITIONS.  The exit
-    code is that of COMMAND.
+    COMMAND receives this process's signals, and NAME in URING_PARTITIONS.  Its exit code is passed
+    on.
     """
     require_executable(command[0])
     run_under_witness(command, {"URING_PARTITIONS": name})

@@ -27,7 +27,7 @@ def schedules(context: click.Context) -> None:
 @schedules.command("list")
 @with_client
 def list_(client: Client, settings: Settings) -> None:
-    """List all schedules with their last and next run, in the time zone of this machine."""
+    """List all schedules with their last and next run, in local time."""
     found = client.all_schedules()
     rows = (
         (
@@ -47,7 +47,7 @@ def list_(client: Client, settings: Settings) -> None:
 @_name
 @with_client
 def show_(client: Client, settings: Settings, name: str) -> None:
-    """Show the last runs of the schedule NAME, the newest first."""
+    """Show recent runs of the schedule NAME, newest first."""
     found = client.schedule(name).history()
     rows = (
         (
@@ -68,7 +68,7 @@ def show_(client: Client, settings: Settings, name: str) -> None:
 @_name
 @with_client
 def pause(client: Client, settings: Settings, name: str) -> None:
-    """Let no process start a run of the schedule NAME."""
+    """Pause the schedule NAME in all processes."""
     client.schedule(name).pause()
     show(settings, {"name": name, "paused": True})
 
@@ -77,7 +77,7 @@ def pause(client: Client, settings: Settings, name: str) -> None:
 @_name
 @with_client
 def resume(client: Client, settings: Settings, name: str) -> None:
-    """End the pause of the schedule NAME.  The due times of the pause are skipped."""
+    """Resume the schedule NAME, skipping runs that were due while paused."""
     client.schedule(name).resume()
     show(settings, {"name": name, "paused": False})
 
@@ -86,7 +86,7 @@ def resume(client: Client, settings: Settings, name: str) -> None:
 @_name
 @with_client
 def run(client: Client, settings: Settings, name: str) -> None:
-    """Let one of its processes run the schedule NAME now, in addition to the due times."""
+    """Trigger an extra run of the schedule NAME now."""
     client.schedule(name).trigger()
     show(settings, {"name": name})
 
@@ -95,7 +95,7 @@ def run(client: Client, settings: Settings, name: str) -> None:
 @_name
 @with_client
 def remove(client: Client, settings: Settings, name: str) -> None:
-    """Delete the schedule NAME and its history.  A process that runs it creates it anew."""
+    """Delete the schedule NAME and its history.  A process still running it recreates it."""
     client.schedule(name).remove()
     show(settings, {"name": name})
 

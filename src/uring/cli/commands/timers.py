@@ -60,7 +60,7 @@ def timers(context: click.Context) -> None:
 @timers.command("list")
 @click.argument("set_name", metavar="[SET]", required=False)
 @click.argument("prefix", default="", type=KEY_PREFIX)
-@click.option("--failed", is_flag=True, help="Only timers whose last attempt has failed.")
+@click.option("--failed", is_flag=True, help="Only timers whose last attempt failed.")
 @click.option("--limit", type=click.IntRange(1), metavar="N", help="At most N timers.")
 @with_client
 def list_(
@@ -71,9 +71,9 @@ def list_(
     failed: bool,
     limit: int | None,
 ) -> None:
-    """List the timers of SET whose names begin with PREFIX, or count those of all sets.
+    """List the timers of SET whose names start with PREFIX, or summarize all sets.
 
-    Times are in the time zone of this machine.
+    Times are local.
     """
     if set_name is None:
         if failed or limit:
@@ -100,7 +100,7 @@ def list_(
 @_name
 @with_client
 def show_(client: Client, settings: Settings, set_name: str, name: str) -> None:
-    """Show the timer NAME of SET, with its data and its last error."""
+    """Show the timer NAME of SET, with its data and last error."""
     found = client.timers(set_name).get(name)
     if found is None:
         raise _missing(set_name, name)
@@ -132,15 +132,15 @@ def _parse_time(text: str) -> datetime:
     type=Parsed("time", _parse_time),
     help="Run once, at this time: ISO 8601, with an offset or --zone.",
 )
-@click.option("--cron", metavar="EXPRESSION", help="Run at the times of this expression.")
-@click.option("--every", type=Duration(), help="Run at the multiples of this interval.")
+@click.option("--cron", metavar="EXPRESSION", help="Recur on this cron expression.")
+@click.option("--every", type=Duration(), help="Recur at multiples of this interval.")
 @click.option("--zone", help="The time zone of --cron and --at.  [default for --cron: UTC]")
 @click.option(
     "--missed",
     type=click.Choice(["all", "last"]),
     default="last",
     show_default=True,
-    help="Which of the times at which nobody could run are run later.",
+    help="Which missed runs to make up.",
 )
 @click.option("--data", type=JSON_DATA, help="The value of run.data.")
 @_replace
@@ -208,7 +208,7 @@ def _parse_options(options: Any) -> None:
 def retry(
     client: Client, settings: Settings, set_name: str, name: str | None, failed: bool
 ) -> None:
-    """Make the failed timer NAME of SET due now.  With --failed, print the number of timers."""
+    """Retry the failed timer NAME of SET now.  With --failed, print how many were retried."""
     of_set = client.timers(set_name)
     if failed:
         count = of_set.retry_failed(literal_prefix(name or ""))
@@ -228,7 +228,7 @@ def retry(
 @_name
 @with_client
 def cancel(client: Client, settings: Settings, set_name: str, name: str) -> None:
-    """Delete the timer NAME of SET.  A run that has begun goes on."""
+    """Delete the timer NAME of SET.  A running job continues."""
     if not client.timers(set_name).cancel(name):
         raise _missing(set_name, name)
     show(settings, {"name": name})

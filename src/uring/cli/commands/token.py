@@ -22,18 +22,18 @@ def token() -> None:
     "--role",
     type=click.Choice(["read", "write", "admin"]),
     required=True,
-    help="The permissions of the token.",
+    help="The token's permissions.",
 )
 @click.option(
     *("--prefix", "prefixes"),
     type=KEY_PREFIX,
     multiple=True,
-    help="Allow only keys with this prefix.  Can be repeated.",
+    help="Allow only keys with this prefix.  Repeatable.",
 )
 @click.option(
     "--certificate",
     is_flag=True,
-    help="Give the role to clients whose certificates have the common name NAME, without a secret.",
+    help="Authenticate by a client certificate with the common name NAME, not a secret.",
 )
 @with_client
 def add(
@@ -52,7 +52,7 @@ def add(
 @token.command("list")
 @with_client
 def list_(client: Client, settings: Settings) -> None:
-    """List the tokens, without their secret parts."""
+    """List the tokens, without their secrets."""
     found = client.tokens()
     fields = ("id", "name", "role", "created")
     rows = (

@@ -41,10 +41,10 @@ def _parts(body: Any, name: str) -> list[Any]:
 @click.argument("transaction", type=UserFile("rb"), default="-")
 @with_client
 def txn(client: Client, settings: Settings, transaction: IO[bytes]) -> None:
-    """Run the TRANSACTION in a file, or from the standard input, and print the result as JSON.
+    """Run a TRANSACTION from a file or standard input, and print the result as JSON.
 
-    The format is that of POST /txn: {"compare": [...], "then": [...], "else": [...]}.  If the
-    comparisons did not hold, the exit code is 3.
+    The format is the same as for POST /txn: {"compare": [...], "then": [...], "else": [...]}.  The
+    exit code is 3 if a comparison fails.
     """
     name = name_of(transaction)
     parts = _parts(read_document(transaction, name), name)

@@ -45,7 +45,7 @@ _FIRST_PORT, _LAST_PORT = 8081, 9081
     "--port",
     type=click.IntRange(1024, 65536 - NODES),
     metavar="PORT",
-    help=f"The first of {NODES} ports in a row.  [default: free ones, from {_FIRST_PORT} on]",
+    help=(f"The first of {NODES} consecutive ports.  [default: free ones, from {_FIRST_PORT} on]"),
 )
 @click.option(
     "--data-dir",
@@ -53,17 +53,17 @@ _FIRST_PORT, _LAST_PORT = 8081, 9081
     type=UserPath(file_okay=False, path_type=Path),
     default="uring-data",
     show_default=True,
-    help="Folder for the data and the logs.  If it has data, the cluster continues with it.",
+    help="Folder for data and logs.  Existing data is reused.",
 )
 @click.option(
     "--secure", is_flag=True, help='Use TLS and tokens, with the files that "uring init" writes.'
 )
 @click.pass_obj
 def up(settings: Settings, port: int | None, data_dir: Path, secure: bool) -> None:
-    """Start a cluster of three nodes on this machine, and keep it running until Ctrl-C.
+    """Run a three-node development cluster on this machine until Ctrl-C.
 
-    Other "uring" commands find this cluster without any options.  It listens on 127.0.0.1 only, and
-    is meant for trying uring and for development.  To keep using the same terminal, add "&".
+    It listens only on 127.0.0.1, and other "uring" commands find it automatically.  To keep using
+    the terminal, add "&".
     """
     data_dir = data_dir.absolute()
     if others := running(data_dir):

@@ -21,7 +21,7 @@ from uring.client.values import key_from_json
 @click.argument("prefix", default="", type=KEY_PREFIX)
 @click.option("--snapshot", is_flag=True, help="Print the existing keys first.")
 @click.option(
-    "--from", "start", type=click.IntRange(1), metavar="N", help="Begin with this revision."
+    "--from", "start", type=click.IntRange(1), metavar="N", help="Start at this revision."
 )
 @click.option("--count", type=click.IntRange(1), metavar="N", help="Stop after this many changes.")
 @click.option(
@@ -29,7 +29,7 @@ from uring.client.values import key_from_json
     type=click.Choice(["kv", "mring", "uring"]),
     default="kv",
     show_default=True,
-    help="Watch keys (kv), the ring (mring), or the members of the cluster (uring).",
+    help="Watch keys (kv), the ring (mring), or cluster members (uring).",
 )
 @with_client
 def watch(
@@ -41,10 +41,9 @@ def watch(
     count: int | None,
     channel: str,
 ) -> None:
-    """Print every change of the keys that begin with PREFIX, or of all keys, until Ctrl-C.
+    """Print changes to all keys, or those that start with PREFIX, until Ctrl-C.
 
-    If a node is lost, the watch continues at another one.  It prints each change exactly once, in
-    order.
+    The watch fails over between nodes, and prints each change exactly once, in order.
     """
     if not settings.json and sys.stderr.isatty():
         click.echo("Waiting for changes.  Ctrl-C stops.", err=True)
