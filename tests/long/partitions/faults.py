@@ -59,7 +59,7 @@ class Faults:
         await self.workers.start(name, endpoints=endpoints, is_named=self.random.random() < 0.7)
 
     async def count_moves(self, client: Client) -> None:
-        async with FollowedKeys(client, "partitions/jobs/keeper/moves") as changes:
+        async with FollowedKeys(client._context, "partitions/jobs/keeper/moves") as changes:
             async for keys, _ in changes:
                 for item in keys.values():
                     moves = json.loads(item.value)
