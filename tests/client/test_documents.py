@@ -12,7 +12,7 @@ from tests.client import generate_sync
 from uring.client import Client, Lock, WebSocketSession
 
 DOCS = Path(__file__).parents[2] / "docs"
-PAGES = ("python-client.md", "recipes.md", "schedules.md", "partitions.md")
+PAGES = ("python-client.md", "recipes.md", "schedules.md", "partitions.md", "assignments.md")
 
 
 class CompletenessTests(SynchronousTestCase):
