@@ -77,7 +77,7 @@ class QuorumTests(SynchronousTestCase):
         ]
         found = findings(results)
         self.assertEqual(found[0].kind, Kind.NO_QUORUM)
-        self.assertIn("it runs, but the others do not reach it", found[0].evidence[0])
+        self.assertIn("it is running, but the others cannot reach it", found[0].evidence[0])
 
     def test_stopped(self) -> None:
         """The advice for a stopped process of this machine is to continue it."""
@@ -127,7 +127,7 @@ class MemberTests(SynchronousTestCase):
         self.assertEqual([(each.kind, each.subject) for each in found], [
             (Kind.LAGGING, f"node 3 ({address(3)})")
         ])  # fmt: skip
-        self.assertIn("1 entries were applied since", " ".join(found[0].evidence))
+        self.assertIn("1 entries were applied during", " ".join(found[0].evidence))
 
     def test_cut_off(self) -> None:
         """An isolated member lags after the next write."""
@@ -135,14 +135,14 @@ class MemberTests(SynchronousTestCase):
         ours = [answer(1, *TWO_LEFT), without_leader(cut)]
         found = findings(ours, earlier=ours)
         self.assertEqual([each.kind for each in found], [Kind.LAGGING])
-        self.assertIn("the others do not reach it", " ".join(found[0].evidence))
+        self.assertIn("the others cannot reach it", " ".join(found[0].evidence))
 
     def test_cut_off_while_nobody_writes(self) -> None:
         """An isolated member is a finding even without writes."""
         cut = without_leader(answer(3, gone(1), gone(2), line(3, age=0.0)))
         (found,) = findings([answer(1, *TWO_LEFT), cut])
         self.assertEqual(found.kind, Kind.MEMBER_DOWN)
-        self.assertIn("do not reach it", found.text)
+        self.assertIn("cannot reach it", found.text)
 
     def test_slow_disk(self) -> None:
         """Slow syncs now, slow writes lately, or a write that hangs: each is a slow disk."""

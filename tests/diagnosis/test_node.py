@@ -55,7 +55,7 @@ class NodeTests(SynchronousTestCase):
         """A node that cannot tell whether the others run says so, and where to look."""
         (found,) = told(*ALONE, leader=None, scheme="https://")
         self.assertEqual(found.kind, Kind.NO_QUORUM)
-        self.assertIn("the others may go on without it", found.text)
+        self.assertIn("the others may continue without it", found.text)
         self.assertIn(f"uring -e https://{address(2)},https://{address(3)} doctor", found.next[0])
 
     def test_never_heard(self) -> None:
@@ -68,7 +68,7 @@ class NodeTests(SynchronousTestCase):
         """A refused connection of half a minute ago says nothing about the present."""
         old = [{**problem("refused", each), "age": 25.0} for each in (2, 3)]
         (found,) = told(*ALONE, leader=None, peer_problems=old)
-        self.assertIn("the others may go on without it", found.text)
+        self.assertIn("the others may continue without it", found.text)
 
     def test_member_down(self) -> None:
         """A member whose process has ended is named, with the command that starts it."""
@@ -122,6 +122,6 @@ class DoctorTests(SynchronousTestCase):
         survivor = without_leader(answer(1, *ALONE))
         unasked = [evolve(silent(each), named=False) for each in (2, 3)]
         (found,) = findings((survivor, *unasked))
-        self.assertIn("the others may go on without it", found.text)
+        self.assertIn("the others may continue without it", found.text)
         self.assertIn("from another machine", found.next[0])
         self.assertIn("only if the disks of a majority are lost for good", found.next[-1])

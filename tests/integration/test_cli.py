@@ -110,7 +110,7 @@ class CommandTests(CommandTestCase):
         file = self.directory / "keys.jsonl"
         lines = [json.dumps({"key": key, "value": to_json(value)}) for key, value in values.items()]
         file.write_text("\n".join([*lines, '{"key": "leased", "value": "x", "ttl": 60}\n']))
-        note = "fencing tokens begin anew"
+        note = "fencing tokens start over"
         self.assertEqual(await self.uring("import", str(file), warns=note), "1104 keys stored\n")
         found = {item.key: item.value async for item in client.keys("")}
         self.assertEqual(found, {**values, "leased": "x"})

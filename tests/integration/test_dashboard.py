@@ -190,7 +190,7 @@ class KeyTests(BrowserTestCase):
         found = await client.get("dos") or ""
         self.assertEqual(found.replace("typed", ""), "1\r\n2\r\n")
         await self.choose(page, "mixed")
-        await page.until_text("its line ends are mixed")
+        await page.until_text("its line endings are mixed")
         self.assertTrue(await page.evaluate("document.getElementById('save').disabled"))
 
     async def test_keys_that_are_not_text(self) -> None:

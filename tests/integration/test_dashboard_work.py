@@ -73,7 +73,7 @@ class WorkTests(BrowserTestCase):
         client.schedule("shop/100% nightly", cron="0 3 1 1 *").start(job)
         page = await self.opened(address)
         await page.click("[aria-label='Last runs of shop/100% nightly']")
-        await page.until_text("No run has ended yet.")
+        await page.until_text("No run has finished yet.")
         for count in (1, 2):
             await page.click("[aria-label^='Run now']")
             await page.click("#confirm-yes")

@@ -136,7 +136,7 @@ class DoctorTests(RegistrationTestCase):
         self.put("partitions/jobs/count", "4")
         self.put("partitions/jobs/workers/9", "{}", self.done(self.client.grant(TTL)))
         self.pass_time(1.0)
-        self.assertIdle("owns 4, and has a key that it has not stored itself")
+        self.assertIdle("owns 4, and has a key that it did not store itself")
 
     def test_several_owners(self):
         self.begin("a", count=1)

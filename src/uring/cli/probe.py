@@ -80,9 +80,7 @@ async def _probe(settings: Settings, address: str, named: bool, brief: bool = Fa
     try:
         status = await client.status()
         if not isinstance(status, dict) or "role" not in status:
-            return evolve(
-                result, outcome=Outcome.FOREIGN, detail="its answer is not that of a node"
-            )
+            return evolve(result, outcome=Outcome.FOREIGN, detail="the response is not from a node")
         before = time.time()
         nodes = tuple(each for each in await client.cluster() if isinstance(each, dict))
         after = time.time()
@@ -163,7 +161,7 @@ def _classify(error: UringError) -> tuple[Outcome, str]:
         return Outcome.SILENT, "no answer in time"
     is_garbled = isinstance(cause, h11.ProtocolError)
     if is_garbled or isinstance(error, errors.BadRequest | errors.NotFound | ProtocolError):
-        return Outcome.FOREIGN, f"its answer is not that of a node ({text[:100]})"
+        return Outcome.FOREIGN, f"the response is not from a node ({text[:100]})"
     return Outcome.UNREACHABLE, text
 
 

@@ -34,7 +34,7 @@ def _other_clusters(member: MemberView, backup: Mapping[str, Any]) -> Finding:
             if not each["replaced"]
         ],
         (
-            "if this node has lost its disk and founded an empty cluster, stop it, and mount the "
+            "if this node has lost its disk and created an empty cluster, stop it, and mount the "
             "disk or restore that backup: see docs/operations/backups.md",
             f"otherwise, move those files out of the directory on {_host(member)}, and give each "
             "cluster its own --backup-dir",

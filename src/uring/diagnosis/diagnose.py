@@ -83,7 +83,7 @@ def diagnose_from_node(
 def _removed(status: Mapping[str, Any], address: str, scheme: str) -> Finding:
     """Return the finding of a removed node, whose view of the other members is old."""
     node_id, members = status["id"], ",".join(scheme + each for each in status["ask"])
-    purpose = "only if it is to be a member again; otherwise stop it"
+    purpose = "only if it should rejoin; otherwise stop it"
     return Finding(
         Kind.NOT_A_MEMBER,
         f"node {node_id} ({address})",
@@ -99,7 +99,7 @@ def _check_addresses(view: ClusterView) -> Iterator[Finding]:
         yield Finding(
             Kind.UNAUTHORIZED,
             ", ".join(plain(result.address) for result in closed),
-            "a token that may read is wanted, and little can be seen without",
+            "a token with read access is required to see more",
             [f"{plain(result.address)}: {result.detail}" for result in closed],
             [f"uring --token-file FILE -e {','.join(each.address for each in closed)} doctor"],
         )
@@ -110,7 +110,7 @@ def _check_addresses(view: ClusterView) -> Iterator[Finding]:
         elif result.outcome == Outcome.UNAUTHORIZED:
             yield from _without_token(result)
         elif result.outcome == Outcome.FULL:
-            clients = f"ss -Htn 'sport = :{where.rpartition(':')[2]}'  # there: who has them?"
+            clients = f"ss -Htn 'sport = :{where.rpartition(':')[2]}'  # run there to list clients"
             text, _, advice = result.detail.partition("; ")
             yield Finding(Kind.CONNECTION_LIMIT, where, text, next=[clients, advice])
         elif result.code == "certificate_expired":
@@ -136,7 +136,7 @@ def _unanswered(view: ClusterView, result: ProbeResult) -> Iterator[Finding]:
         yield port_taken(where, process, result.detail)
     elif member is None or member.is_alive:
         evidence = [result.detail, f"{process.name} listens there" if process else ""]
-        advice = ["uring doctor --config FILE  # there; or the node's options in place of --config"]
+        advice = ["uring doctor --config FILE  # on that machine; or pass the node's options"]
         if member is not None:
             evidence.append(f"the other members hear node {member.id} there")
             advice = [f"{curl(result, where, 'livez')}  # is it a firewall, a tunnel, a name?"]
@@ -169,7 +169,7 @@ def _without_token(result: ProbeResult) -> Iterator[Finding]:
         yield Finding(
             Kind.NO_QUORUM,
             f"cluster {result.cluster[:8]}" if result.cluster else where,
-            "no leader is known; which voters are missing can be seen with a token only",
+            "no leader is known; a token is required to see which voters are missing",
             [f"{where}: {failed['leader']}"],
             [f"uring --token-file FILE -e {result.address} doctor"],
         )

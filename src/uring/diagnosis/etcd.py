@@ -10,7 +10,7 @@ from uring.diagnosis.findings import Finding, Kind
 
 SUBJECT = "etcd"
 _MAKE_ROOM = (
-    "etcdctl compact REVISION  # `etcdctl endpoint status -w fields` shows the present one",
+    "etcdctl compact REVISION  # `etcdctl endpoint status -w fields` shows the current one",
     "etcdctl defrag --cluster",
     "etcdctl alarm disarm",
     "start etcd with --auto-compaction-retention=5m, or with a higher --quota-backend-bytes",

@@ -101,7 +101,7 @@ def port_taken(address: str, process: Process | None, detail: str = "") -> Findi
     return Finding(
         Kind.PORT_TAKEN,
         address,
-        f"port {port} is in use by something else than the node that belongs there",
+        f"port {port} is in use by something other than the node that belongs there",
         (detail, f"{process.name} listens there" if process is not None else ""),
         (
             f"ss -ltnp 'sport = :{port}'",
@@ -172,6 +172,6 @@ def last_resort(cluster: Cluster) -> str:
     data_dir = shlex.quote(str(contact.status.get("data_dir") or "DIR"))
     return (
         "only if the disks of a majority are lost for good, see docs/operations/lost-quorum.md; "
-        "it begins on each stopped survivor with a command that changes nothing, such as: "
-        f"uring recover --id {contact.id} --data-dir {data_dir}"
+        f"start with a dry run on each stopped survivor, such as: uring recover --id {contact.id} "
+        f"--data-dir {data_dir}"
     )

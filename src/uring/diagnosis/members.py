@@ -65,7 +65,7 @@ def check_quorum(cluster: Cluster, wiped: set[int]) -> Finding | None:
         and not (each.stopped or each.is_alive or each.is_gone or each.outcome == Outcome.FOREIGN)
     ]
     if len(unknown) >= cluster.quorum:
-        text += f" through node {cluster.contact.id}; the others may go on without it"
+        text += f" through node {cluster.contact.id}; the others may continue without it"
         others = ",".join(cluster.contact.scheme + member.address for member in unknown)
         question = "from another machine: do they have a leader?"
         advice.insert(0, f"uring -e {others} doctor  # {question}")
@@ -80,7 +80,7 @@ def check_quorum(cluster: Cluster, wiped: set[int]) -> Finding | None:
 def _why_missing(member: MemberView) -> str:
     """Return why the other members do not reach ``member``."""
     if member.answer is not None:
-        return "it runs, but the others do not reach it"
+        return "it is running, but the others cannot reach it"
     if member.stopped is not None:
         return member.stopped.name
     if member.probe is not None and not member.probe.answered:
@@ -115,7 +115,7 @@ def _down(cluster: Cluster, member: MemberView) -> Finding | None:
     behind = _entries_behind(cluster, member)
     evidence = [
         f"{member.address}: {_why_missing(member)}",
-        f"the others heard of it {member.age:.0f} s ago" if member.age < NEVER else "",
+        f"the others last heard from it {member.age:.0f} s ago" if member.age < NEVER else "",
         _positions(cluster, member) if behind else "",
     ]
     kind, text = Kind.MEMBER_DOWN, "it does not run" if member.is_gone else "it does not answer"
@@ -136,11 +136,11 @@ def _behind(view: ClusterView, cluster: Cluster, member: MemberView) -> Finding 
     evidence = [_positions(cluster, member)]
     advice = curl(cluster.contact, member.address, "readyz?verbose")
     if _is_isolated(cluster, member):
-        evidence += ["it runs, but the others do not reach it", *_peer_problems(member)]
+        evidence += ["it is running, but the others cannot reach it", *_peer_problems(member)]
         advice = check_connection(cluster, member)
     if before is not None and member.id in before.members:
         moved = member.applied - before.members[member.id].applied
-        evidence.append(f"{moved} entries were applied since a moment ago")
+        evidence.append(f"{moved} entries were applied during this check")
     text = f"it is {behind} entries behind"
     return Finding(Kind.LAGGING, member.name, text, evidence, (advice, "uring doctor"))
 
@@ -149,7 +149,10 @@ def _isolated(cluster: Cluster, member: MemberView) -> Finding | None:
     """Report members that will be behind after the next write."""
     if not cluster.has_quorum or not _is_isolated(cluster, member):
         return None
-    text, advice = "it runs, but the others do not reach it", check_connection(cluster, member)
+    text, advice = (
+        "it is running, but the others cannot reach it",
+        check_connection(cluster, member),
+    )
     return Finding(Kind.MEMBER_DOWN, member.name, text, _peer_problems(member), [advice])
 
 
@@ -203,7 +206,7 @@ def _slowness(member: MemberView) -> list[str]:
         evidence.append(f"small synced writes take {shown} ms")
     mean, count = float(entry.get("log_write_mean_ms", 0)), int(entry.get("log_writes", 0))
     if mean >= (SLOW_MEAN_MS if writes_ms else SLOW_MS):
-        evidence.append(f"its last {count} writes of the log took {mean:.0f} ms in the mean")
+        evidence.append(f"its last {count} log writes took {mean:.0f} ms on average")
     if "disk" in (entry.get("fault_codes") or ()):
         evidence += map(str, entry.get("faults", ()))
     if answer is not None and answer.write_error and not _is_full(member):
@@ -232,9 +235,7 @@ def disk_full(subject: str, free: int, total: int, reserve: int, data_dir: str) 
     """Return the finding that the disk of ``data_dir`` is nearly full."""
     evidence = f"{free / MIB:.0f} MiB of {total / MIB:.0f} MiB are free"
     if reserve:
-        evidence += (
-            f"; with less than {reserve / MIB:.0f} MiB no new data is taken (--disk-reserve-mb)"
-        )
+        evidence += f"; below {reserve / MIB:.0f} MiB new data is refused (--disk-reserve-mb)"
     return Finding(
         Kind.DISK_FULL,
         subject,
@@ -261,8 +262,8 @@ def check_disks(cluster: Cluster) -> dict[str, Finding]:
 def _diverged(cluster: Cluster, result: ProbeResult) -> Finding:
     logs = [_log_of(each) for each in sorted(cluster.results, key=lambda each: each.id)]
     advice = (
-        "compare the members above: whose disk was restored, cloned or mounted anew? This node "
-        "may have the only copy of acknowledged writes, so keep its data directory",
+        "compare the members above: whose disk was restored, cloned or remounted? This node may "
+        "have the only copy of acknowledged writes, so keep its data directory",
         "if the right disk of a member still exists: stop that member, and start it with that disk",
         f"otherwise choose the data that the cluster continues with: {_MANUAL}",
     )

@@ -70,7 +70,7 @@ class RefusedNodes:
             f"start it with {cluster.peer_option}, without --bootstrap",
             f"{cluster.command} members add {member.id}",
         ]
-        why = f"it has founded another cluster ({other.id}) with --bootstrap or --initial-cluster"
+        why = f"it has created another cluster ({other.id}) with --bootstrap or --initial-cluster"
         self._wiped(cluster, member, why, member.address, advice)
 
     def _wiped(
@@ -89,12 +89,12 @@ class RefusedNodes:
         evidence = [
             why,
             f"{cluster.name} knows it with the data directory {member.instance[:8]}",
-            "if the disk is only not mounted: stop it, mount it, and start it again",
+            "if the disk is just not mounted: stop it, mount it, and start it again",
         ]
         if address != member.address:
             evidence.append(
-                f"it comes from {address}; if that at {member.address} still has its data, start "
-                "that one, and give the other another --id"
+                f"it comes from {address}; if the node at {member.address} still has its data, "
+                "start that one, and give this one a different --id"
             )
         text = "it has come back without the data that it had"
         advice = advice or replace_member(cluster, member)
@@ -131,13 +131,12 @@ class RefusedNodes:
         if {own, peer} & self.founders:
             return
         member = next((m for m in cluster.members.values() if m.address == peer), None)
-        text = "two nodes that are to talk to each other are of different clusters"
+        text = "two nodes that should be peers belong to different clusters"
         if member is not None:
-            text = f"where node {member.id} should be there is a node of another cluster"
+            text = f"a node of another cluster is at node {member.id}'s address"
         first, second = sorted((own, peer))
         advice = (
-            f"remove --peer {peer} from the options of the node at {own}, or --peer {own} from "
-            f"those of the node at {peer}",
+            f"remove --peer {peer} from the node at {own}, or --peer {own} from the node at {peer}",
             f"uring -e {result.scheme}{first},{result.scheme}{second} status",
         )
         evidence = f"at {own}: {problem.reason}"
@@ -151,7 +150,7 @@ class RefusedNodes:
                 f"the node at {problem.address}",
                 f"two nodes call themselves {result.id}",
                 [f"{plain(result.address)}: {problem.reason}"],
-                ["start the one that is no member yet with a new --id and a new --data-dir"],
+                ["start the one that is not a member yet with a new --id and a new --data-dir"],
             )
         elif problem.code in _NOT_TRUSTED:
             advice = "compare --peer-ca, --peer-cert, --peer-key and --peer-secret-file of both"
@@ -175,8 +174,8 @@ class RefusedNodes:
         for result in cluster.results:
             if cluster.members and result.id not in cluster.members:
                 name = f"node {result.id} ({plain(result.address)})"
-                text = f"it is no member of {cluster.name}: it was removed, or is not added yet"
-                purpose = "only if it is to be a member; otherwise stop it"
+                text = f"it is not a member of {cluster.name}: it was removed, or is not added yet"
+                purpose = "only if it should be a member; otherwise stop it"
                 advice = (
                     f"{cluster.command} members add {result.id} {result.advertised}  # {purpose}"
                 )

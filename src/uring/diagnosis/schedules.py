@@ -9,8 +9,8 @@ from typing import Any
 from uring.diagnosis.findings import Finding, Kind
 from uring.recipes.celery_names import ACTIVE_BEAT, DELAYED_TASKS
 
-_WHY_IT_ENDS = "find the cause in the logs of these processes, and of their kernel (out of memory?)"
-_LIMIT = "time_limit= ends such runs, and on_stuck='kill' also their threads"
+_WHY_IT_ENDS = "check these processes' logs, and the kernel's (out of memory?)"
+_LIMIT = "time_limit= stops such runs, and on_stuck='kill' also kills their process"
 
 
 def check_schedules(schedules: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
@@ -40,8 +40,8 @@ def _overdue_schedule(found: Mapping[str, Any]) -> Finding:
     name = shlex.quote(found["name"])
     look = f"uring schedules show {name}"
     if found["running"]:
-        reason = f"the previous run has not ended in {found['running']['process']}"
-        advice = [f"{look}  # if the job hangs, end that process", _LIMIT]
+        reason = f"the previous run has not finished in {found['running']['process']}"
+        advice = [f"{look}  # if the job hangs, kill that process", _LIMIT]
     elif found["processes"]:
         reason = "its processes do not start it"
         advice = [f"{look}  # read their logs, and check their clocks"]
@@ -65,7 +65,7 @@ def _bad_schedule(found: Mapping[str, Any]) -> Iterator[Finding]:
         yield Finding(
             Kind.CRASHING_JOB,
             subject,
-            f"its process has ended in {found['crashes']} attempts in a row",
+            f"its process has died in {found['crashes']} attempts in a row",
             next=[
                 f"{look}  # {_WHY_IT_ENDS}",
                 f"uring schedules pause {name}  # prevents further attempts",
@@ -79,7 +79,7 @@ def _bad_schedule(found: Mapping[str, Any]) -> Iterator[Finding]:
             subject,
             f"attempt {last['attempt']} of its last run {outcome} in {last['process']}",
             [" ".join(last["error"].split())],
-            [look, f"uring schedules run {name}  # after the cause is removed"],
+            [look, f"uring schedules run {name}  # after fixing the cause"],
         )
 
 
@@ -102,11 +102,11 @@ def _check_set(found: Mapping[str, Any]) -> Iterator[Finding]:
     look = f"uring timers list {name} --failed"
     cancel = f"uring timers cancel {name} TIMER"
     if found["crashing"]:
-        text = f"the process of {_timers(found['crashing'])} has ended in several attempts in a row"
+        text = f"the process of {_timers(found['crashing'])} has died in several attempts in a row"
         advice = f"{look}  # {_WHY_IT_ENDS}", f"{cancel}  # prevents further attempts"
         yield finding(Kind.CRASHING_JOB, "crashing", text, *advice)
     if found["hanging"]:
-        text = f"the job of {_timers(found['hanging'])} has not ended in time"
+        text = f"the job of {_timers(found['hanging'])} has not finished in time"
         yield finding(Kind.HANGING_JOB, "hanging", text, f"uring timers show {name} TIMER", _LIMIT)
     if found["late"]:
         if found["workers"]:

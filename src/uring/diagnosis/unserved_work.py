@@ -16,9 +16,9 @@ STOP_SECONDS = 10.0
 """The time after which work that should stop, but has not ended, is reported."""
 SHOWN_MAX = 10
 _WHY_IDLE = {
-    "not_begun": "has not begun them: its event loop is blocked, or it gets no changes",
+    "not_begun": "has not begun them: its event loop is blocked, or it receives no updates",
     "failing": "fails on them again and again: its log has the errors",
-    "foreign_key": "has a key that it has not stored itself: it was imported or copied",
+    "foreign_key": "has a key that it did not store itself: it was imported or copied",
 }
 
 
@@ -50,13 +50,13 @@ def _check_partitions(found: Mapping[str, Any]) -> Iterator[Finding]:
             end_wait = shlex.join(["uring", "partitions", "end-wait", name, awaited[0]])
             advice = f"start it again, or let other workers get them now: {end_wait}"
         elif found["workers"] and found.get("suspects"):
-            reason = f"{as_text(found['suspects'])} may have ended their workers, and start in turn"
-            advice = "look again in some seconds"
+            reason = f"{as_text(found['suspects'])} may have crashed workers, and start in turn"
+            advice = "check again in a few seconds"
         elif found["workers"] and all(each.get("state") == "drained" for each in found["workers"]):
             reason = "all workers are drained"
             advice = f"start a worker, or: uring partitions undrain {shlex.quote(name)} WORKER"
         elif found["workers"]:
-            reason, advice = "their owners have just ended", "look again: they are being assigned"
+            reason, advice = "their owners have just exited", "check again: they are being assigned"
         else:
             reason = "no worker is running"
             advice = f"start the program that calls client.partitions({name!r})"
@@ -67,7 +67,7 @@ def _check_partitions(found: Mapping[str, Any]) -> Iterator[Finding]:
         yield Finding(
             Kind.NOT_STOPPING,
             subject,
-            f"{len(late)} should move to another worker, but their work has not ended",
+            f"{len(late)} should move to another worker, but their work has not stopped",
             [
                 f"partition {each['partition']}: {each['worker']} was told to stop"
                 f" {each['seconds']:.0f} s ago"
@@ -90,7 +90,7 @@ def _check_owners(found: Mapping[str, Any]) -> Iterator[Finding]:
                 + _WHY_IDLE.get(each["reason"], each["reason"])
                 for each in idle[:SHOWN_MAX]
             ],
-            [f"{look}  # repair or restart these workers; if one ends, others get its partitions"],
+            [f"{look}  # repair or restart these workers; if one exits, others take over"],
         )
     if conflicts := found.get("conflicts"):
         yield Finding(
@@ -98,7 +98,7 @@ def _check_owners(found: Mapping[str, Any]) -> Iterator[Finding]:
             subject,
             f"{count_in(conflicts)} of {found['count']} have several owners: "
             "their keys were changed",
-            next=[f"{look}  # they are assigned anew when all of these owners have stopped"],
+            next=[f"{look}  # they are reassigned when all of these owners have stopped"],
         )
 
 
@@ -106,9 +106,11 @@ def _check_crashes(found: Mapping[str, Any]) -> Iterator[Finding]:
     (subject, look), name = _subject(found["name"]), shlex.quote(found["name"])
     if aside := found["set_aside"][:SHOWN_MAX]:
         numbers = [str(each["partition"]) for each in aside]
-        text = f"partition {numbers[0]} is set aside: its work ends the process of each worker"
+        text = f"partition {numbers[0]} is set aside: its work crashes every worker"
         if len(aside) > 1:
-            text = f"partitions {', '.join(numbers)} are set aside: their work ends their workers"
+            text = (
+                f"partitions {', '.join(numbers)} are set aside: their work crashes their workers"
+            )
         yield Finding(
             Kind.SET_ASIDE,
             subject,
@@ -182,10 +184,12 @@ def _check_load(found: Mapping[str, Any]) -> Iterator[Finding]:
 
 
 def describe_aside(aside: Mapping[str, Any], now: float) -> str:
-    retry = "it is being tried again"
+    retry = "it is being retried"
     if aside["retry_at"] is not None:
-        retry = f"it is tried again in {max(0, aside['retry_at'] - now):.0f} s"
-    return f"partition {aside['partition']} has ended {aside['crashes']} workers in a row; {retry}"
+        retry = f"it will be retried in {max(0, aside['retry_at'] - now):.0f} s"
+    return (
+        f"partition {aside['partition']} has crashed {aside['crashes']} workers in a row; {retry}"
+    )
 
 
 def describe_heavy(heavy: Mapping[str, Any]) -> str:
@@ -215,7 +219,7 @@ def _check_ring(node: str, vnodes: int) -> Finding:
     return Finding(
         Kind.UNSERVED,
         f"ring node {node}",
-        f"its {vnodes} vnodes are not served: its process has ended, and has their data",
+        f"its {vnodes} vnodes are not served: its process, which has their data, has exited",
         next=[
             "uring ring  # start it again",
             f"uring ring abandon {shlex.quote(node)}  # only if its data is lost",

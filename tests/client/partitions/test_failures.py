@@ -175,7 +175,7 @@ class LossTests(PartitionsTestCase):
             self.pass_time(3 * TTL)
         warnings = [formatEvent(each) for each in logs if each["log_level"] == LogLevel.warn]
         self.assertEqual(len(warnings), 1)
-        self.assertIn("when its work on these partitions has ended: 5", warnings[0])
+        self.assertIn("when its work on these partitions has stopped: 5", warnings[0])
         self.assertEqual(self.loads(), {"a": 8})
 
     def test_paused(self) -> None:

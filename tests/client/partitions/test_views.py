@@ -86,7 +86,7 @@ class ViewTests(PartitionsTestCase):
         self.assertEqual(self.findings(found), [])
         self.pass_time(12.0)
         expected = (
-            "partitions 'jobs': 1 should move to another worker, but their work has not ended"
+            "partitions 'jobs': 1 should move to another worker, but their work has not stopped"
         )
         self.assertEqual(self.findings(self.look()), [expected])
         ending.callback(None)

@@ -36,7 +36,7 @@ async function perform(panel, action) {
     tell("good", action.done);
   } catch (error) {
     const isUnknown = error instanceof Unreachable || error.code === "outcome_unknown";
-    tell("bad", isUnknown ? "The outcome is unknown. Look whether it was done before you try again." : `Not done: ${error.message}`);
+    tell("bad", isUnknown ? "The outcome is unknown. Check whether it took effect before you retry." : `Not done: ${error.message}`);
   }
   await panel.refresh();
   setTimeout(() => panel.refresh(), SETTLE_MS);

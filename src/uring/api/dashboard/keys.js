@@ -93,9 +93,9 @@ function edit(item) {
   $("remove").hidden = !item.revision;
   write("outcome", "");
   const parts = item.revision ? [`revision ${item.revision}`] : ["a new key"];
-  if (item.lease) parts.push(`it goes when lease ${item.lease} ends`);
-  if (!isText(item)) parts.push("its bytes are no text, and cannot be edited here");
-  else if (!isEditable) parts.push("its line ends are mixed, and it cannot be edited here");
+  if (item.lease) parts.push(`it is deleted when lease ${item.lease} expires`);
+  if (!isText(item)) parts.push("it is binary, and cannot be edited here");
+  else if (!isEditable) parts.push("its line endings are mixed, and it cannot be edited here");
   write("about", parts.join(" · "));
   list();
 }
@@ -121,7 +121,7 @@ function disagree(now, method) {
   write("theirs", now.revision ? shown(now.value) : "");
   $("theirs").hidden = !now.revision;
   $("take").onclick = () => edit(now);
-  write("keep", method === "PUT" ? "Replace it with mine" : "Delete it all the same");
+  write("keep", method === "PUT" ? "Replace it with mine" : "Delete it anyway");
   $("keep").onclick = () => { opened = now; store(method); };
 }
 
@@ -153,7 +153,7 @@ async function store(method) {
       write("outcome", `${method === "PUT" ? "saved" : "deleted"} at ${moment(0)}`, "good");
     }
   } catch (error) {
-    write("outcome", `no answer: look whether it was done (${error.message})`, "bad");
+    write("outcome", `no response: check whether it took effect (${error.message})`, "bad");
   } finally {
     isSaving = false;
   }

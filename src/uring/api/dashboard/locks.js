@@ -21,7 +21,7 @@ function breakButton(lock, turn, isHolder) {
   const about = { path: "/locks/break", body: { name: lock.name, token: turn.token }, prefix: `${lock.name}/`, subject: `${name}: ${process}` };
   return actionButton(panel, isHolder ? {
     ...about, label: "Break", question: `Take the lock ${name} from ${process}?`, done: `${process} has lost the lock ${name}.`,
-    effect: "Its lease is revoked, with all its keys, and the next process gets the lock at once. Its fenced writes fail from now on, but other work may go on until it notices.",
+    effect: "Its lease is revoked, with all its keys, and the next process gets the lock immediately. Its fenced writes fail from now on, but other work may continue until it notices.",
   } : {
     ...about, label: "Remove", question: `Remove ${process} from the queue of ${name}?`, done: `${process} has lost its place in the queue.`,
     effect: "Its lease is revoked, with all its keys. If the process is running, it may join the queue again at the end.",

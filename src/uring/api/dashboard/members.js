@@ -50,10 +50,10 @@ function row(node, versions) {
   if (state === "away") node = { disk_free: node.disk_free }; // what it last said of the rest is over
   return element("tr", state === "away" ? "old" : null,
     name, role,
-    cell("Behind", node.applied_index === undefined ? undefined : whole(behind(node)), "Entries of the log that it has not applied yet"),
-    cell("Log write", ms(node.log_write_ms, 1), "What its last synced write took"),
+    cell("Behind", node.applied_index === undefined ? undefined : whole(behind(node)), "Log entries that it has not applied yet"),
+    cell("Log write", ms(node.log_write_ms, 1), "Duration of its last synced write"),
     cell("Round trip", ms(node.round_trip_ms, 1), "From this node and back"),
-    cell("Longest stall", ms(node.reactor_delay_ms, 0), "The longest time in the last minute in which its process did nothing else"),
+    cell("Longest stall", ms(node.reactor_delay_ms, 0), "The longest time its process was blocked in the last minute"),
     cell("Free disk", node.disk_free >= 0 ? bytes(node.disk_free) : undefined),
     cell("Up for", node.uptime === undefined ? undefined : duration(node.uptime)));
 }

@@ -39,7 +39,7 @@ function* unserved(set) {
 function* badWork(set) {
   const aside = set.set_aside.filter(({ partition }) => set.states[partition] === "aside");
   for (const { partition, crashes, retry_at: retryAt } of aside.slice(0, EACH_MAX)) {
-    const next = retryAt === null ? "It is being tried again now." : `It is tried again in ${duration(retryAt - set.now)}.`;
+    const next = retryAt === null ? "It is being retried now." : `It will be retried in ${duration(retryAt - set.now)}.`;
     const text = `Partition ${partition} is set aside: its worker has crashed ${counted(crashes, "time")}. ${next}`;
     yield { text, action: retryAt === null ? null : resume(set, [partition], "Retry now") };
   }

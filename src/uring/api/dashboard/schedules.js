@@ -17,9 +17,9 @@ const ago = (time) => Date.now() / 1000 - time;
 const took = (seconds) => seconds < 1 ? `${whole(1000 * seconds)} ms` : seconds < 10 ? `${figure(seconds)} s` : duration(seconds);
 
 function problemsOf({ overdue, running, processes, last, paused, crashes, crashing, hanging }) {
-  const reason = running ? `the previous run has not ended${hanging ? ", and may hang" : ""}` : processes ? "its processes do not start it" : "no process runs it";
+  const reason = running ? `the previous run has not finished${hanging ? ", and may hang" : ""}` : processes ? "its processes do not start it" : "no process runs it";
   return [
-    crashing && !paused && `The job crashes: its process has ended in ${whole(crashes)} attempts in a row.`,
+    crashing && !paused && `The job crashes: its process has died in ${whole(crashes)} attempts in a row.`,
     overdue && !(crashing && running) && `Overdue by ${duration(overdue)}: ${reason}.`,
     last?.error && !paused && `The last run has failed in ${shortened(last.process)}: ${shortened(last.error, ERROR_CHARACTERS)}`,
   ].filter(Boolean);
@@ -49,7 +49,7 @@ function buttons({ name, paused }) {
     paused ? steer("resume", { label: "Resume", done: `${subject} runs again, from its next due time.` })
       : steer("pause", {
         label: "Pause", question: `Pause the schedule ${subject}?`, done: `${subject} is paused.`,
-        effect: "A job that is running goes on. No other run starts until you resume it, and the due times of the pause are skipped.",
+        effect: "A running job continues. No other run starts until you resume the schedule, and runs due during the pause are skipped.",
       }),
     steer("trigger", {
       label: "Run now", question: `Run ${subject} now?`, done: `A run of ${subject} is requested.`,
@@ -68,7 +68,7 @@ function pastRun({ due, attempt, process, started, duration: seconds, error }) {
 }
 
 function pastRuns({ history }) {
-  if (!history?.length) return element("p", "muted", history ? "No run has ended yet." : "Loading …");
+  if (!history?.length) return element("p", "muted", history ? "No run has finished yet." : "Loading …");
   return element("ol", "runs", ...history.map(pastRun));
 }
 

@@ -228,7 +228,10 @@ def _report(settings: Settings, copies: list[Copy], why_lower: str) -> None:
     text = f"{copied} keys copied" + (f", {leased} keys with a lease left out" if leased else "")
     text += f", {owners} owners of partitions left out" if owners else ""
     if why_lower:
-        text += "\nFencing tokens begin anew: before you start programs, delete those in databases."
+        text += (
+            "\nFencing tokens start over: delete the tokens in your databases before starting "
+            "programs."
+        )
         text += f"\nThe reason: {why_lower}"
     result = {"copied": copied, "leased": leased, "fencing_tokens_begin_anew": bool(why_lower)}
     show(settings, result | ({"owners": owners} if owners else {}), text)

@@ -101,7 +101,7 @@ def cron(
         if code in _STOPPED and signals:
             raise threaded.ThreadedRuntime.Cancelled  # another process retries the run
         if code:
-            raise CommandFailed(f"{command[0]} has ended with exit code {code}")
+            raise CommandFailed(f"{command[0]} failed with exit code {code}")
 
     on_signals(stop)
     schedule.run(job)

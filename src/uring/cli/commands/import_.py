@@ -27,8 +27,9 @@ from uring.client.base import BaseClient
 from uring.client.sync import Client
 
 TOKENS = (
-    "If these keys come from another cluster, fencing tokens begin anew here: before you start "
-    "programs, delete those in databases.  uring restore and uring copy keep tokens rising."
+    "If these keys come from another cluster, fencing tokens start over here: delete the tokens "
+    "in your databases before starting programs.  uring restore and uring copy keep tokens "
+    "rising."
 )
 
 

@@ -92,7 +92,7 @@ from uring.cli.settings_file import default_path
     "--settings/--no-settings",
     "installs_settings",
     default=True,
-    help=("Point the uring command at the new cluster, unless already configured.  [default: yes]"),
+    help="Point the uring command at the new cluster, unless already configured.  [default: yes]",
 )
 def init(
     hosts: tuple[Address, ...],

@@ -46,8 +46,9 @@ def show_(client: Client, settings: Settings) -> None:
     for each in workers:
         if each["vnodes"] and not each["alive"]:
             show_text(
-                f"{each['node']} has ended, and its {each['vnodes']} vnodes are not served: start "
-                f"it again, or give up its data by: uring ring abandon {shlex.quote(each['node'])}"
+                f"{each['node']} has exited, and its {each['vnodes']} vnodes are not served: "
+                "start it again, or give up its data by: uring ring abandon "
+                f"{shlex.quote(each['node'])}"
             )
 
 

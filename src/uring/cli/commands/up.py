@@ -45,7 +45,7 @@ _FIRST_PORT, _LAST_PORT = 8081, 9081
     "--port",
     type=click.IntRange(1024, 65536 - NODES),
     metavar="PORT",
-    help=(f"The first of {NODES} consecutive ports.  [default: free ones, from {_FIRST_PORT} on]"),
+    help=f"The first of {NODES} consecutive ports.  [default: free ones, from {_FIRST_PORT} on]",
 )
 @click.option(
     "--data-dir",
@@ -212,7 +212,7 @@ async def _run(cluster: Cluster, formed: Callable[[Cluster, float], None]) -> No
     ended: Deferred[None] = Deferred()
 
     def on_exit(server: UringServer, code: int | None) -> None:
-        how = "was killed" if code is None else f"ended with exit code {code}"
+        how = "was killed" if code is None else f"stopped with exit code {code}"
         click.echo(f"Node {server.node_id} {how}.  Its output is in {server.log_file}.")
         if not any(each.running for each in cluster.servers) and not ended.called:
             ended.errback(NodeStopped("no node is left"))

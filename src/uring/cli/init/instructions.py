@@ -85,7 +85,7 @@ The nodes form their cluster by themselves.  {_first_write(folder, has_settings)
         )
     if set(names) & {each.host for each in addresses.values()}:
         warn(
-            "--name repeats the name of a node.  Other nodes connect to this name, so it must "
+            "--name is already a node's name.  Other nodes connect to this name, so it must "
             "never lead to another node; choose a second name for programs."
         )
 
@@ -116,7 +116,9 @@ def renewed(folder: ClusterFolder, certificates: Mapping[Path, x509.Certificate]
     for file, certificate in certificates.items():
         click.echo(f"{file} is valid until {certificate.not_valid_after_utc:%F %R} UTC.")
     if isinstance(folder, ComposeFolder):
-        click.echo("\nThe nodes use their files without a restart.  Copy those of clients to them.")
+        click.echo(
+            "\nThe nodes use their files without a restart.  Copy each client's files to it."
+        )
     elif isinstance(folder, KubernetesFolder):
         click.echo(f"""
 Copy the files of clients to them.  The nodes use theirs without a restart, after this command:

@@ -150,7 +150,7 @@ class Election:
             if leadership._loss is None:
                 raise
             if not isinstance(error, LockLost):
-                runtime.log.failure("the former leader of {name} has failed", name=self.name)
+                runtime.log.failure("the previous leader of {name} has failed", name=self.name)
             return False
         return True
 

@@ -68,7 +68,7 @@ def _name(item: Item) -> str:
     """Name a holder by its value, or by its key if that may be data, or has no value."""
     if not is_lock_key(key_bytes(item.key), item.lease):
         return (
-            f"the key {item.key!r} (a restore leaves such a key until its lease ends; if it is "
+            f"the key {item.key!r} (a restore leaves such a key until its lease expires; if it is "
             "data, rename the key or the lock)"
         )
     value = _value_of(item)

@@ -116,8 +116,8 @@ class Membership:
         """Name the work that continues although other workers may have got its partitions."""
         await self._runtime.sleep(self._lease.ttl)
         self._runtime.log.warn(
-            "the lease of this worker has ended; it joins {name} again when its work on these"
-            " partitions has ended: {numbers}",
+            "this worker's lease has expired; it rejoins {name} when its work on these "
+            "partitions has stopped: {numbers}",
             name=self._partitions,
             numbers=", ".join(map(str, sorted(self.parts))),
         )
@@ -139,7 +139,7 @@ class Membership:
                     await self._store_worker("leaving")  # each partition moves when its work ends
             except UringError as error:
                 self._runtime.log.info(
-                    "partitions move only when all work has ended: {error}", error=error
+                    "partitions move only when all work has stopped: {error}", error=error
                 )
             finally:  # also if this call is cancelled, because the lease then ends
                 self._stop_all("the worker stops")

@@ -210,7 +210,7 @@ class Partitions:
                 await self._membership.leave(self.grace)
         except UringError as error:
             log = self._runtime.log
-            log.info("{name} moves when the lease ends: {error}", name=self.name, error=error)
+            log.info("{name} moves when the lease expires: {error}", name=self.name, error=error)
         except self._runtime.Cancelled:
             self._membership.discard()
             raise

@@ -234,7 +234,7 @@ class Watch(Subscription[News]):
                 self._snapshot = self._begins = True
             case {"Ended": body}:
                 error = error_from(body.get("code", Unavailable.status), body.get("error"))
-                self._context.runtime.log.debug("a subscription ended: {error}", error=error)
+                self._context.runtime.log.debug("a subscription was closed: {error}", error=error)
                 self._refused(error, is_final=isinstance(error, Forbidden))
             case {"code": int(code)} if code >= 400:
                 error = error_from(code, message.get("error"))

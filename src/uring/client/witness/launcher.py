@@ -142,7 +142,7 @@ class Witness:
         """Return the connection to a running witness.  Raises OSError if none can be started."""
         if self._process is not None and self._process.poll() is not None:
             code = self._process.returncode
-            self._warn(f"the witness of the leases ended with exit code {code}; another one starts")
+            self._warn(f"the lease witness stopped with exit code {code}; starting another one")
             self._disconnect()
         if self._control is None:
             self._control = _inherited(self._runtime) or self._start()
