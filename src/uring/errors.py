@@ -24,7 +24,7 @@ class UringError(Exception):
     definite: bool = True
     """False if the request may still take effect; True if it did not and never will."""
     retry_after: int | None = None
-    """Seconds after which it is worth trying again; None if waiting does not help."""
+    """Seconds to wait before retrying; None if waiting will not help."""
 
     def __init__(self, detail: str = "", retry_after: int | None = None) -> None:
         """``retry_after`` replaces the value of the class."""

@@ -29,7 +29,7 @@ class FencedKey:
     """The base of locks and partitions."""
 
     token: int = field(default=0, init=False)
-    """The fencing token, greater than those of all previous holders; 0 if it is not held."""
+    """The fencing token, greater than any previous holder's; 0 if the key is not held."""
     _calls: KeyCalls = field(init=False)
     _runtime: Runtime = field(init=False)
     _changed: Condition = field(init=False)

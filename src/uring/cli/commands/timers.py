@@ -172,8 +172,8 @@ def set_many(
 ) -> None:
     """Set the timers in the JSON FILE, or in standard input, and print their number.
 
-    Each name has the options of `set`, as in {"order/17": {"after": "1h", "data": 17}}.  Nothing is
-    set if one of them is invalid.
+    Each name has the options of `set`, as in `{"order/17": {"after": "1h", "data": 17}}`.  Nothing
+    is set if one of them is invalid.
     """
     document = read_document(file, name_of(file))
     if not isinstance(document, dict):

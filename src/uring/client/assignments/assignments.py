@@ -41,7 +41,7 @@ class AssignmentInfo:
     name: str
     data: Any
     error: str | None
-    """The last error of its work, until that has run for 30 seconds without one."""
+    """The last error of the item's work; cleared after 30 seconds without errors."""
 
 
 class Assignments:
@@ -112,7 +112,7 @@ class Assignments:
         return _as_info(name, item, await calls.get(self._keys.error(name), detail=True))
 
     async def list(self, prefix: str = "", *, failing: bool = False) -> list[AssignmentInfo]:
-        """Return the items whose names begin with ``prefix``, by name.
+        """Return the items whose names start with ``prefix``, sorted by name.
 
         With ``failing``, return only those that have an error.
         """

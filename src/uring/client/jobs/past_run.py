@@ -16,17 +16,17 @@ class PastRun:
 
     due: datetime
     attempt: int
-    """0 for a cancellation."""
+    """The attempt number, or 0 for a cancellation."""
     process: str
-    """The host and the ID of the process that ran the job, or cancelled the timer."""
+    """The host and PID of the process that ran the job or cancelled the timer."""
     started: datetime
     """The start of the attempt, or the time of the cancellation."""
     duration: float | None
-    """In seconds; None if the job did not return or raise."""
+    """The duration in seconds; None if the job did not return or raise."""
     error: str | None
     traceback: str | None = None
     """The end of the traceback, if the job raised."""
     outcome: Outcome = "succeeded"
     """One of succeeded, failed, interrupted and cancelled."""
     data: Any = None
-    """The timer's data, unless that is large."""
+    """The timer's data, unless it is too large to keep."""

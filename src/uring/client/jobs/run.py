@@ -35,17 +35,17 @@ class Run(FencedKey):
     name: str
     """The name of the schedule, or of the set of timers."""
     id: str
-    """The same for all attempts of a run, and different for any other run."""
+    """A unique ID that all attempts of the run share; usable as an idempotency key."""
     due: datetime
-    """The time for which the job runs; all attempts of a run have the same one."""
+    """The time the run was scheduled for; the same for all of its attempts."""
     attempt: int
-    """1 at first, and greater after each failure or interruption."""
+    """The attempt number: starts at 1, and increases after each failure or interruption."""
     token: int
-    """The fencing token, greater than those of all previous attempts and runs with this key."""
+    """The fencing token, greater than any previous attempt's or run's with this key."""
     timer: str | None = None
     """The name of the timer; None for a schedule."""
     data: Any = None
-    """The data of the timer."""
+    """The timer's data."""
     is_last_attempt: bool = True
     """Whether a failure will be final, because no retry is left."""
     _threads: InThread | None = None

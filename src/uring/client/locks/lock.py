@@ -52,7 +52,7 @@ class Lock(FencedKey):
     value: Value = field(converter=check_value)
     witness: bool = False
     limit: float = 1
-    """The greatest number of holders that this one tolerates; infinite for a reader."""
+    """The maximum number of concurrent holders; infinite for a shared lock."""
     _lease: HeldLease | None = field(default=None, init=False)
     _place: Place | None = field(default=None, init=False)
     _acquired: bool = field(default=False, init=False)

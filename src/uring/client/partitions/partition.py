@@ -32,9 +32,9 @@ class Partition(FencedKey):
     key: str
     number: int
     count: int
-    """The number of all partitions with this name."""
+    """The total number of partitions in the set."""
     token: int
-    """The fencing token, greater than those of all previous owners."""
+    """The fencing token, greater than any previous owner's."""
     _is_valid: Callable[[], bool]
     """Tells whether the lease of the worker is certainly valid."""
     _check_lease: Callable[[], None]
@@ -50,9 +50,9 @@ class Partition(FencedKey):
     _meter: LoadMeter | None = None
     """None unless the worker reports loads."""
     stop_within: float | None = field(default=None, init=False)
-    """Seconds after which this process is killed if cancelled work has not ended."""
+    """Seconds after which this process is killed if cancelled work has not stopped."""
     next: str | None = field(default=None, init=False)
-    """The name of the worker that gets it next, if that is known."""
+    """The name of the partition's next owner, if known."""
     _has_failed: bool = field(default=False, init=False)
     _runs: int = field(default=0, init=False)
     _limit: ExitStack = field(factory=ExitStack, init=False)

@@ -67,7 +67,7 @@ class Watch(Facade, core="uring.client.watches.watch.Watch"):
 
     @property
     def next(self) -> int | None:
-        """The revision after the news that were read; a later watch can resume there."""
+        """The revision after the last change read; pass it as ``start`` to resume later."""
         return self._get(lambda: self._core.next)
 
     @property
@@ -105,7 +105,7 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
 
     @property
     def token(self) -> int:
-        """The fencing token, greater than those of all previous holders; 0 if it is not held."""
+        """The fencing token, greater than any previous holder's; 0 if the key is not held."""
         return self._get(lambda: self._core.token)
 
     @property
@@ -182,7 +182,7 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
 
     @property
     def limit(self) -> float:
-        """The greatest number of holders that this one tolerates; infinite for a reader."""
+        """The maximum number of concurrent holders; infinite for a shared lock."""
         return self._get(lambda: self._core.limit)
 
     @property
@@ -288,7 +288,7 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
 
     @property
     def token(self) -> int:
-        """The fencing token, greater than those of all previous owners."""
+        """The fencing token, greater than any previous owner's."""
         return self._get(lambda: self._core.token)
 
     @property
@@ -345,7 +345,7 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
 
     @property
     def count(self) -> int:
-        """The number of all partitions with this name."""
+        """The total number of partitions in the set."""
         return self._get(lambda: self._core.count)
 
     @property
@@ -355,12 +355,12 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
 
     @property
     def stop_within(self) -> float | None:
-        """Seconds after which this process is killed if cancelled work has not ended."""
+        """Seconds after which this process is killed if cancelled work has not stopped."""
         return self._get(lambda: self._core.stop_within)
 
     @property
     def next(self) -> str | None:
-        """The name of the worker that gets it next, if that is known."""
+        """The name of the partition's next owner, if known."""
         return self._get(lambda: self._core.next)
 
     def add_load(self, amount: float = 1) -> None:
@@ -497,7 +497,7 @@ class Assignment(Facade, core="uring.client.assignments.assignment.Assignment"):
 
     @property
     def token(self) -> int:
-        """The fencing token, greater than those of all previous holders; 0 if it is not held."""
+        """The fencing token, greater than any previous holder's; 0 if the key is not held."""
         return self._get(lambda: self._core.token)
 
     @property
@@ -604,7 +604,7 @@ class Assignments(Facade, core="uring.client.assignments.assignments.Assignments
         return self._wait(self._core.get, name)
 
     def list(self, prefix: str = "", *, failing: bool = False) -> list[AssignmentInfo]:
-        """Return the items whose names begin with ``prefix``, by name.
+        """Return the items whose names start with ``prefix``, sorted by name.
 
         With ``failing``, return only those that have an error.
         """
@@ -697,7 +697,7 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
 
     @property
     def token(self) -> int:
-        """The fencing token, greater than those of all previous attempts and runs with this key."""
+        """The fencing token, greater than any previous attempt's or run's with this key."""
         return self._core.token
 
     @property
@@ -758,17 +758,17 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
 
     @property
     def id(self) -> str:
-        """The same for all attempts of a run, and different for any other run."""
+        """A unique ID that all attempts of the run share; usable as an idempotency key."""
         return self._core.id
 
     @property
     def due(self) -> datetime:
-        """The time for which the job runs; all attempts of a run have the same one."""
+        """The time the run was scheduled for; the same for all of its attempts."""
         return self._core.due
 
     @property
     def attempt(self) -> int:
-        """1 at first, and greater after each failure or interruption."""
+        """The attempt number: starts at 1, and increases after each failure or interruption."""
         return self._core.attempt
 
     @property
@@ -778,7 +778,7 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
 
     @property
     def data(self) -> Any:
-        """The data of the timer."""
+        """The timer's data."""
         return self._core.data
 
     @property

@@ -57,7 +57,7 @@ class Watch(Subscription[News]):
     _context: Context
     prefix: str = ""
     next: int | None = None
-    """The revision after the news that were read; a later watch can resume there."""
+    """The revision after the last change read; pass it as ``start`` to resume later."""
     _snapshot: bool = False
     _next: int | None = field(init=False)
     """The revision after the news that were received; the next subscription resumes there."""
