@@ -12,7 +12,7 @@ from typing import Any
 
 from celery import Celery
 
-from uring.client.jobs.job import describe_error
+from uring.client.jobs.errors import describe_error
 from uring.client.sync import Run, Timers
 from uring.integrations.celery.broker import connect_once
 from uring.integrations.celery.configuration import Configuration, can_use_django_client

@@ -12,7 +12,7 @@ from threading import Event, Thread
 
 from uring.client.errors import is_transient
 from uring.client.jobs.clock import JobClock
-from uring.client.jobs.job import describe_error
+from uring.client.jobs.errors import describe_error
 from uring.client.sync import Leadership
 from uring.errors import UringError
 from uring.integrations.celery.configuration import Configuration

@@ -41,6 +41,7 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
     """Sends the tasks of django-celery-beat's rows, while it is the active beat."""
 
     Entry = RowEntry
+    max_interval: int
 
     def __init__(self, app: Celery[Any], *args: Any, **options: Any) -> None:
         self._candidate: Candidate | None = None
@@ -146,9 +147,9 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
             wait = min(next_checks.values(), default=now + self.max_interval) - time.time()
             term.sleep(0 if self._to_install else max(0, min(wait, self.max_interval)))
 
-    def _send_if_due(self, term: Term, entries: dict[str, RowEntry], name: str) -> float:
+    def _send_if_due(self, term: Term, entries: dict[str, Any], name: str) -> float:
         """Return the seconds until the entry must be asked again."""
-        entry = entries[name]
+        entry: RowEntry = entries[name]
         try:
             is_due, seconds = self.is_due(entry)
         except _OUTAGES:
