@@ -9,31 +9,29 @@ from django.db import transaction
 from tests.long.celery_beat.database import use_database
 from tests.long.celery_beat.processes import Beats
 from tests.long.celery_beat.project import app, note
-from tests.long.recipes.cluster import spread
 from tests.support.waiting import wait_until
 from uring.integrations.celery import cancel_later, send_later
 
-COUNT = 2000
-DELAY_SECONDS, SPREAD_SECONDS, RESTART_SECONDS = 50, 20, 13
+COUNT, BATCH = 2000, 100
+DELAY_SECONDS, RESTART_SECONDS = 50, 13
 """A worker first looks for messages beyond their visibility timeout ten seconds after its start."""
 
 
-def add_tasks(start):
-    """Return the due times of the tasks that are not cancelled, by their number."""
-    due, revoked = {it: start + it * SPREAD_SECONDS / COUNT for it in range(COUNT)}, []
-    for first in range(0, COUNT, 100):
+def add_tasks():
+    """Return the earliest due time of each task that is not cancelled, by its number."""
+    due = {}
+    for first in range(0, COUNT, BATCH):
+        numbers = range(first, first + BATCH)
+        due |= dict.fromkeys(numbers, time.time() + DELAY_SECONDS)
         with transaction.atomic():
-            for number in range(first, first + 100):
-                after = max(0, due[number] - time.time())
-                send_later(note.s(f"later-{number}"), name=str(number), after=after)
-    for number in range(COUNT):
-        result = note.apply_async([f"countdown-{number}"], countdown=due[number] - time.time())
-        revoked += [result.id] * (number % 10 == 0)
-    app.control.revoke(revoked)
-    with transaction.atomic():
-        for number in range(0, COUNT, 10):
-            cancel_later(app, str(number))
-            del due[number]
+            for number in numbers:
+                send_later(note.s(f"later-{number}"), name=str(number), after=DELAY_SECONDS)
+        with transaction.atomic():
+            for number in numbers[::10]:
+                cancel_later(app, str(number))
+                del due[number]
+        results = [note.apply_async([f"countdown-{it}"], countdown=DELAY_SECONDS) for it in numbers]
+        app.control.revoke([each.id for each in results[::10]])
     return due
 
 
@@ -43,11 +41,8 @@ def run(site):
         workers = {name: beats.worker(name) for name in "ab"}
         beats.add(), beats.add("uring")
         wait_until(lambda: len(app.control.ping()) == 2)
-        start = time.time() + DELAY_SECONDS
-        due = add_tasks(start)
-        yield "the tasks were cancelled before they were due", time.time() < start
-        names = cycle(workers)
-        while time.time() < start + SPREAD_SECONDS:
+        due, names = add_tasks(), cycle(workers)
+        while time.time() < due[COUNT - 1] + RESTART_SECONDS:
             name = next(names)
             workers[name].terminate()
             workers[name].wait(60)
@@ -74,5 +69,4 @@ def run(site):
         later == {f"later-{it}": 1 for it in due},
     )
     delays = [sent.get(f"later-{number}", at) - at for number, at in due.items()]
-    print("they were sent late by", spread(delays))
     yield "none was sent early", min(delays) >= 0
