@@ -54,6 +54,26 @@ class CronTests(CommandTestCase):
         for pid in self.log.read_text().split()[2:]:
             self.wait_until(lambda pid=pid: not Path("/proc", pid).exists())
 
+    def test_keep_output_stores_the_end_and_still_prints_everything(self):
+        script = r"seq 5000; sleep 0.2; printf 'disk \033[2Jfull\377\n' >&2; sleep 5 & exit 3"
+        command = [*self.command, "cron", "job", "@yearly", "--keep-output", "sh", "--", "-c"]
+        with self.log.open("wb") as log:
+            process = subprocess.Popen([*command, script], stdout=log, stderr=subprocess.PIPE)
+        self.addCleanup(process.wait)
+        self.addCleanup(process.kill)
+        self.wait_until(self.client.all_schedules)
+        self.client.schedule("job").trigger()
+        self.wait_until(lambda: self.client.all_schedules()[0]["last"])
+        process.terminate()
+        self.assertIn(b"disk \x1b[2Jfull\xff\n", process.communicate(timeout=WAIT_SECONDS)[1])
+        self.assertEqual(self.log.read_text().split(), [str(each) for each in range(1, 5001)])
+        (attempt,) = self.client.schedule("job").history()
+        self.assertEqual(attempt.error, "CommandFailed: sh failed with exit code 3")
+        shown = self.uring("--text", "schedules", "show", "job")
+        self.assertIn("\n  5000\n", shown)
+        self.assertIn(r"disk \x1b[2Jfull", shown)
+        self.assertNotIn("\n  1000\n", shown)
+
     def test_max_attempts(self):
         """A command that ends its process is not repeated for ever."""
         first = self.cron("@yearly", "kill -KILL $PPID", "--max-attempts=1", "--ttl=2")

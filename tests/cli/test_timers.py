@@ -62,6 +62,28 @@ class TimerTests(CommandTestCase):
         self.timers("cancel", "mail", "bad")
         self.uring("doctor")
 
+    def test_history_and_tracebacks_are_shown_with_escapes_as_text(self):
+        def job(run):
+            raise OSError(run.data)
+
+        name, timers = "a\x1b]0;title\a", self.client.timers("mail")
+        self.assertIn("keeps no history", self.timers("history", "mail", name, code=1))
+        self.assertEqual(self.timers("keep", "mail", "36h"), "36h\n")
+        self.assertEqual(self.objects("keep", "mail"), [{"keep": 36 * 3600}])
+        timers.set(name, after=0, data="\x1b[2J\x9b\r")
+        with self.assertLogs("uring.client"):  # keeps the escapes off the terminal
+            timers.start(job, retries=1, backoff=(0.01, 0.01))
+            self.wait_until(lambda: timers.get(name).failed)
+        shown = self.timers("show", "mail", name)
+        timers.cancel(name)
+        history = self.timers("history", "mail", name, "--all-tracebacks")
+        self.assertRegex(history, r"(?s)cancelled.* 2 .*failed.* 1 .*failed")
+        for text, tracebacks in ((shown, 1), (history, 2)):
+            self.assertEqual(text.count("raise OSError(run.data)"), tracebacks)
+            self.assertIn(r"OSError: \x1b[2J\x9b\r", text)
+            self.assertTrue(text.replace("\n", "").isprintable(), text)
+        self.assertIn("uring timers history", self.timers("show", "mail", name, code=1))
+
     def test_set_many_checks_the_whole_file_and_can_keep_existing_timers(self):
         self.timers("set", "mail", "a", "--after=1h", "--data=1")
         self.timers("set", "mail", "a", "--after=1h", "--data=2", "--no-replace")

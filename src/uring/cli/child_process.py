@@ -30,16 +30,20 @@ def run_command(
     command: tuple[str, ...],
     variables: dict[str, str],
     events: SimpleQueue[int],
+    output: tuple[int, int] | tuple[None, None] = (None, None),
 ) -> int:
     """Run ``command`` under a lock, and return its exit code as a shell does.
 
     The command is terminated if the lock is lost, or if a signal's number is put into ``events``.
+    ``output`` has the descriptors for its standard output and error; None for this process's own.
     """
     variables = {**variables, "URING_LOCK_TOKEN": str(lock.token), "URING_LOCK_KEY": lock.key}
     with guarded(min(GRACE_SECONDS, ttl * ORPHAN_SHARE)) as guard:
         try:
             child = Popen(
                 command,
+                stdout=output[0],
+                stderr=output[1],
                 env={**os.environ, **variables},
                 close_fds=False,  # the command may need some, such as those of <(...) in a shell
                 preexec_fn=lambda: guard(os.getpid()),  # the guard must know it before it runs

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import signal
+from contextlib import nullcontext
 from queue import SimpleQueue
 from typing import Any, get_args
 
@@ -13,6 +14,7 @@ from uring.cli.child_process import run_command
 from uring.cli.commands.lock import NAME, TTL
 from uring.cli.commands.run import reaping_orphans, require_executable
 from uring.cli.exit_codes import BY_SIGNAL
+from uring.cli.output_tail import OutputTail
 from uring.cli.parameters import Duration
 from uring.cli.settings import Settings
 from uring.cli.with_client import on_signals, with_client
@@ -57,6 +59,11 @@ class CommandFailed(Exception):
 @click.option(
     "--time-limit", type=Duration(0.001), help="Stop COMMAND and fail the run after this time."
 )
+@click.option(
+    "--keep-output",
+    is_flag=True,
+    help="Keep the end of the output with a failed attempt.  COMMAND then writes to pipes.",
+)
 @TTL
 @reaping_orphans
 @with_client
@@ -66,6 +73,7 @@ def cron(
     name: str,
     expression: str,
     command: tuple[str, ...],
+    keep_output: bool,
     **options: Any,
 ) -> None:
     """Run COMMAND on a schedule, on one of the machines running this command.
@@ -97,11 +105,16 @@ def cron(
     def job(run: Run) -> None:
         variables = {"URING_DUE": run.due.isoformat(), "URING_ATTEMPT": str(run.attempt)}
         variables["URING_RUN_ID"] = run.id
-        code = run_command(run, options["ttl"], command, variables, SimpleQueue())
+        tail = OutputTail()
+        with tail.pipes() if keep_output else nullcontext((None, None)) as output:
+            code = run_command(run, options["ttl"], command, variables, SimpleQueue(), output)
         if code in _STOPPED and signals:
             raise threaded.ThreadedRuntime.Cancelled  # another process retries the run
         if code:
-            raise CommandFailed(f"{command[0]} failed with exit code {code}")
+            error = CommandFailed(f"{command[0]} failed with exit code {code}")
+            if tail.text:
+                error.add_note(f"The end of its output:\n{tail.text}")
+            raise error
 
     on_signals(stop)
     schedule.run(job)

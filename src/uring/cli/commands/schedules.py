@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 import click
-from attrs import asdict
 
+from uring.cli.job_history import ALL_TRACEBACKS, show_history
 from uring.cli.output import local_time, show, show_list, timetable_text
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
@@ -45,23 +45,11 @@ def list_(client: Client, settings: Settings) -> None:
 
 @schedules.command("show")
 @_name
+@ALL_TRACEBACKS
 @with_client
-def show_(client: Client, settings: Settings, name: str) -> None:
-    """Show recent runs of the schedule NAME, newest first."""
-    found = client.schedule(name).history()
-    rows = (
-        (
-            local_time(each.due.timestamp()),
-            each.attempt,
-            local_time(each.started.timestamp()),
-            each.duration,
-            each.process,
-            each.error,
-        )
-        for each in found
-    )
-    heads = "due", "attempt", "started", "seconds", "process", "error"
-    show_list(settings, list(map(asdict, found)), rows, *heads)
+def show_(client: Client, settings: Settings, name: str, all_tracebacks: bool) -> None:
+    """Show recent runs of the schedule NAME, newest first, and the newest traceback."""
+    show_history(settings, client.schedule(name).history(), all_tracebacks)
 
 
 @schedules.command()

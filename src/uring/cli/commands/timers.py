@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from datetime import datetime
 from itertools import islice
 from typing import IO, Any
@@ -12,6 +13,7 @@ from attrs import asdict
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
+from uring.cli.job_history import ALL_TRACEBACKS, show_history, traceback_text
 from uring.cli.json_input import read_document
 from uring.cli.output import (
     local_time,
@@ -34,10 +36,12 @@ from uring.cli.parameters import (
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client import Timer
+from uring.client.jobs.retry_options import DELAY_SECONDS_MAX
 from uring.client.jobs.timetable import check_zone
 from uring.client.sync import Client
 from uring.inputs.files import InputError
-from uring.inputs.units import parse_duration
+from uring.inputs.units import format_duration, parse_duration
+from uring.recipes.timer_history import SetOptions, keep_of
 from uring.recipes.timers import Keys
 from uring.recipes.timetable import find_zone
 
@@ -100,10 +104,10 @@ def list_(
 @_name
 @with_client
 def show_(client: Client, settings: Settings, set_name: str, name: str) -> None:
-    """Show the timer NAME of SET, with its data and last error."""
-    found = client.timers(set_name).get(name)
-    if found is None:
-        raise _missing(set_name, name)
+    """Show the timer NAME of SET, with its data, its last error and its traceback."""
+    of_set = client.timers(set_name)
+    if (found := of_set.get(name)) is None:
+        raise _missing(set_name, name, has_history=bool(of_set.history(name)))
     lines = {
         "name": found.name,
         "when": _when(found),
@@ -113,7 +117,48 @@ def show_(client: Client, settings: Settings, set_name: str, name: str) -> None:
         "data": msgspec.json.encode(found.data).decode(),
     }
     text = "\n".join(f"{label:9} {one_line(value)}" for label, value in lines.items())
+    if found.traceback:
+        text += f"\n\n{traceback_text(found.traceback)}"
     show(settings, asdict(found, recurse=False), text)
+
+
+@timers.command()
+@_set
+@_name
+@ALL_TRACEBACKS
+@with_client
+def history(
+    client: Client, settings: Settings, set_name: str, name: str, all_tracebacks: bool
+) -> None:
+    """Show when the timer NAME of SET ran or was cancelled, and the newest traceback.
+
+    The set must keep a history: see "uring timers keep".
+    """
+    runs = client.timers(set_name).history(name)
+    if not (runs or _stored_keep(client, set_name)):
+        advice = "turn it on with keep= or `uring timers keep`"
+        raise Stop(exit_codes.NOT_FOUND, f"the set {set_name!r} keeps no history; {advice}")
+    show_history(settings, runs, all_tracebacks)
+
+
+@timers.command()
+@_set
+@click.argument("duration", required=False, type=Duration(0, DELAY_SECONDS_MAX))
+@with_client
+def keep(client: Client, settings: Settings, set_name: str, duration: float | None) -> None:
+    """Keep the history of SET for DURATION, such as 7d, or print the current value.
+
+    With 0, workers delete the history.  A program with keep= stores its own value when it starts.
+    """
+    client.timers(set_name)  # checks the name
+    if duration is not None:
+        client.put(Keys(set_name).options, SetOptions(math.ceil(duration * 1000)).encode())
+    seconds = _stored_keep(client, set_name)
+    show(settings, {"keep": seconds}, format_duration(seconds))
+
+
+def _stored_keep(client: Client, set_name: str) -> float:
+    return keep_of(client.get(Keys(set_name).options, detail=True)) / 1000
 
 
 def _parse_time(text: str) -> datetime:
@@ -234,8 +279,9 @@ def cancel(client: Client, settings: Settings, set_name: str, name: str) -> None
     show(settings, {"name": name})
 
 
-def _missing(set_name: str, name: str) -> Stop:
-    return Stop(exit_codes.NOT_FOUND, f"the set {set_name!r} has no timer {name!r}")
+def _missing(set_name: str, name: str, has_history: bool = False) -> Stop:
+    hint = "; `uring timers history` shows what happened to it" if has_history else ""
+    return Stop(exit_codes.NOT_FOUND, f"the set {set_name!r} has no timer {name!r}{hint}")
 
 
 def _show_sets(settings: Settings, sets: list[dict[str, Any]]) -> None:
