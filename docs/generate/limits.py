@@ -8,6 +8,7 @@ from docs.generate.markdown import number, prose, require_described, size, table
 from uring.api.etcd.ranges import RESPONSE_BYTES_MAX, SMALL_BYTES
 from uring.api.http.connection import ABORT_SECONDS
 from uring.api.schema import holders
+from uring.api.schema import timer_search
 from uring.api.schema import timers as timer_views
 from uring.api.schema.arguments import PAGE_BYTES, PAGE_MAX
 from uring.api.schema.sets import SETS_MAX
@@ -111,6 +112,8 @@ _FIXED = {
         "the part of a lock's value that they show": size(holders.LOCK_VALUE_BYTES),
         "sets in `GET /timers` and `GET /assignments`": number(SETS_MAX),
         "failed timers examined per set": number(timer_views.EXAMINED_MAX),
+        "timers listed or retried per request": number(timer_search.PAGE_TIMERS_MAX),
+        "index keys examined per search for timers": number(timer_search.SCANNED_MAX),
         "events in `GET /cluster/timeline`": number(EVENTS_MAX),
         "entries in `GET /warnings`": number(WARNINGS_MAX),
     },

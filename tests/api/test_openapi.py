@@ -186,6 +186,20 @@ CASES: dict[tuple[str, str], list[Case]] = {
         case(400, "/assignments/bots/owner"),
     ],
     ("get", "/timers/{name}"): [case(200, "/timers/mail"), case(404, "/timers/none")],
+    ("get", "/timers/{name}/list"): [case(200, "/timers/mail/list?state=waiting")],
+    ("get", "/timers/{name}/show"): [
+        case(200, "/timers/mail/show?timer=a"),
+        case(404, "/timers/mail/show?timer=b"),
+    ],
+    **{
+        ("post", f"/timers/{{name}}/{action}"): [case(code, f"/timers/mail/{action}", body)]
+        for action, code, body in (
+            ("trigger", 200, {"timer": "a"}),
+            ("retry", 409, {"timer": "a"}),
+            ("cancel", 200, {"timer": "a"}),
+            ("retry-failed", 200, {}),
+        )
+    },
     ("post", "/lease"): [case(201, "/lease", {"ttl": 5})],
     ("get", "/lease/{id}"): [case(200, "/lease/1"), case(404, "/lease/9")],
     ("post", "/lease/{id}"): [case(200, "/lease/1"), case(404, "/lease/9")],

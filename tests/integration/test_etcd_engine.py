@@ -4,12 +4,17 @@ from __future__ import annotations
 
 import json
 from typing import Any
+from urllib.request import Request, urlopen
+
+import msgspec
 
 from contrib.cluster import free_ports
 from tests.integration.test_partitions import WorkerTestCase
 from tests.selection import slow
 from tests.support.etcd import shared_etcd
+from tests.support.jobs import timer_keys
 from uring.client import Client, LockTimeout
+from uring.client.transactions import put_op
 from uring.testing import start_node
 
 
@@ -102,6 +107,28 @@ class EtcdEngineTests(WorkerTestCase):
         self.assertIn("3 of 4 are paused", said)
         self.assertNotIn("no leader", said)
         await self.uring("-e", self.etcd, "partitions", code=2, warns="--engine")
+
+    @slow
+    async def test_routes_of_timers_stay_within_the_limits_of_etcd(self) -> None:
+        await self.start_daemons(1)
+
+        def request(path: str, body: Any = None) -> Any:
+            data = None if body is None else json.dumps(body).encode()
+            url = f"http://{self.addresses[0]}/timers/mail/{path}"
+            with urlopen(Request(url, data, {"Content-Type": "application/json"})) as response:
+                return json.load(response)
+
+        async with Client(self.etcd, reactor=self.reactor) as direct:
+            data = msgspec.Raw(json.dumps("x" * 65_000).encode())
+            for number in range(45):
+                keys = timer_keys("mail", f"a{number}", -5, error="E", failed=True, data=data)
+                await direct.txn(then=[put_op(*each) for each in keys.items()])
+            await direct.timers("mail", keep=600).set("b", after=600)
+        self.assertEqual(len(request("list?state=failed")["timers"]), 45)
+        self.assertEqual(request("retry-failed", {}), {"count": 45, "cursor": None})
+        request("cancel", {"timer": "b"})
+        self.assertEqual([it["name"] for it in request("list?state=cancelled")["timers"]], ["b"])
+        self.assertEqual(request("show?timer=a7")["error"], None)
 
     @slow
     async def test_timers_without_a_process(self) -> None:

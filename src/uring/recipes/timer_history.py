@@ -72,3 +72,18 @@ def add_event(
     new = History((*events[:TRACEBACKS_MAX], *trimmed))
     changes: dict[str, str | None] = {keys.expiry_key(name, old.time): None} if old.events else {}
     return changes | {keys.history + name: new.encode(), keys.expiry_key(name, new.time): ""}
+
+
+def add_cancellation(
+    keys: Keys,
+    name: str,
+    stored: HasValue | None,
+    record: Record | None,
+    process: str,
+    now: int,
+    keep: int,
+) -> dict[str, str | None]:
+    """Like :func:`add_event`, for the cancellation of ``record`` by ``process``."""
+    if record is None or not keep:
+        return {}
+    return add_event(keys, name, stored, Event.about(record, "cancelled", process, now, now), keep)

@@ -167,6 +167,17 @@ class Record(Stored, frozen=True):
             return self
         return replace(again, start=now, failures=0, crashes=0, error=None, traceback=None)
 
+    def trigger(self, now: int) -> Self:
+        """Start the next attempt ``now``.  Between its runs, a recurring timer gets another one."""
+        if self.failed:
+            return self.retry(now)
+        if self.start <= now:
+            return self
+        # By a clock that is behind, an additional run would bring back a finished due time.
+        if self.is_recurring and not self.attempts and self.timetable.after(now - 1) == self.due:
+            return replace(self, due=now, start=now)
+        return replace(self, start=now)
+
     def _with_attempts(self, attempts: int) -> Self:
         return replace(self, attempts=max(1, attempts), is_padded=not attempts)
 
@@ -251,6 +262,10 @@ class Keys:
         if new is not None and new.error is not None:
             changes[self.failed + name] = Failure(new.error, new.crashes, new.failed).encode()
         return changes
+
+    def overwrite(self, name: str, new: Record | None) -> dict[str, str | None]:
+        """Return the changes that replace a timer in any state.  Workers correct the index."""
+        return self.changes(name, None, new) | {self.failed + name: None}
 
     def release(self, name: str, old: Record | None, new: Record | None) -> dict[str, str | None]:
         """Return the changes that replace a timer when its claim is deleted."""

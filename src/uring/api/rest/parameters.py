@@ -61,6 +61,11 @@ def name_in(request: Any) -> str:
     return text_after(request.path.split(b"/")[2], b"")
 
 
+def job_name_in(request: Any) -> str:
+    """Like :func:`name_in`, but the names of jobs can have control characters."""
+    return _decode(unquote_to_bytes(request.path.split(b"/")[2]))
+
+
 def parse_id(text: str, least: int = 1) -> int:
     digits = text.isascii() and text.isdecimal() and len(text) < 20
     if not (digits and least <= int(text) < 1 << 63):

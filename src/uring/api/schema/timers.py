@@ -24,6 +24,7 @@ from uring.keyspace.commands import Range, RangeResult
 from uring.keyspace.records import CLIENT, KeyValue
 from uring.recipes.retries import INTERRUPTED, SUSPECT_CRASHES, TIMED_OUT
 from uring.recipes.schedules.views import OVERDUE_SECONDS
+from uring.recipes.timer_history import History
 from uring.recipes.timers import PREFIX, ClaimInfo, Failure, Keys, Record, WorkerInfo
 
 EXAMINED_MAX = 10_000
@@ -50,12 +51,13 @@ class GetTimers(ReadingTask, frozen=True):
 
 
 async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
-    """Raises NotFound if the set has neither timers nor workers."""
+    """Raises NotFound if the set has no timers, no workers and no history."""
     keys, now = Keys(name), int(time.time() * 1000)
     late_end = CLIENT + keys.due_before(now - OVERDUE_SECONDS * 1000).encode()
     due = prefix_range(keys.due, count_only=True)
-    first, late, indexed, workers, runs, failed, all_failed = await read(
+    past, first, late, indexed, workers, runs, failed, all_failed = await read(
         engine,
+        prefix_range(keys.history, limit=1),
         prefix_range(keys.due, limit=EXAMPLES_MAX, keys_only=True),
         replace(due, end=late_end),
         due,
@@ -69,20 +71,21 @@ async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
     running, interrupted = await compute(engine, partial(_claims, keys, runs, workers), is_large)
     problems, harmless = await compute(engine, partial(_failures, keys, failed), is_large)
     waiting = sorted([*_due_times(keys, first), *interrupted])
-    if not (waiting or running or any(problems.values()) or any(it.lease for it in workers.items)):
+    is_used = any(it.lease for it in workers.items) or any(map(History.of, past.items))
+    if not (waiting or running or any(problems.values()) or is_used):
         raise NotFound(f"there are no timers {name!r}, and no workers for them")
     problems["hanging"] |= await _blocking(engine, keys, running[:EXAMPLES_MAX], now, is_stale)
     problems["late"] = {
         timer: f"due {(now - start) // 1000} s ago"
         for start, timer in waiting
-        if _is_late(start, now)
+        if is_late(start, now)
     }
     return {
         "name": name,
         "workers": workers.count,
         "waiting": indexed.count + len(interrupted),
         "next": waiting[0][0] / 1000 if waiting else None,
-        "late": late.count + sum(_is_late(start, now) for start, _ in interrupted),
+        "late": late.count + sum(is_late(start, now) for start, _ in interrupted),
         "overdue": (now - waiting[0][0]) // 1000 if problems["late"] else 0,
         "running": runs.count - len(interrupted),
         "longest_run": max(0, now - running[0][0].started) // 1000 if running else 0,
@@ -102,7 +105,7 @@ def _clocks_ahead(workers: RangeResult) -> dict[str, int]:
     return {each.process: each.clock_ahead for each in decoded if each and each.clock_ahead}
 
 
-def _is_late(start: int, now: int) -> bool:
+def is_late(start: int, now: int) -> bool:
     return start < now - OVERDUE_SECONDS * 1000
 
 
@@ -116,17 +119,22 @@ def _due_times(keys: Keys, index: RangeResult) -> Iterator[tuple[int, str]]:
             yield keys.parse_due(item.key.decode())
 
 
+def is_held(keys: Keys, item: KeyValue, claim: ClaimInfo, since: dict[bytes, int]) -> bool:
+    """Return whether a claim's worker is alive, given the create revisions of the workers' keys."""
+    # After a copy to another cluster, a newer worker can have the same lease ID.
+    return 0 < since.get(keys.worker_key(claim.lease).encode(), 0) <= item.create_revision
+
+
 def _claims(
     keys: Keys, runs: RangeResult, workers: RangeResult
 ) -> tuple[list[tuple[ClaimInfo, str]], list[tuple[int, str]]]:
     """Return the timers that run, the oldest claim first, and the starts of interrupted ones."""
-    since = {_name(item, ""): item.create_revision for item in workers.items}
+    since = {item.key: item.create_revision for item in workers.items}
     running, interrupted = [], []
     for item in runs.items:
         if (claim := ClaimInfo.decode(item.value)) is None:
             continue
-        # After a copy to another cluster, a newer worker can have the same lease ID.
-        if 0 < since.get(keys.worker_key(claim.lease), 0) <= item.create_revision:
+        if is_held(keys, item, claim, since):
             running.append((claim, _name(item, keys.run)))
         else:
             interrupted.append((claim.started, _name(item, keys.run)))
@@ -155,14 +163,14 @@ async def _blocking(
     """Return the details of the recurring timers whose runs make their next ones late."""
     blocking = {}
     for claim, name in running:
-        if not _is_late(claim.started, now):
+        if not is_late(claim.started, now):
             break
         (found,) = await read(engine, Range(CLIENT + (keys.timer + name).encode()), stale=is_stale)
         record = Record.decode(found.items[0].value) if found.items else None
         if record is None or not record.is_recurring:
             continue
         with suppress(ValueError):  # this machine does not know its zone
-            if _is_late(record.timetable.after(claim.started), now):
+            if is_late(record.timetable.after(claim.started), now):
                 seconds = (now - claim.started) // 1000
                 blocking[name] = f"it has been running for {seconds} s in {claim.process}"
     return blocking

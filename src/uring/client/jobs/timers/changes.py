@@ -19,7 +19,7 @@ from uring.client.results import Item, parse_txn
 from uring.client.transactions import compare, delete_op, get_op, holds, put_op
 from uring.client.transport.json_text import encode_trusted
 from uring.errors import UringError
-from uring.recipes.timer_history import Event, add_event, keep_of
+from uring.recipes.timer_history import add_cancellation, keep_of
 from uring.recipes.timers import ClaimInfo, Keys, Record
 from uring.runtime.base import Task
 
@@ -177,7 +177,7 @@ class _Pending:
         self.comparisons = list(change.conditions)
         changes: Mapping[str, str | None] = {}
         if self.is_blind:
-            changes = keys.changes(name, None, new) | {keys.failed + name: None}
+            changes = keys.overwrite(name, new)
         else:
             self.comparisons += [
                 compare(keys.timer + name, "revision", self.timer.revision if self.timer else 0),
@@ -197,10 +197,7 @@ class _Pending:
         if not self.is_blind:
             revision = history.revision if history else 0
             self.comparisons.append(compare(self.keys.history + name, "revision", revision))
-        if old is None or not self.keep:
-            return {}
-        event = Event.about(old, "cancelled", process_name(), self.now, self.now)
-        return add_event(self.keys, name, history, event, self.keep)
+        return add_cancellation(self.keys, name, history, old, process_name(), self.now, self.keep)
 
     def succeed(self) -> None:
         self.result = self._planned

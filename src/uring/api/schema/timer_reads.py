@@ -1,0 +1,151 @@
+"""Reads timers by name, with their claims and their history, and shows them as JSON."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from typing import Annotated, Any
+
+from attrs import frozen
+from msgspec import Meta
+
+from uring.api.schema.arguments import Arguments, Outcome, ReadingTask
+from uring.api.schema.sets import prefix_range
+from uring.api.schema.timers import is_held, is_late
+from uring.engine.interface import Engine
+from uring.engine.requests import read
+from uring.errors import NotFound
+from uring.keyspace.commands import Range, RangeResult
+from uring.keyspace.records import CLIENT, KeyValue
+from uring.recipes.timer_history import Event, History, keep_of
+from uring.recipes.timers import NAME_BYTES_MAX, ClaimInfo, Keys, Record
+
+NAMES_PER_READ = 40
+"""Each name has three keys, and etcd reads at most 128 together."""
+
+
+class OneTimer(Arguments, frozen=True):
+    timer: Annotated[str, Meta(min_length=1, max_length=NAME_BYTES_MAX)]
+
+
+@frozen
+class StoredTimer:
+    """The keys of one name, all at the same revision."""
+
+    name: str
+    timer: KeyValue | None
+    claim: KeyValue | None
+    history: KeyValue | None
+    keep: int
+    is_running: bool
+    """Whether it has a claim whose worker is alive."""
+
+    def events(self, now: int) -> tuple[Event, ...]:
+        history = History.of(self.history) or History()
+        return history.since(now - self.keep) if self.keep else ()
+
+
+async def read_timers(
+    engine: Engine, keys: Keys, names: Sequence[str], is_stale: bool = False
+) -> list[StoredTimer]:
+    found = []
+    for start in range(0, len(names), NAMES_PER_READ):
+        batch = names[start : start + NAMES_PER_READ]
+        wanted = [kind + name for name in batch for kind in (keys.timer, keys.run, keys.history)]
+        ranges = (Range(CLIENT + key.encode()) for key in (keys.options, *wanted))
+        workers, *results = await read(engine, prefix_range(keys.worker), *ranges, stale=is_stale)
+        items = map(_item, results)
+        keep = keep_of(next(items))
+        since = {each.key: each.create_revision for each in workers.items}
+        for name in batch:
+            timer, claim, history = next(items), next(items), next(items)
+            info = ClaimInfo.of(claim)
+            is_running = bool(claim and info and is_held(keys, claim, info, since))
+            found.append(StoredTimer(name, timer, claim, history, keep, is_running))
+    return found
+
+
+def _item(result: RangeResult) -> KeyValue | None:
+    return result.items[0] if result.items else None
+
+
+class GetTimer(ReadingTask, frozen=True):
+    name: str
+    timer: str
+
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        (stored,) = await read_timers(engine, Keys(self.name), [self.timer], is_stale)
+        now = int(time.time() * 1000)
+        if (view := summary(stored, now)) is None:
+            raise NotFound(
+                f"the set {self.name!r} has no timer {self.timer!r}, and "
+                + ("its history has none" if stored.keep else "keeps no history without keep=")
+            )
+        record = Record.of(stored.timer)
+        history = [_event(each) | _details(each) for each in stored.events(now)]
+        return 200, view | _details(record) | {"keep": stored.keep / 1000, "history": history}, None
+
+
+def summary(stored: StoredTimer, now: int) -> dict[str, Any] | None:
+    """Return a timer without its data and tracebacks; None if nothing is known of it."""
+    record, claim, events = Record.of(stored.timer), ClaimInfo.of(stored.claim), stored.events(now)
+    if not (stored.timer or claim or events):
+        return None
+    timetable = record and record.timetable
+    is_idle = record is not None and stored.claim is None
+    return {
+        "name": stored.name,
+        "state": _state(stored, record, events, now),
+        "exists": stored.timer is not None,
+        "due": record and record.due / 1000,
+        "next": record.start / 1000 if record and is_idle and not record.failed else None,
+        "cron": timetable and timetable.cron,
+        "every": timetable and timetable.every and timetable.every / 1000,
+        "zone": timetable and timetable.zone,
+        "attempts": record and record.past_attempts,
+        "error": record and record.error,
+        "can_retry": bool(record and is_idle and record.retry(now) != record),
+        "claim": claim and {"process": claim.process, "started": claim.started / 1000},
+        "last": _event(events[0]) if events else None,
+    }
+
+
+def final_state(events: Sequence[Event]) -> str:
+    """Return the state of a timer that only the history has."""
+    outcomes = [each.outcome for each in events[:2]]
+    if outcomes[:1] == ["succeeded"]:
+        return "succeeded"
+    # A run can fail after the cancellation.  Processes of 0.4 delete timers without an event.
+    return "cancelled" if "cancelled" in outcomes else "gone"
+
+
+def _state(stored: StoredTimer, record: Record | None, events: Sequence[Event], now: int) -> str:
+    if stored.claim is not None:
+        return "running" if stored.is_running else "interrupted"
+    if record is None:
+        return "unreadable" if stored.timer else final_state(events)
+    if record.failed:
+        return "failed"
+    if is_late(record.start, now):
+        return "late"
+    return "retrying" if record.error and record.past_attempts else "waiting"
+
+
+def _event(event: Event) -> dict[str, Any]:
+    return {
+        "outcome": event.outcome,
+        "due": event.due / 1000,
+        "attempt": event.attempt,
+        "process": event.process,
+        "started": event.started / 1000,
+        "duration": None if event.duration is None else event.duration / 1000,
+        "error": event.error,
+    }
+
+
+def _details(source: Record | Event | None) -> dict[str, str | None]:
+    """The data stays JSON text, because JavaScript would round its large numbers."""
+    return {
+        "data": None if source is None else bytes(source.data).decode(errors="replace"),
+        "traceback": None if source is None else source.traceback,
+    }

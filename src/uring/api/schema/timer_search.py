@@ -1,0 +1,151 @@
+"""Pages of the timers of a set, by name and state.
+
+A request examines a limited number of keys.  So a page can have fewer timers than were asked for,
+even none, and still have a cursor.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Annotated, Literal, TypeAlias
+
+from attrs import frozen
+from msgspec import Meta
+from msgspec.structs import replace
+
+from uring.api.schema.arguments import PAGE_BYTES, Arguments, Outcome, ReadingTask
+from uring.api.schema.sets import prefix_range
+from uring.api.schema.timer_reads import final_state, read_timers, summary
+from uring.api.schema.timers import FEW_KEYS
+from uring.engine.interface import Engine
+from uring.engine.requests import compute, read
+from uring.keyspace.commands import Range, RangeResult
+from uring.keyspace.limits import KEY_BYTES_MAX
+from uring.keyspace.records import CLIENT, KeyValue
+from uring.recipes.schedules.views import OVERDUE_SECONDS
+from uring.recipes.timer_history import History
+from uring.recipes.timers import NAME_BYTES_MAX, Keys
+
+PAGE_TIMERS_MAX = 200
+SCANNED_MAX = 5000
+"""The number of keys that one request reads from an index."""
+
+NamePart: TypeAlias = Annotated[str, Meta(max_length=NAME_BYTES_MAX)]
+Cursor: TypeAlias = Annotated[str, Meta(pattern="^(?:[0-9a-f]{2})*$", max_length=2 * KEY_BYTES_MAX)]
+"""The last examined key without the prefix of its index, in hexadecimal."""
+StateFilter: TypeAlias = Literal[
+    "all", "waiting", "late", "running", "failed", "succeeded", "cancelled"
+]
+
+_FINISHED = ("succeeded", "cancelled")
+_STATES = {
+    "waiting": ("waiting", "retrying", "late"),
+    "late": ("late",),
+    "succeeded": ("succeeded",),
+    "cancelled": ("cancelled",),
+}
+"""The states that a filter accepts, unless it accepts everything in its index."""
+
+
+class Search(Arguments, frozen=True):
+    prefix: NamePart = ""
+    contains: NamePart = ""
+    state: StateFilter = "all"
+    cursor: Cursor = ""
+    limit: Annotated[int, Meta(ge=1, le=PAGE_TIMERS_MAX)] = 50
+
+
+class ListTimers(ReadingTask, frozen=True):
+    name: str
+    search: Search
+
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        keys, now = Keys(self.name), int(time.time() * 1000)
+        names, cursor = await find_names(engine, keys, self.search, is_stale)
+        stored = await read_timers(engine, keys, names, is_stale)
+        views = filter(None, (summary(each, now) for each in stored))
+        states = _STATES.get(self.search.state)
+        timers = [each for each in views if states is None or each["state"] in states]
+        return 200, {"timers": timers, "cursor": cursor}, None
+
+
+async def find_names(
+    engine: Engine, keys: Keys, search: Search, is_stale: bool = False
+) -> tuple[list[str], str | None]:
+    """Return the names of the next timers that may match, and the cursor after them."""
+    scan = _Scan(keys, search, int(time.time() * 1000))
+    ranges = {index: each for index in scan.indexes if (each := scan.range(index)).key < each.end}
+    results = await read(engine, *ranges.values(), stale=is_stale) if ranges else ()
+    pages = dict(zip(ranges, results, strict=True))
+    is_large = sum(len(each.items) for each in results) > FEW_KEYS
+    return await compute(engine, lambda: scan.select(pages), is_large)
+
+
+@frozen
+class _Scan:
+    """Finds names in the indexes that suit a search."""
+
+    keys: Keys
+    search: Search
+    now: int
+
+    @property
+    def indexes(self) -> list[str]:
+        keys = self.keys
+        return {
+            "all": [keys.timer, keys.history],
+            "waiting": [keys.timer if self.search.prefix else keys.due],
+            "late": [keys.due],
+            "running": [keys.run],
+            "failed": [keys.failed],
+            "succeeded": [keys.history],
+            "cancelled": [keys.history],
+        }[self.search.state]
+
+    def range(self, index: str) -> Range:
+        search, by_time = self.search, index == self.keys.due
+        query = prefix_range(index if by_time else index + search.prefix)
+        if search.cursor:
+            start = CLIENT + index.encode() + bytes.fromhex(search.cursor) + b"\0"
+            query = replace(query, key=max(query.key, start))
+        if search.state == "late":
+            end = self.keys.due_before(self.now - OVERDUE_SECONDS * 1000)
+            query = replace(query, end=CLIENT + end.encode())
+        if search.state in _FINISHED:
+            return replace(query, limit=SCANNED_MAX, size=PAGE_BYTES)
+        skips_keys = search.contains or (by_time and search.prefix)
+        return replace(query, limit=SCANNED_MAX if skips_keys else search.limit, keys_only=True)
+
+    def select(self, pages: dict[str, RangeResult]) -> tuple[list[str], str | None]:
+        # Beyond the end of one index's page, that index may have names that were not read.
+        ends = (_position(index, it.items[-1]) for index, it in pages.items() if it.more)
+        end = min(ends, default=None)
+        matches = sorted({each for index, it in pages.items() for each in self._matches(index, it)})
+        matches = [each for each in matches if end is None or each[0] <= end]
+        if len(matches) > self.search.limit:
+            del matches[self.search.limit :]
+            end = matches[-1][0]
+        names = dict.fromkeys(name for _, name in matches)  # a due time can be out of date
+        return list(names), None if end is None else end.hex()
+
+    def _matches(self, index: str, page: RangeResult) -> Iterator[tuple[bytes, str]]:
+        search, keys = self.search, self.keys
+        for item in page.items:
+            with suppress(ValueError):  # somebody has stored something else
+                key = item.key.decode()
+                name = keys.parse_due(key)[1] if index == keys.due else key.removeprefix(index)
+                if name.startswith(search.prefix) and search.contains in name and self._ended(item):
+                    yield _position(index, item), name
+
+    def _ended(self, history: KeyValue) -> bool:
+        """Return whether a history ends in the wanted way, if the search is for one."""
+        state = self.search.state
+        return state not in _FINISHED or state == final_state(
+            (History.of(history) or History()).events
+        )
+
+
+def _position(index: str, item: KeyValue) -> bytes:
+    return item.key[len(index.encode()) :]
