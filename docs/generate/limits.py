@@ -7,8 +7,7 @@ from itertools import pairwise
 from docs.generate.markdown import number, prose, require_described, size, table
 from uring.api.etcd.ranges import RESPONSE_BYTES_MAX, SMALL_BYTES
 from uring.api.http.connection import ABORT_SECONDS
-from uring.api.schema import holders
-from uring.api.schema import timer_search
+from uring.api.schema import holders, timer_search
 from uring.api.schema import timers as timer_views
 from uring.api.schema.arguments import PAGE_BYTES, PAGE_MAX
 from uring.api.schema.sets import SETS_MAX

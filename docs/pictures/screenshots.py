@@ -40,6 +40,7 @@ IN_DOCUMENTS = (
     "-phone",
     "-load-dark",
     "-cluster",
+    "-jobs",
     "-trouble",
     "-sign-in",
     "-not-a-member",
@@ -83,6 +84,8 @@ if "uring" in sys.orig_argv:
     sys.orig_argv = ["twistd", "-n", *sys.orig_argv[sys.orig_argv.index("uring") :]]
 """
 """Imported by every node: it then says that it was started by twistd, as installed nodes are."""
+RUN_SHOP = "import runpy; runpy.run_path('shop.py', run_name='__main__')"
+"""Its tracebacks then have a relative path."""
 SHORTER = "(s => { s.value = '120'; s.dispatchEvent(new Event('change')); })(span)"
 """Chooses the shortest of the time lines that the page offers."""
 COLOUR_BY = (
@@ -151,8 +154,8 @@ class Scene:
 
     def _start_worker(self, name: str) -> None:
         endpoints = ",".join(server.address for server in self.cluster.servers)
-        command = [sys.executable, str(HERE / "shop.py"), endpoints, name.partition("-")[0], name]
-        self._workers[name] = subprocess.Popen(command, stderr=subprocess.DEVNULL)
+        command = [sys.executable, "-c", RUN_SHOP, endpoints, name.partition("-")[0], name]
+        self._workers[name] = subprocess.Popen(command, cwd=HERE, stderr=subprocess.DEVNULL)
 
     async def _make_ring(self) -> None:
         """Put three nodes on the ring, of which one has not got all of its vnodes yet."""
@@ -168,6 +171,14 @@ class Scene:
             for each in found.data["handoffs"][: -4 if name == "shard-c" else None]:
                 about = {"vnode": each["vnode"], "lease": leases[each["owner"]]}
                 await client.execute_as("MRing", "FinishHandoff", joined=each["joined"], **about)
+
+    async def send_reminders(self) -> None:
+        """Let one timer succeed, one fail, and one be cancelled."""
+        reminders = self.client.timers("reminders")
+        for customer, after, host in ((16, 0, "com"), (17, 0, "invalid"), (18, 600, "com")):
+            data = {"customer": customer, "email": f"ada@example.{host}"}
+            await reminders.set(f"customer/{customer}", after=after, data=data)
+        await reminders.cancel("customer/18")
 
     async def stop(self) -> None:
         """End everything."""
@@ -214,6 +225,17 @@ class Scene:
         await page.type("[data-key=orders] .inspector input", "42")
         yield "-load"
         await page.evaluate(COLOUR_BY.format("Owner"))
+        await self.send_reminders()
+        await page.evaluate("location.hash = '#jobs?q=customer/'")
+        await page.until("document.querySelector('#job-timer-list .tag.bad')")
+        yield "-jobs"
+        await page.click("#job-timer-list tr:has(.tag.bad) a")
+        await page.until_text("given up")
+        yield "-timer"
+        await page.evaluate("location.hash = '#jobs?schedule=update-stock'")
+        yield "-schedule"
+        await self.client.timers("reminders").cancel("customer/17")
+        await page.click("[href='#work']")
         await page.click("[aria-label='Pause partition 42']")
         await page.click("#confirm-yes")
         await page.click("[aria-label='Drain worker orders-2']")

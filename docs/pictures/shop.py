@@ -28,6 +28,12 @@ def report(run: Run) -> None:
     run.wait_lost(0.4)
 
 
+def remind(run: Run) -> None:
+    run.wait_lost(random.uniform(0.1, 0.4))
+    if run.data["email"].endswith(".invalid"):
+        raise ConnectionError(f"no mail server accepts {run.data['email']}")
+
+
 def main(endpoints: str, role: str, name: str) -> None:
     client = Client(endpoints)
     if role == "orders":
@@ -38,10 +44,10 @@ def main(endpoints: str, role: str, name: str) -> None:
         client.schedule("update-stock", every=20),
     ):
         threading.Thread(target=schedule.run, args=(report,), daemon=True).start()
-    reminders = client.timers("reminders", ttl=TTL)
+    reminders = client.timers("reminders", ttl=TTL, keep=86400)
     for order in range(REMINDERS):
-        reminders.set(f"order/{order}", after=1800 + 60 * order)
-    reminders.start(report)
+        reminders.set(f"order/{order}", after=1800 + 60 * order, data={"email": "ada@example.com"})
+    reminders.start(remind, retries=2)
     client.partitions("shipping", SHIPPING, name=name, ttl=TTL, grace=3600).run(ship)
 
 

@@ -75,7 +75,7 @@ class WorkTests(BrowserTestCase):
         await page.click("[aria-label='Last runs of shop/100% nightly']")
         await page.until_text("No run has finished yet.")
         for count in (1, 2):
-            await page.click("[aria-label^='Run now']")
+            await page.click("#job [aria-label^='Run now']")
             await page.click("#confirm-yes")
             await page.until(f"document.querySelectorAll('.runs li').length === {count}")
         self.assertEqual(len(self.flushLoggedErrors(ValueError)), 1)
@@ -84,8 +84,12 @@ class WorkTests(BrowserTestCase):
         )
         self.assertRegex(newer, r"\d (ms|s)$")
         self.assertIn(f"ValueError: {EVIL}", older)
+        self.assertIn("raise error", older)
+        chart = await page.evaluate("document.querySelector('#job .chart').ariaLabel")
+        self.assertIn("2 attempts, of which 1 failed", chart)
         self.assertEqual(await page.evaluate("document.images.length"), 0)
 
+        await page.evaluate("history.back()")
         await page.click("[aria-label^='Pause shop']")
         await page.click("#confirm-yes")
         await self.until_in(page, "#schedules", "paused", "Resume")

@@ -29,11 +29,12 @@ function objection(panel, prefix) {
   return panel.outdated ? `This is out of date: ${panel.outdated}.` : "";
 }
 
+export const post = async (path, body) => accepted(await ask(path, { method: "POST", body: JSON.stringify(body) }));
+
 async function perform(panel, action) {
   if (action.question && !await confirmed(action)) return;
   try {
-    accepted(await ask(action.path, { method: "POST", body: JSON.stringify(action.body) }));
-    tell("good", action.done);
+    tell("good", await (action.send?.() ?? post(action.path, action.body).then(() => action.done)));
   } catch (error) {
     const isUnknown = error instanceof Unreachable || error.code === "outcome_unknown";
     tell("bad", isUnknown ? "The outcome is unknown. Check whether it took effect before you retry." : `Not done: ${error.message}`);
@@ -44,6 +45,7 @@ async function perform(panel, action) {
 
 // An action has a label and a subject, the path and body of its request, the prefix of the keys that it
 // changes, and a text for when it is done.  With a question and an effect, it has to be confirmed.
+// An action with several requests has a function send instead, which returns that text.
 // A button that is not available keeps its place in the order of the keyboard, and tells the reason.
 export function actionButton(panel, action) {
   const refusal = objection(panel, action.prefix);

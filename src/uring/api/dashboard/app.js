@@ -2,11 +2,10 @@
 // No build step, and nothing from elsewhere.  Each panel registers itself when it is imported.
 
 import "./assignments.js";
+import "./jobs.js";
 import "./leases.js";
 import "./locks.js";
 import "./partitions.js";
-import "./schedules.js";
-import "./timers.js";
 import { drawFindings, drawHealth } from "./findings.js";
 import { keyText, roleText, shown } from "./formats.js";
 import { keysChanged } from "./keys.js";

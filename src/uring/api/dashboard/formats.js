@@ -3,6 +3,9 @@
 const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 const TIME = new Intl.DateTimeFormat([], { timeStyle: "medium", hourCycle: "h23" });
 const DAY = new Intl.DateTimeFormat([], { day: "numeric", month: "short" });
+const EXACT = new Intl.DateTimeFormat([], {
+  year: "numeric", month: "short", day: "numeric", hour: "2-digit", minute: "2-digit", second: "2-digit", fractionalSecondDigits: 3, hourCycle: "h23", timeZoneName: "short",
+});
 
 export const whole = (value) => Math.round(value).toLocaleString("en");
 export const figure = (value) => value && value < 0.001 ? value.toExponential(0) : COMPACT.format(value);
@@ -32,6 +35,13 @@ export function duration(seconds) {
   return `${Math.max(0, Math.round(seconds / length))} ${name}`;
 }
 
+// To the millisecond, which is what the cluster stores.
+export function exactDuration(seconds) {
+  if (seconds < 1) return `${whole(1000 * seconds)} ms`;
+  const hours = Math.floor(seconds / 3600), minutes = Math.floor(seconds / 60) % 60;
+  return `${hours ? `${whole(hours)} h ` : ""}${minutes ? `${minutes} min ` : ""}${(seconds % 60).toFixed(3)} s`;
+}
+
 // For how long a lock or a lease is held.  With etcd as the engine, this is not known.
 export const age = ({ seconds, exact }) => exact ? duration(seconds) : seconds ? `> ${duration(seconds)}` : "";
 
@@ -43,6 +53,11 @@ export function timeOf(seconds) {
   const at = new Date(1000 * seconds);
   if (Number.isNaN(at.getTime())) return "-";
   return at.toDateString() === new Date().toDateString() ? TIME.format(at) : `${DAY.format(at)} ${TIME.format(at)}`;
+}
+
+export function exactTime(seconds) {
+  const at = new Date(Math.round(1000 * seconds));
+  return Number.isNaN(at.getTime()) ? "-" : EXACT.format(at);
 }
 
 export function shown(value) {

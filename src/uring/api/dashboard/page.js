@@ -33,6 +33,8 @@ export function having(made, attributes) {
 
 export const button = (kind, onclick, ...children) => having(element("button", kind, ...children), { type: "button", onclick });
 
+export const link = (href, text) => having(element("a", "link", text), { href });
+
 // A text of one line that is cut off where it is too long.
 export const clipped = (kind, text) => having(element("span", kind ? `clip ${kind}` : "clip", text), { title: text });
 
@@ -82,7 +84,7 @@ function imitate(old, model) {
     return old;
   }
   for (const name of old.getAttributeNames()) if (name !== "open" && !model.hasAttribute(name)) old.removeAttribute(name);
-  for (const { name, value } of model.attributes) if (old.getAttribute(name) !== value) having(old, { [name]: value });
+  for (const { name, value } of model.attributes) if (name !== "open" && old.getAttribute(name) !== value) having(old, { [name]: value });
   for (const name of HANDLERS) if (old[name] !== model[name]) old[name] = model[name];
   merge(old, [...model.childNodes]);
   return old;

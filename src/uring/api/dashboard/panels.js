@@ -35,11 +35,18 @@ export class Panel {
   #isWanted = false;
   #isHurried = false;
   #restedAt = 0;
+  #views = [];
 
   // read() returns the data, and draw(data, panel) shows it.
   constructor(id, everyMs, read, draw) {
-    Object.assign(this, { root: $(id), everyMs, read, draw });
+    Object.assign(this, { root: $(id), everyMs, read });
+    this.alsoDraw(id, draw);
     panels.push(this);
+  }
+
+  // Shows the same data in another place, too.  That is not marked as out of date if its id is null.
+  alsoDraw(id, draw) {
+    this.#views.push([$(id), draw]);
   }
 
   // A text for the place of the data, while there is none.
@@ -94,8 +101,10 @@ export class Panel {
 
   redraw() {
     this.outdated = this.#reason();
-    this.draw(this.data, this);
-    markOutdated(this.root, this.outdated, this.#readAt);
+    for (const [root, draw] of this.#views) {
+      draw(this.data, this);
+      if (root) markOutdated(root, this.outdated, this.#readAt);
+    }
   }
 
   tick(mayRead) {

@@ -1,7 +1,8 @@
-// Timers: for each set, how many wait, are late and have failed.
+// The summary of the timers: for each set, how many wait, are late and have failed.  The page for jobs shares this panel's data.
 
 import { byName, counted, duration, shortened, whole } from "./formats.js";
-import { $, clipped, element, empty, having, icon, update } from "./page.js";
+import { jobsLink } from "./job_links.js";
+import { $, clipped, element, empty, having, icon, link, update } from "./page.js";
 import { Panel } from "./panels.js";
 import { readSets } from "./requests.js";
 
@@ -26,20 +27,20 @@ function row(set) {
   const longest = set.longest_run >= 1 ? ` · the longest run has lasted ${duration(set.longest_run)}` : "";
   const made = element("li", null,
     problems.length ? icon("warn", "warn") : icon("clock"),
-    element("div", "title", clipped("strong", set.name), element("span", "muted number", next)),
+    element("div", "title", having(link(jobsLink({ set: set.name }), set.name), { class: "link clip strong", title: set.name }), element("span", "muted number", next)),
     element("div", "counts", count(set.waiting, "waiting"), count(set.running, "running"), count(set.late, "late", true), count(set.failed, "failed", true)),
     clipped("muted", counted(set.workers, "worker") + longest),
     ...problems.flat().map((text) => element("p", "warn", text)));
   return having(made, { "data-key": set.name });
 }
 
-function draw(data) {
+function draw(data, panel) {
   const isFine = (set) => !problemsOf(set).length;
   const sets = (data ?? []).toSorted((one, other) => isFine(one) - isFine(other) || byName(one.name, other.name));
   panel.problems = sets.flatMap(problemsOf).length;
   panel.root.hidden = data ? !data.length : !panel.error;
   update($("timer-list"), ...sets.slice(0, SHOWN_MAX).map(row));
-  empty("timers-note", !data ? panel.absence : sets.length > SHOWN_MAX ? "There are more. The command uring timers lists all." : "");
+  empty("timers-note", !data ? panel.absence : sets.length > SHOWN_MAX ? "The page for jobs lists all sets." : "");
 }
 
-const panel = new Panel("timers", EVERY_MS, () => readSets("timers"), draw);
+export const timerPanel = new Panel("timers", EVERY_MS, () => readSets("timers"), draw);

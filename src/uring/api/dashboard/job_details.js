@@ -1,0 +1,100 @@
+// One schedule or timer: its state and the reason for it, its buttons, its data and its history.
+
+import { counted, duration, exactTime, timeOf } from "./formats.js";
+import { scheduleButtons, schedulePath, setPath, timerButtons } from "./job_actions.js";
+import { attemptList, block, durationChart } from "./job_history.js";
+import { route, view } from "./job_links.js";
+import { ago, relative, stateTag, timetable } from "./job_parts.js";
+import { $, element, having, update, write } from "./page.js";
+import { Panel } from "./panels.js";
+import { accepted, look } from "./requests.js";
+import { scheduleState } from "./schedule_list.js";
+import { problemsOf, schedulePanel } from "./schedules.js";
+import { timerPanel } from "./timers.js";
+
+const at = (time) => time && `${exactTime(time)} (${relative(time)})`;
+const part = (title, ...children) => having(element("section", null, element("h3", null, title), ...children), { "data-key": title });
+
+function facts(values) {
+  const known = Object.entries(values).filter(([, value]) => value);
+  return element("dl", "facts", ...known.map(([name, value]) => element("div", null, element("dt", null, name), element("dd", null, value))));
+}
+
+function historyPart(history, absence, shownTraceback) {
+  return part("History", ...history.length ? [durationChart(history), attemptList(history, shownTraceback)] : [element("p", "empty", absence)]);
+}
+
+function reasonOf({ state, next, claim, last, attempts, error }, workers) {
+  const unserved = workers === 0 ? " No worker runs this set." : "";
+  switch (state) {
+    case "waiting": return `It runs ${relative(next)}.${error ? " An earlier run failed." : ""}${unserved}`;
+    case "retrying": return `Attempt ${attempts} failed. It is retried ${relative(next)}.${unserved}`;
+    case "late": return `It should have started ${relative(next)}.${unserved || (workers ? " The workers do not keep up." : "")}`;
+    case "running": return `It has been running in ${claim.process} for ${duration(ago(claim.started))}.`;
+    case "interrupted": return `Its worker is gone. Another worker will retry it.${unserved}`;
+    case "failed": return `It was given up after ${counted(attempts, "attempt")}, and stays until it is retried or cancelled.`;
+    case "succeeded": return `It ran at ${timeOf(last.started)} in ${last.process}.`;
+    case "cancelled": return last.outcome === state ? `It was cancelled at ${timeOf(last.started)} by ${last.process}.` : "It was cancelled during its last attempt.";
+    case "gone": return "It was deleted by a process that records no history.";
+    default: return "This node cannot read the stored timer. A later release or another program may have written it.";
+  }
+}
+
+function timerParts(timer) {
+  const { set } = route(), workers = timerPanel.data?.find(({ name }) => name === set)?.workers;
+  const data = timer.data ?? timer.history[0]?.data;
+  return {
+    state: timer.state,
+    buttons: timerButtons(detailPanel, set, timer),
+    body: [
+      element("p", "reason", reasonOf(timer, workers)),
+      facts({
+        Set: set, When: timer.due !== null && timetable(timer), Due: at(timer.due), "Next attempt": timer.next !== timer.due && at(timer.next),
+        "Finished attempts": timer.attempts, "History kept for": timer.keep && duration(timer.keep),
+      }),
+      timer.error && part("Last error", element("p", "bad", timer.error), timer.traceback && block(timer.traceback)),
+      data && data !== "null" && part("Data", block(data)),
+      historyPart(timer.history, timer.keep ? "Nothing has happened yet." : "This set keeps no history. Turn it on with keep=, or with uring timers keep.", timer.traceback),
+    ],
+  };
+}
+
+function scheduleParts(history) {
+  const schedule = schedulePanel.data?.find(({ name }) => name === route().schedule), running = schedule?.running;
+  const past = historyPart(history, "No run has finished yet.");
+  if (!schedule) return { body: [past] };
+  return {
+    state: scheduleState(schedule),
+    buttons: scheduleButtons(schedulePanel, schedule),
+    body: [
+      ...problemsOf(schedule).map((text) => element("p", "reason warn", text)),
+      facts({
+        When: timetable(schedule), "Next run": !schedule.paused && at(schedule.next), "Next attempt": at(schedule.retry_at), Processes: `${schedule.processes}`,
+        Running: running && `attempt ${running.attempt} in ${running.process}, since ${at(running.started)}`, "Additional run": schedule.triggered && "requested",
+      }),
+      past,
+    ],
+  };
+}
+
+async function readJob() {
+  const asked = location.hash, { schedule, set, timer } = route();
+  if (!schedule && view() !== "timer") return null;
+  const answer = await look(schedule ? schedulePath(schedule, "history") : `${setPath(set, "show")}?${new URLSearchParams({ timer })}`);
+  return answer.code === 404 ? { asked, missing: answer.body.detail } : { asked, job: accepted(answer) };
+}
+
+function draw(data, panel) {
+  const { schedule, timer } = route(), current = data?.asked === location.hash ? data : {};
+  const { state, buttons = [], body } = current.job ? (schedule ? scheduleParts : timerParts)(current.job)
+    : { body: [element("p", "empty", current.missing ? `Not found: ${current.missing}.` : panel.absence)] };
+  const hadFocus = $("job-actions").contains(document.activeElement);
+  write("h-job", schedule || timer);
+  update($("job-state"), state && stateTag(state));
+  update($("job-actions"), ...buttons);
+  update($("job-body"), ...body);
+  if (hadFocus && document.activeElement === document.body) $("h-job").focus({ preventScroll: true }); // its button is gone
+}
+
+export const detailPanel = new Panel("job", 2000, readJob, draw);
+schedulePanel.alsoDraw(null, () => view() === "schedule" && detailPanel.redraw());

@@ -1,0 +1,54 @@
+// The page for jobs: shows the list or the job that the address names, and puts the search into the address.
+
+import { capital } from "./formats.js";
+import { detailPanel } from "./job_details.js";
+import { jobsLink, route, view } from "./job_links.js";
+import { $, button, element, having, update } from "./page.js";
+import { schedulePanel } from "./schedules.js";
+import { listPanel } from "./timer_list.js";
+import { timerPanel } from "./timers.js";
+
+const KINDS = ["", "schedules", "timers"];
+const STATES = ["", "waiting", "running", "late", "failed", "paused", "succeeded", "cancelled"];
+let shownView = "";
+
+// Typing and filtering add no steps to the browser's history.
+function search(changes) {
+  history.replaceState(null, "", jobsLink({ ...route(), ...changes }));
+  follow();
+}
+
+function drawChoices(id, label, values, chosen, choose) {
+  const choice = (value) => having(button(null, () => choose(value), capital(value || "all")), { "aria-pressed": value === chosen, value });
+  update($(id), element("span", "muted", label), ...values.map(choice));
+}
+
+function drawSearch() {
+  const { show, set, q, state } = route();
+  if ($("job-search").value !== q) $("job-search").value = q;
+  drawChoices("job-kinds", "Show", KINDS, set ? "timers" : show, (value) => search({ show: value, set: "" }));
+  drawChoices("job-states", "State", STATES, state, (value) => search({ state: value }));
+  $("job-back").href = location.hash;
+}
+
+function moveFocus() {
+  if (!view()) return document.getElementById(location.hash.slice(1))?.scrollIntoView();
+  scrollTo(0, 0);
+  $(view() === "list" ? "job-search" : "h-job").focus();
+}
+
+function follow() {
+  document.body.classList.toggle("on-jobs", Boolean(view()));
+  $("jobs-link").ariaCurrent = view() ? "page" : null;
+  $("job-lists").hidden = view() !== "list";
+  $("one-job").hidden = view() === "list";
+  if (view() === "list") drawSearch();
+  for (const panel of [schedulePanel, timerPanel, listPanel, detailPanel]) panel.redraw();
+  for (const panel of [listPanel, detailPanel]) panel.refresh();
+  if (shownView !== view()) moveFocus();
+  shownView = view();
+}
+
+$("job-search").addEventListener("input", ({ target }) => search({ q: target.value }));
+addEventListener("hashchange", follow);
+follow();
