@@ -33,12 +33,12 @@ def tick(task):
     note("ran", task.request.id)
 
 
-@signals.before_task_publish.connect
+@signals.before_task_publish.connect(sender="tick")
 def before(headers, **arguments):
     note("sends", headers["id"])
     time.sleep(SENDING_SECONDS / 2)
 
 
-@signals.after_task_publish.connect
+@signals.after_task_publish.connect(sender="tick")
 def after(**arguments):
     time.sleep(SENDING_SECONDS / 2)
