@@ -19,6 +19,7 @@ from uring.integrations.sql.backend import (
     Backend,
     Connection,
     digest_of,
+    driver_codes,
     sql_list,
     unquoted,
 )
@@ -108,14 +109,10 @@ def has_table(connection: Connection, table: str) -> bool:
             name=table,
         )
         return bool(can_write)
-    return _sqlite_finds_table(connection, f"SELECT 1 FROM {table} LIMIT 0", {})
-
-
-def _sqlite_finds_table(connection: Connection, statement: str, parameters: dict[str, Any]) -> bool:
     try:
-        connection.execute(statement, **parameters)
+        connection.execute(f"SELECT 1 FROM {table} LIMIT 0")
     except Exception as error:
-        if not str(error.__cause__).startswith("no such table"):
+        if "SQLITE_ERROR" not in driver_codes(error):  # this statement has no other reason for it
             raise
         return False
     return True
@@ -140,9 +137,11 @@ def write_rows(connection: Connection, prefix: str, rows: Collection[Row]) -> bo
             f"replaces = TRUE, {', '.join(f'{each} = excluded.{each}' for each in _OVERWRITTEN)} "
             "WHERE excluded.replaces OR waiting.record IS NULL"
         )
-        if not is_sqlite:
+        try:
             connection.execute(statement, **parameters)
-        elif not _sqlite_finds_table(connection, statement, parameters):
+        except Exception:
+            if not is_sqlite or has_table(connection, table):
+                raise
             return False
     return True
 
