@@ -10,6 +10,7 @@ from itertools import cycle
 
 from tests.long.outbox import TTL_SECONDS
 from tests.support.nodes import leader_of
+from tests.support.waiting import wait_until
 
 
 @contextmanager
@@ -50,7 +51,7 @@ def cause_faults(nodes, webs, workers, is_over):
     for name in cycle(faults):
         if len(counts) == len(faults) and is_over():
             break
-        leader_of(nodes)
+        wait_until(lambda: all(node.is_healthy() for node in nodes), "the nodes", 600, interval=0.5)
         time.sleep(random.uniform(1, 3))
         with faults[name]():
             time.sleep(TTL_SECONDS * 1.5 if name.startswith("pause") else 0.5)
