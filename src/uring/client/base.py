@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from uring.client.assignments.assignments import Assignments
     from uring.client.groups import Group
     from uring.client.health import Health
-    from uring.client.jobs.retry_options import Backoff
+    from uring.client.jobs.backoff import Backoff
     from uring.client.jobs.schedules.schedule import Schedule
     from uring.client.jobs.timers.timers import Timers
     from uring.client.live_settings import Settings

@@ -36,7 +36,7 @@ from uring.cli.parameters import (
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client import Timer
-from uring.client.jobs.retry_options import DELAY_SECONDS_MAX
+from uring.client.jobs.backoff import DELAY_SECONDS_MAX
 from uring.client.jobs.timetable import check_zone
 from uring.client.sync import Client
 from uring.inputs.files import InputError

@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from uring.client.groups import Group as CoreGroup
     from uring.client.groups import Member as CoreMember
     from uring.client.health import Health
+    from uring.client.jobs.backoff import Backoff
     from uring.client.jobs.past_run import PastRun
-    from uring.client.jobs.retry_options import Backoff
     from uring.client.jobs.run import Run as CoreRun
     from uring.client.jobs.schedules.schedule import Schedule as CoreSchedule
     from uring.client.jobs.timers.records import Timer, TimerArguments

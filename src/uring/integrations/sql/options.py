@@ -7,7 +7,8 @@ from typing import Any, Literal, TypedDict
 from zoneinfo import ZoneInfo
 
 from uring.client.arguments import check_number
-from uring.client.jobs.retry_options import Backoff, Options
+from uring.client.jobs.backoff import Backoff
+from uring.client.jobs.retry_options import Options
 from uring.client.jobs.timers.timers import CONCURRENCY_MAX
 
 

@@ -18,10 +18,11 @@ from uring.client.arguments import (
     check_ttl,
 )
 from uring.client.errors import InvalidType, InvalidValue
+from uring.client.jobs.backoff import Backoff, check_delay
 from uring.client.jobs.job import Job
 from uring.client.jobs.lifecycle import Service, Waiter
 from uring.client.jobs.past_run import PastRun
-from uring.client.jobs.retry_options import Backoff, Options, check_delay
+from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import Run
 from uring.client.jobs.time_travel import job_time
 from uring.client.jobs.timers.changes import (

@@ -1,0 +1,48 @@
+"""The delay between a job's failure and its retry."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from datetime import timedelta
+from typing import Any, TypeAlias
+
+from uring.client.arguments import check_seconds
+from uring.client.errors import InvalidType, InvalidValue
+from uring.recipes.retries import retry_pause
+
+Backoff: TypeAlias = (
+    tuple[float | timedelta, float | timedelta] | Callable[[int], float | timedelta] | None
+)
+"""The first and the longest delay, or a function of the number of failures."""
+DELAY_SECONDS_MAX = 366 * 24 * 3600
+JITTER = 0.15
+
+
+def check_delay(name: str, delay: Any) -> float:
+    seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
+    return check_seconds(name, seconds, 0, DELAY_SECONDS_MAX)
+
+
+def default_backoff(failures: int) -> float:
+    return retry_pause(failures) / 1000
+
+
+def check_backoff(backoff: Backoff) -> Callable[[int], float | timedelta]:
+    if backoff is None or callable(backoff):
+        return backoff or default_backoff
+    if not isinstance(backoff, tuple | list) or len(backoff) != 2:
+        raise InvalidType(
+            "backoff must be the first and the longest delay in seconds, as in backoff=(5, 3600), "
+            f"or a function of the number of failures; not {backoff!r}"
+        )
+    first, longest = (check_delay("a delay in backoff", each) for each in backoff)
+    if first > longest:
+        raise InvalidValue(f"in backoff={backoff!r}, the first delay exceeds the longest one")
+
+    def exponential(failures: int) -> float:
+        # Jobs that have failed together also spread out once they have reached the longest delay.
+        lowest = min(first * 2.0 ** min(failures - 1, 64), longest * (1 - JITTER))
+        return random.uniform(max(first, lowest), min(longest, lowest / (1 - JITTER)))
+
+    return exponential
