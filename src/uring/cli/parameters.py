@@ -10,7 +10,6 @@ from functools import partial
 from typing import IO, Any, TypeVar
 
 import click
-import msgspec
 
 from uring.cli.progress import warn
 from uring.inputs.files import expand
@@ -71,6 +70,8 @@ def literal_prefix(prefix: str) -> str:
 
 
 def _parse_data(text: str) -> Any:
+    import msgspec  # --version and completion must start quickly
+
     try:
         return msgspec.json.decode(text)
     except (msgspec.DecodeError, RecursionError) as error:
