@@ -34,7 +34,7 @@ class UringError(Exception):
 
 
 class BadRequest(UringError):
-    """The request is malformed; retrying will not help."""
+    """The request is malformed, so retrying will not help."""
 
     code = "bad_request"
     status = 400
@@ -62,7 +62,7 @@ class NotFound(UringError):
 
 
 class MethodNotAllowed(BadRequest):
-    """The path does not support this method; see the Allow header."""
+    """The path does not support this HTTP method.  The Allow header lists those that it does."""
 
     code = "method_not_allowed"
     status = 405
@@ -96,7 +96,7 @@ class StampExpired(UringError):
 
 
 class PreconditionFailed(UringError):
-    """A condition failed, the ring has no size yet, or a member is too old for a feature."""
+    """A request's condition failed, the ring has no size yet, or a feature needs newer members."""
 
     code = "precondition_failed"
     status = 412
@@ -117,14 +117,14 @@ class PathTooLong(BadRequest):
 
 
 class UnsupportedEncoding(BadRequest):
-    """The body has a Content-Encoding, which is unsupported."""
+    """The request has a Content-Encoding header, but nodes do not support encoded bodies."""
 
     code = "unsupported_encoding"
     status = 415
 
 
 class WrongHost(BadRequest):
-    """The Host header does not name this node; see --advertise and --allow-host."""
+    """The Host header does not name this node.  Check its --advertise and --allow-host options."""
 
     code = "wrong_host"
     status = 421
@@ -159,7 +159,7 @@ class TooManyFailures(UringError):
 
 
 class InternalError(UringError):
-    """The node failed unexpectedly; see its log."""
+    """The node failed unexpectedly.  Its log has the details."""
 
     definite = False
 
@@ -218,7 +218,7 @@ class StillLearning(Unavailable):
 
 
 class OutcomeUnknown(UringError):
-    """The request timed out, or the node stopped: it may or may not take effect."""
+    """The request may or may not take effect, because it timed out or the node stopped."""
 
     code = "outcome_unknown"
     status = 504
@@ -246,7 +246,7 @@ _BY_STATUS: dict[int, type[UringError]] = {kind.status: kind for kind in reverse
 def error_class(code: object, status: int) -> type[UringError] | None:
     """Return the class of a received error, or None if neither code nor status are known.
 
-    The status decides if the code is unknown, because a newer program sent it.
+    A newer program may send an unknown code.  In that case, the status selects the class.
     """
     found = ERRORS.get(code) if isinstance(code, str) else None
     return found or _BY_STATUS.get(status)

@@ -45,10 +45,11 @@ Hook = TypeVar("Hook", bound=Callable[[Any], Any])
 
 
 class BaseClient(KeyCalls, ClusterCalls):
-    """A client of a cluster, which uses any node that can serve.
+    """A client that sends each call to any available node of a cluster.
 
-    Calls are repeated, at other nodes too, until ``timeout`` is over.  Then they raise UringError:
-    Unavailable if the call had no effect, OutcomeUnknown if a write may have taken effect.
+    A failed call is retried, on other nodes too, for ``timeout`` seconds.  It then raises a
+    UringError: Unavailable if the call had no effect, or OutcomeUnknown if a write may have taken
+    effect.
     """
 
     def __init__(self, context: Context) -> None:
@@ -108,7 +109,7 @@ class BaseClient(KeyCalls, ClusterCalls):
         await self._context.close()
 
     def follow_test_node(self) -> Self:
-        """Use the test node instead of the configured endpoints while a test runs one.
+        """Use the test node, whenever one is running, instead of the configured endpoints.
 
         A client without endpoints always does this.  Returns the client.
         """
@@ -124,9 +125,10 @@ class BaseClient(KeyCalls, ClusterCalls):
         return await self._context.connect_websocket()
 
     async def backup(self, file: BinaryIO, progress: Callable[[int], None] | None = None) -> None:
-        """Write a backup of the cluster to ``file``, and report byte counts to ``progress``.
+        """Write a backup of the cluster to ``file``.
 
-        If this raises Unavailable, the file is incomplete and cannot be restored.
+        ``progress`` is called with the size in bytes of each chunk that is written.  If this method
+        raises Unavailable, the file is incomplete and cannot be restored.
         """
 
         def write(chunk: bytes) -> None:
@@ -146,9 +148,10 @@ class BaseClient(KeyCalls, ClusterCalls):
     ) -> Watch:
         """Watch ``channel`` ("kv", "mring" or "uring") for changes to keys with ``prefix``.
 
-        The watch begins at revision ``start``, or with the next change if that is None.  To resume
-        another watch, pass its ``next``.  With ``snapshot``, the current keys are delivered first.
-        If the connection is lost, the watch fails over to the next endpoint.
+        The watch begins at revision ``start``, or with the next change if ``start`` is None.  To
+        resume another watch, pass its ``next`` attribute as ``start``.  With ``snapshot``, the
+        current keys are delivered first.  If the connection is lost, the watch fails over to the
+        next endpoint.
         """
         from uring.client.watches.watch import watch
 
@@ -167,12 +170,12 @@ class BaseClient(KeyCalls, ClusterCalls):
         limit: int | None = None,
         shared: bool = False,
     ) -> Lock:
-        """Return the lock ``name``, not yet acquired: ``async with client.lock("jobs") as lock``.
+        """Return the lock ``name``.  To acquire it, use ``async with client.lock("jobs")``.
 
         If the holder dies, the lock is released after ``ttl`` seconds.  ``wait`` is the timeout for
-        acquiring it; None waits forever.  ``value`` is stored in the lock's key, and defaults to
-        the host and process.  With ``witness``, a small helper process releases the lock as soon as
-        this process dies, and renews it while this process is blocked.  Raises ValueError or
+        acquiring it, and None waits forever.  ``value`` is stored in the lock's key, and defaults
+        to the host and process.  With ``witness``, a small helper process releases the lock as soon
+        as this process dies, and renews it while this process is blocked.  Raises ValueError or
         TypeError for an invalid argument.
 
         With ``limit``, the lock is a semaphore for that many holders.  With ``shared``, it is a
@@ -202,7 +205,8 @@ class BaseClient(KeyCalls, ClusterCalls):
 
         Fields in ``name``, as in "customer/{customer}", are filled in from the call's arguments.
         Takes the same options as :meth:`lock`.  Raises ValueError or TypeError for an invalid
-        argument, as does the decorator for an unknown field or the wrong kind of function.
+        argument.  The decorator raises them if ``name`` has an unknown field, or if it is applied
+        to the wrong kind of function.
         """
         from uring.client.locks.decorator import decorator
 
@@ -241,14 +245,14 @@ class BaseClient(KeyCalls, ClusterCalls):
         """Return the schedule ``name``: a recurring job that runs in one process each time.
 
         The job is due according to the ``cron`` expression in the time ``zone``, or at intervals of
-        ``every`` seconds.  ``missed`` controls which missed runs are made up later.  A job that
-        raises is retried up to ``retries`` times.  ``backoff=(5, 3600)`` waits 5, 10, 20 and at
-        most 3600 seconds between attempts; ``backoff`` can also be a function of the number of
-        failures.  If a machine fails, its runs are retried after ``ttl`` seconds.  You only need
+        ``every`` seconds.  ``missed`` controls which missed runs still happen after downtime.  A
+        job that raises is retried up to ``retries`` times.  ``backoff=(5, 3600)`` waits 5, 10, 20
+        and at most 3600 seconds between attempts.  ``backoff`` can also be a function of the number
+        of failures.  If a machine fails, its runs are retried after ``ttl`` seconds.  You only need
         the name to pause, resume, trigger or remove a schedule.
 
         A run that keeps crashing its process is given up after ``max_attempts``.  A run fails when
-        it exceeds ``time_limit`` seconds; with ``on_stuck="kill"``, the process is killed if the
+        it exceeds ``time_limit`` seconds.  With ``on_stuck="kill"``, the process is killed if the
         job still does not stop.  Raises ValueError or TypeError for an invalid argument.
         """
         from uring.client.jobs.retry_options import Options
@@ -271,7 +275,10 @@ class BaseClient(KeyCalls, ClusterCalls):
         return Timers(self._context, name, ttl, keep)
 
     async def run_schedules(self) -> None:
-        """Like :meth:`Schedule.run`, but for all schedules and timers started with ``start``."""
+        """Wait for all schedules and timers that were started with ``start``.
+
+        Signals and cancellation have the same effect as in :meth:`Schedule.run`.
+        """
         from uring.client.jobs.lifecycle import run_all
 
         await run_all(self._context)
@@ -316,12 +323,13 @@ class BaseClient(KeyCalls, ClusterCalls):
     def settings(
         self, prefix: str, *, decode: Callable[[Any], Decoded] | None = None, lazy: bool = False
     ) -> Settings[Decoded]:
-        """Return the keys with ``prefix`` as a mapping: ``async with client.settings("config/")``.
+        """Return a live mapping of the keys under ``prefix`` to their values.
 
-        ``decode``, such as ``json.loads``, converts each value.  If it raises, the setting keeps
-        its previous value.  In the blocking client, ``lazy`` settings need no start: their first
-        read connects, and raises Unavailable if no node answers.  In the other clients, they start
-        without a cluster, and reads raise Unavailable until they are loaded.
+        Use it as ``async with client.settings("config/") as config``.  ``decode``, such as
+        ``json.loads``, converts each value.  If it raises, the setting keeps its previous value.
+        In the blocking client, ``lazy`` settings need not be started.  Their first read connects,
+        and raises Unavailable if no node answers.  In the other clients, ``lazy`` settings start
+        even if the cluster is down, and reads raise Unavailable until the values are loaded.
         """
         from uring.client.live_settings import Settings
 
@@ -348,7 +356,7 @@ class BaseClient(KeyCalls, ClusterCalls):
         silent_for: float | None = None,
         on_stuck: Literal["kill"] | None = None,
     ) -> Assignments:
-        """Return the item set named ``assignments``; each item is assigned to one worker.
+        """Return the item set named ``assignments``, which gives each item to one worker.
 
         The items are spread over ``count`` partitions, rounded up to a power of two.  The other
         options describe this worker, as in :meth:`partitions`.  Raises ValueError or TypeError for
@@ -381,8 +389,8 @@ class BaseClient(KeyCalls, ClusterCalls):
 
         The first worker sets the ``count``.  After a graceful stop, a worker with a ``name`` has
         ``grace`` seconds to return before its partitions move.  If its machine fails, other workers
-        take over after ``ttl`` seconds.  Each worker's share is proportional to its ``weight``;
-        with ``balance="load"``, shares are measured in the load reported to
+        take over after ``ttl`` seconds.  Each worker's share is proportional to its ``weight``.
+        With ``balance="load"``, shares are measured in the load reported to
         :meth:`Partition.add_load`.  Other clients can read ``value`` and ``zone`` with
         :meth:`Partitions.owner`.  With ``keep_on``, work continues while no node is reachable.  See
         docs/reference/partitions.md for ``silent_for`` and ``on_stuck``.  Raises ValueError or

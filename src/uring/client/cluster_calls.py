@@ -30,7 +30,7 @@ class ClusterCalls:
         """Send several key-value commands in one request, up to the ``batch_commands`` limit.
 
         ``commands`` are (name, fields) pairs, such as ("Put", {"key": "k", "store": "v"}), where
-        the name is Get, Put, Delete or Cas.  Returns the replies in the same order; any of them may
+        the name is Get, Put, Delete or Cas.  Returns the replies in the same order.  Any reply may
         be an error.  A batch is not a transaction.  If its outcome is unknown, it is retried only
         if every command is a Get.
         """
@@ -50,11 +50,11 @@ class ClusterCalls:
         return await self._do("Status")
 
     async def timeline(self, last: int = 86_400) -> dict[str, Any]:
-        """Return the events that the node has seen recently."""
+        """Return the events that the node has seen in the past ``last`` seconds."""
         return await self._do("GetTimeline", {"last": last})
 
     async def warnings(self, last: int = 86_400) -> dict[str, Any]:
-        """Return the warnings that the node has logged recently."""
+        """Return the warnings that the node has logged in the past ``last`` seconds."""
         return await self._do("GetWarnings", {"last": last})
 
     async def findings(self) -> dict[str, Any]:
@@ -66,7 +66,7 @@ class ClusterCalls:
         return await self._do("GetCluster")
 
     async def checks(self) -> str:
-        """Return the results of the /readyz health checks, one per line; needs no token."""
+        """Return the results of the /readyz health checks, one per line.  No token is needed."""
         return str((await self._ask("GetChecks", accepts=503)).expect(200, 503).data)
 
     async def probe_disk(self) -> list[float]:
@@ -100,7 +100,7 @@ class ClusterCalls:
     register = add_member
 
     async def remove_member(self, node_id: int, force: bool = False) -> None:
-        """Remove a member; requires ``force`` if the cluster would lose its quorum."""
+        """Remove a member.  Pass ``force`` if the cluster would lose its quorum as a result."""
         await self._remove(
             "RemoveMember", {"id": int(node_id)} | ({"force": True} if force else {})
         )
@@ -112,10 +112,11 @@ class ClusterCalls:
     async def add_token(
         self, role: str, name: str = "", prefixes: Sequence[str] = (), certificate: bool = False
     ) -> dict[str, Any]:
-        """Create a token and return its fields; the secret, ``token``, is shown only once.
+        """Create a token and return its fields, including the secret, which is shown only once.
 
-        ``role`` is read, write or admin.  Raises Conflict if the first token is not an admin token.
-        After OutcomeUnknown, the secret is lost: find the token by name and remove it.
+        The secret is in the ``token`` field.  ``role`` is read, write or admin, and ``prefixes``
+        restricts the token to certain keys.  Raises Conflict if the first token is not an admin
+        token.  After OutcomeUnknown, the secret is lost: find the token by name and remove it.
 
         With ``certificate``, there is no secret: the role goes to clients whose certificate has the
         common name ``name``.
@@ -130,7 +131,10 @@ class ClusterCalls:
         return await self._do("GetTokens")
 
     async def remove_token(self, token_id: str) -> None:
-        """Remove a token; raises NotFound if it is missing, Conflict for the last admin token."""
+        """Remove the access token with the ID ``token_id``.
+
+        Raises NotFound if it does not exist, or Conflict if it is the last admin token.
+        """
         await self._remove("RemoveToken", {"id": token_id})
 
     async def ring_size(self) -> int | None:
@@ -141,7 +145,7 @@ class ClusterCalls:
         return int(field(answer.data, "size") if answer.rid is None else answer.data)
 
     async def set_ring_size(self, size: int, hold: bool | None = None) -> None:
-        """Set the number of vnodes; raises Conflict if it is already set to another value.
+        """Set the ring's number of vnodes, or raise Conflict if it already has another size.
 
         With ``hold``, the vnodes of a worker that has exited wait for it to return.  Otherwise,
         they move to other workers without their data.  ``hold`` can be changed later.
@@ -152,11 +156,17 @@ class ClusterCalls:
         return _ring(await self._do("GetNodes"))
 
     async def add_ring_node(self, node: str) -> list[RingNode]:
-        """Add a node and return the ring; raises PreconditionFailed if the ring has no size yet."""
+        """Add a worker to the ring, and return the ring's nodes.
+
+        Raises PreconditionFailed if the ring has no size yet.
+        """
         return _ring(await self._do("AddNode", {"node": node}))
 
     async def remove_ring_node(self, node: str) -> list[RingNode]:
-        """Remove a node and return the others; raises NotFound if the ring has no such node."""
+        """Remove a worker from the ring, and return the remaining nodes.
+
+        Raises NotFound if the ring has no such node.
+        """
         if node == "":
             raise NotFound("the name of the node is missing")
         answer = await self._remove("RemoveNode", {"node": node})
@@ -169,13 +179,19 @@ class ClusterCalls:
         weights: Mapping[str, int] | None = None,
         zones: Mapping[str, str] | None = None,
     ) -> dict[str, Any]:
-        """Preview a change to the ring; pass the result's "plan" to :meth:`commit_ring`."""
+        """Preview adding or removing ring nodes, or changing their weights or zones.
+
+        To apply the change, pass the result's "plan" field to :meth:`commit_ring`.
+        """
         body: dict[str, Any] = {"add": list(add), "remove": list(remove), "format": "ranges"}
         body |= {"weights": dict(weights or {}), "zones": dict(zones or {})}
         return await self._do("Plan", body, changes=False)
 
     async def commit_ring(self, plan: dict[str, Any]) -> list[RingNode]:
-        """Apply a planned change and return the ring; raises Conflict if the plan is outdated."""
+        """Apply a ``plan`` from :meth:`plan_ring`, and return the ring's nodes.
+
+        Raises Conflict if the plan is outdated.
+        """
         answer = await self._ask("Commit", {"plan": plan})
         if answer.is_repeated and answer.code == Conflict.status:
             raise OutcomeUnknown("the ring has changed, possibly by an earlier attempt: read it")
@@ -186,7 +202,10 @@ class ClusterCalls:
         return await self._do("GetVnode", {"vnode": vnode})
 
     async def ring_handoffs(self, start: int = 0) -> dict[str, Any]:
-        """Return the handoff limits, the participating nodes, and the pending handoffs."""
+        """Return the handoff limits, the participating nodes, and the pending handoffs.
+
+        The list of handoffs begins at the vnode number ``start``.
+        """
         return await self._do("GetHandoffs", {"start": start})
 
     async def abandon_ring_node(self, node: str) -> int:

@@ -29,7 +29,7 @@ class FencedKey:
     """The base of locks and partitions."""
 
     token: int = field(default=0, init=False)
-    """The fencing token, greater than any previous holder's; 0 if the key is not held."""
+    """The fencing token, which is greater than any previous holder's, or 0 if not held."""
     _calls: KeyCalls = field(init=False)
     _runtime: Runtime = field(init=False)
     _changed: Condition = field(init=False)
@@ -54,7 +54,7 @@ class FencedKey:
 
     @property
     def fence(self) -> dict[str, Any]:
-        """A comparison that makes a transaction fail unless the key is still held."""
+        """A comparison that makes a transaction fail unless this process is still the holder."""
         return compare(self.key, "created", self.token)
 
     def _fences(self) -> list[dict[str, Any]]:
@@ -74,9 +74,9 @@ class FencedKey:
         return waiter
 
     async def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait up to ``timeout`` seconds for the key to be lost or released.
+        """Wait up to ``timeout`` seconds for the lock, partition or run to be lost or released.
 
-        Return True if the key is no longer held, in which case the work must stop.
+        Returns True if this process no longer holds it, in which case the work must stop.
         """
         timeout = check_timeout("timeout", timeout)
         return await self._changed.until(lambda: not self.is_held, timeout)
@@ -86,10 +86,10 @@ class FencedKey:
         compare: Sequence[Mapping[str, Any]] = (),
         then: Sequence[Mapping[str, Any]] = (),
     ) -> TxnResult:
-        """Run the operations ``then`` if all comparisons succeed and the key is still held.
+        """Run the operations in ``then`` if all comparisons in ``compare`` succeed.
 
-        Raises LockLost and changes nothing if the key is not held.  For a transaction with an else
-        branch, use :attr:`fence`.
+        Raises LockLost and changes nothing if this process is no longer the holder.  For a
+        transaction with an else branch, pass :attr:`fence` to the client's ``txn``.
         """
         if not self.token:
             raise LockLost(f"{self.title} is not held")
@@ -104,7 +104,10 @@ class FencedKey:
         return TxnResult(False, done.revision, ())
 
     async def put(self, key: str, value: Value) -> int:
-        """Store ``value`` and return its revision, or raise LockLost if no longer the holder."""
+        """Store ``value`` under ``key``, and return the new revision.
+
+        Raises LockLost and stores nothing if this process is no longer the holder.
+        """
         return (await self.txn(then=[put_op(key, value)])).revision
 
     async def run(self, work: Awaitable[T]) -> T:
@@ -140,8 +143,9 @@ class FencedKey:
     async def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Call blocking code in a separate thread, and return its result.
 
-        Threads cannot be cancelled, so this always waits for the thread to finish; the code should
-        check :attr:`is_held` regularly.  Raises LockLost, like :meth:`run`.
+        Threads cannot be cancelled, so this always waits for the thread to finish.  The blocking
+        code should check :attr:`is_held` regularly.  Raises LockLost if this process is no longer
+        the holder.
         """
         self._runtime.check_blocking(function)
         self._require_held()

@@ -52,7 +52,7 @@ class _GroupSession(Session):
 class Member:
     """This process's membership in a group, returned by :meth:`Group.join`.
 
-    ``async with`` joins and leaves the group.  If its lease expires, the member rejoins.
+    The ``async with`` block joins and leaves the group.  If the member's lease expires, it rejoins.
     """
 
     def __init__(
@@ -120,7 +120,10 @@ class Group:
         self._folder = PREFIX + name
 
     def join(self, value: Value) -> Member:
-        """Return a membership: ``async with group.join("10.0.0.7:9000")``."""
+        """Return a context manager that makes this process a member and publishes ``value``.
+
+        Use it as ``async with group.join("10.0.0.7:9000")``.
+        """
         return Member(self._context, self._folder, value, self._ttl, self._uses_witness)
 
     async def members(self) -> list[Value]:

@@ -49,11 +49,12 @@ class KeyCalls:
     async def get(
         self, key: str, *, stale: bool = False, revision: int = 0, detail: bool = False
     ) -> Value | Item | None:
-        """Return the value of ``key``, or None if it is missing; non-UTF-8 values are bytes.
+        """Return the value of ``key``, or None if the key does not exist.
 
-        With ``detail``, return an :class:`Item`, which includes the revisions and the lease.  With
-        ``stale``, the node answers immediately from its own copy, which may be out of date.  With
-        ``revision``, return the value at that revision, or raise Compacted if it is too old.
+        A value that is not valid UTF-8 is returned as bytes.  With ``detail``, return an
+        :class:`Item`, which includes the revisions and the lease.  With ``stale``, the node answers
+        immediately from its own copy, which may be out of date.  With ``revision``, return the
+        value at that revision, or raise Compacted if it is too old.
         """
         fields: dict[str, Any] = {"key": check_text("key", key)}
         if revision:
@@ -81,7 +82,7 @@ class KeyCalls:
         absent: bool = False,
         lease: int = 0,
     ) -> int:
-        """Store ``value``, a string or bytes, and return its revision.
+        """Store ``value``, a string or bytes, under ``key``, and return the new revision.
 
         Raises PreconditionFailed if the key is not at ``revision``, or if it exists and ``absent``
         is set.  The key is deleted when ``lease`` expires or is revoked.
@@ -111,7 +112,10 @@ class KeyCalls:
         return None if answer.code == 404 else from_json(answer.data)
 
     async def cas(self, key: str, check: Value | None, store: Value) -> Swap:
-        """Compare and swap: set ``key`` to ``store`` if its value is ``check`` (None: absent)."""
+        """Compare and swap: set ``key`` to ``store`` if its current value is ``check``.
+
+        With ``check=None``, the key is set only if it does not exist.
+        """
         from uring.client.results import Swap
 
         expected = None if check is None else to_json(check)
@@ -181,11 +185,11 @@ class KeyCalls:
         *,
         repeatable: bool | None = None,
     ) -> TxnResult:
-        """Run ``then`` if all comparisons succeed, or else ``otherwise``; see :func:`compare`.
+        """Run the operations in ``then`` if all comparisons succeed, or else ``otherwise``.
 
-        Pass ``repeatable`` if the transaction is idempotent.  This only matters when the data is
-        stored in etcd, where a large transaction leaves no room for the marker that detects
-        duplicates.
+        Build the comparisons with :func:`compare`.  Pass ``repeatable`` if the transaction is
+        idempotent.  That option only matters when the data is stored in etcd, where a large
+        transaction leaves no room for the marker that detects duplicates.
         """
         from uring.client.results import parse_txn
 
@@ -214,19 +218,19 @@ class KeyCalls:
         return int(field(answer.expect(200, 201).data, "id"))
 
     async def keep_alive(self, lease: int) -> float:
-        """Renew ``lease``, and return its TTL in seconds; raises NotFound if it has expired."""
+        """Renew ``lease`` and return its TTL in seconds, or raise NotFound if it has expired."""
         return float(field(await self._on_lease("KeepAlive", lease), "ttl"))
 
     async def revoke(self, lease: int) -> None:
-        """Revoke ``lease`` and delete its keys; raises NotFound if it is already gone."""
+        """Revoke ``lease`` and delete its keys, or raise NotFound if the lease is gone."""
         await self._on_lease("Revoke", lease)
 
     async def lease_keys(self, lease: int) -> list[str]:
-        """Return the keys attached to ``lease``; raises NotFound if it has expired."""
+        """Return the keys attached to ``lease``, or raise NotFound if the lease has expired."""
         return list(map(key_from_json, field(await self._on_lease("Lease", lease), "keys")))
 
     async def lease_ttl(self, lease: int) -> float:
-        """Return the TTL of ``lease`` in seconds; raises NotFound if it has expired."""
+        """Return the TTL of ``lease`` in seconds, or raise NotFound if the lease has expired."""
         return float(field(await self._on_lease("Lease", lease), "ttl"))
 
     async def _on_lease(self, name: str, lease: int) -> Any:

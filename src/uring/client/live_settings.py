@@ -38,8 +38,8 @@ _MISSING: Any = object()
 class Settings(Mapping[str, Decoded]):
     """A live mapping of the keys under a prefix; see :meth:`uring.client.Client.settings`.
 
-    ``async with`` loads the values and keeps them up to date, so reading one sends no request.
-    Names do not include the prefix.
+    The ``async with`` block loads the values and keeps them up to date, so reading one sends no
+    request.  Names do not include the prefix.
     """
 
     _can_fork = True
@@ -165,7 +165,7 @@ class Settings(Mapping[str, Decoded]):
         return self
 
     async def close(self) -> None:
-        """Stop watching for changes; the last values remain readable."""
+        """Stop watching for changes.  The last values remain readable."""
         following, self._following, self._keys = self._following, None, None
         self._is_lazy = False
         if following is not None and not self._runtime.has_ended(self._loop):

@@ -135,8 +135,8 @@ class WebSocketSession:
         """Send up to ``BATCH_COMMANDS_MAX`` commands of the selected protocol in one message.
 
         ``commands`` are (name, fields) pairs, such as ("Put", {"key": "k", "store": "v"}).  The
-        future fires with the replies in the same order; any of them may be an error.  A batch is
-        not a transaction.
+        future fires with the replies in the same order.  Any reply may be an error.  A batch is not
+        a transaction.
         """
         if not 0 < len(commands) <= BATCH_COMMANDS_MAX:
             raise ValueError(f"a batch must have 1 to {BATCH_COMMANDS_MAX} commands")

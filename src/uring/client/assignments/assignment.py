@@ -13,9 +13,10 @@ from uring.runtime.base import Condition
 
 
 class Assignment(FencedKey):
-    """An item that this worker holds; ``is_held``, ``wait_lost`` and ``txn`` work as on a lock.
+    """An item that is assigned to this worker.
 
-    The worker loses the item when it is removed, gets new data, or moves to another worker.
+    ``is_held``, ``wait_lost`` and ``txn`` work as they do on a lock.  The worker loses the item
+    when the item is removed, gets new data, or moves to another worker.
     """
 
     name: str
@@ -45,10 +46,10 @@ class Assignment(FencedKey):
 
     @property
     def is_held(self) -> bool:
-        """Whether this worker still owns the item; turns False before another can own it.
+        """Whether this worker still owns the item.
 
-        The worker notices a removal or a change after a short delay, but :meth:`txn` fails
-        immediately.
+        This turns False before another worker can own the item.  The worker notices a removal or a
+        change after a short delay, but :meth:`txn` fails immediately.
         """
         return self._loss is None and self._part.is_held
 
@@ -59,7 +60,7 @@ class Assignment(FencedKey):
 
     @property
     def fence(self) -> dict[str, Any]:
-        """One comparison cannot protect an item; use :attr:`fences`."""
+        """Raise AttributeError, because an item needs two comparisons.  Use :attr:`fences`."""
         raise AttributeError("an item needs two comparisons; use `fences` instead of `fence`")
 
     def _fences(self) -> list[dict[str, Any]]:

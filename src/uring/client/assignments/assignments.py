@@ -74,7 +74,7 @@ class Assignments:
 
     @property
     def partitions(self) -> Partitions:
-        """The partitions that the items belong to, for ``drain``, ``number`` and ``resize``."""
+        """The underlying partition set, whose ``drain``, ``number`` and ``resize`` you can call."""
         if self._is_running and self._context.runtime.has_ended(self._running_in):  # after a fork
             self._partitions, self._is_running = self._new_partitions(), False
         return self._partitions
@@ -84,9 +84,9 @@ class Assignments:
     async def add(self, name: str, data: Any = None) -> bool:
         """Add the item ``name``, or replace its ``data``, which restarts its work.
 
-        Return False if it exists with the same data; its work is then not disturbed.  ``data`` is
-        JSON of a limited size (docs/reference/limits.md).  Raises ValueError or TypeError for an
-        invalid argument.
+        Returns False, and leaves the work running, if the item already exists with the same data.
+        ``data`` is JSON of a limited size (docs/reference/limits.md).  Raises ValueError or
+        TypeError for an invalid argument.
         """
         key, record = self._keys.item(_check_name(name)), _encode(data)
         store = [put_op(key, record), delete_op(self._keys.error(name))]
@@ -104,7 +104,7 @@ class Assignments:
         return done.succeeded
 
     async def get(self, name: str) -> AssignmentInfo | None:
-        """Return the item ``name``, or None."""
+        """Return the item ``name``, or None if it does not exist."""
         calls = self._context.calls
         item = await calls.get(self._keys.item(_check_name(name)), detail=True)
         if item is None:
@@ -128,7 +128,7 @@ class Assignments:
         return {name: each async for each in stored if (name := self._keys.name_in(each.key))}
 
     async def owner(self, name: str) -> Owner | None:
-        """Return the owner of the item ``name``; None if it has none, or does not exist."""
+        """Return the owner of the item ``name``, or None if the item is unowned or missing."""
         item = await self._context.calls.get(self._keys.item(_check_name(name)), detail=True)
         with suppress(NotFound):  # no worker has started yet
             if item is not None and (owner := await self.partitions.owner(name)):
@@ -146,10 +146,10 @@ class Assignments:
     ) -> None:
         """Run ``work(item)`` for each item that this worker owns, until SIGTERM or :meth:`stop`.
 
-        Work that returns or raises is restarted with backoff.  When its item is removed, changed or
-        moved, it is told to stop, and must finish.  If that takes longer than ``stop_within``
-        seconds, this process is killed.  Items beyond ``max_items`` get an error, and wait until
-        there is room; docs/reference/limits.md has the default.
+        Work that returns or raises is restarted with backoff.  When an item is removed, changed or
+        moved, its work is told to stop.  If stopping takes longer than ``stop_within`` seconds,
+        this process is killed.  Items beyond ``max_items`` get an error, and wait until there is
+        room.  See docs/reference/limits.md for the default of ``max_items``.
         """
         runtime = self._context.runtime
         runtime.check_work(work)

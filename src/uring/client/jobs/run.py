@@ -26,7 +26,10 @@ RUN = "{run} (ID {uring_run_id}, attempt {uring_attempt})"
 
 @define(eq=False)
 class Run(FencedKey):
-    """One attempt to run a job; ``token``, ``put``, ``txn`` and ``wait_lost`` work as on a lock."""
+    """One attempt to run a job.
+
+    ``token``, ``put``, ``txn`` and ``wait_lost`` work as they do on a lock.
+    """
 
     _context: Context
     _lease: HeldLease | None
@@ -35,15 +38,15 @@ class Run(FencedKey):
     name: str
     """The name of the schedule, or of the set of timers."""
     id: str
-    """A unique ID that all attempts of the run share; usable as an idempotency key."""
+    """The run's unique ID, which all its attempts share.  Use it as an idempotency key."""
     due: datetime
-    """The time the run was scheduled for; the same for all of its attempts."""
+    """The time the run was scheduled for, which is the same for all of its attempts."""
     attempt: int
-    """The attempt number: starts at 1, and increases after each failure or interruption."""
+    """The attempt number, which starts at 1 and grows after each failure or interruption."""
     token: int
-    """The fencing token, greater than any previous attempt's or run's with this key."""
+    """The fencing token, which increases with each attempt or run that has the same key."""
     timer: str | None = None
-    """The name of the timer; None for a schedule."""
+    """The name of the timer, or None if the run belongs to a schedule."""
     data: Any = None
     """The timer's data."""
     is_last_attempt: bool = True
@@ -77,9 +80,9 @@ class Run(FencedKey):
 
     @property
     def is_held(self) -> bool:
-        """Whether this process still holds the run; turns False before another attempt can start.
+        """Whether this process still holds the run.
 
-        Safe to read from any thread.
+        This turns False before another attempt can start.  It is safe to read from any thread.
         """
         if self._has_ended or self._loss is not None or self._runtime.seconds() >= self._deadline:
             return False
@@ -90,7 +93,7 @@ class Run(FencedKey):
         compare: Sequence[Mapping[str, Any]] = (),
         then: Sequence[Mapping[str, Any]] = (),
     ) -> TxnResult:
-        """Run the operations ``then`` if all comparisons succeed and the run is still held.
+        """Run the operations in ``then`` if all comparisons succeed and the run is still held.
 
         Raises LockLost and changes nothing if the run is not held.
         """

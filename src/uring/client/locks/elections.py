@@ -38,7 +38,10 @@ class Leadership(Lock):
     """A candidacy in an election: a :class:`uring.client.Lock` that can publish values."""
 
     async def proclaim(self, value: Value) -> int:
-        """Publish a new ``value`` and return its revision; raises LockLost if not the leader."""
+        """Publish a new ``value`` as the leader, and return its revision.
+
+        Raises LockLost if this process is not the leader.
+        """
         put = put_op(self.key, value, self.lease)
         self.value = value
         return (await self.txn(then=[put])).revision
@@ -70,7 +73,11 @@ class Election:
     _is_stopping: bool = field(default=False, init=False)
 
     def campaign(self, value: Value, wait: float | None = None) -> Leadership:
-        """Return a candidacy: ``async with election.campaign("me") as leadership``."""
+        """Return a context manager that waits until this process is elected.
+
+        Use it as ``async with election.campaign("me") as leadership``.  The leader publishes
+        ``value``.  ``wait`` is the timeout in seconds, and None waits forever.
+        """
         return Leadership(self._context, self.name, self.ttl, wait, value, bool(self.witness))
 
     async def run(
@@ -81,8 +88,8 @@ class Election:
         The leader publishes ``value``, which defaults to the host and process.  If leadership is
         lost, ``lead`` is told to stop, and the process campaigns again.  SIGTERM and :meth:`stop`
         also tell ``lead`` to stop, and then resign.  If ``lead`` returns or raises while it is the
-        leader, this resigns and passes on the result or exception.  While no node is reachable,
-        this keeps reconnecting.
+        leader, the process resigns, and this method returns that result or raises that exception.
+        While no node is reachable, the client keeps reconnecting.
         """
         runtime = self._context.runtime
         runtime.check_work(lead)

@@ -40,9 +40,10 @@ def _check_wait(wait: float | None) -> float | None:
 
 @define(eq=False, on_setattr=setters.NO_OP)  # converters would slow down each assignment
 class Lock(FencedKey):
-    """A distributed lock, returned by :meth:`uring.client.Client.lock`; use each object once.
+    """A distributed lock, returned by :meth:`uring.client.Client.lock`.
 
-    ``async with`` acquires and releases it, and raises LockLost on exit if the lock was lost.
+    The ``async with`` block acquires and releases the lock, and raises LockLost on exit if the lock
+    was lost.  Use each Lock object only once.
     """
 
     _context: Context
@@ -52,7 +53,7 @@ class Lock(FencedKey):
     value: Value = field(converter=check_value)
     witness: bool = False
     limit: float = 1
-    """The maximum number of concurrent holders; infinite for a shared lock."""
+    """The maximum number of concurrent holders, which is infinite for a shared lock."""
     _lease: HeldLease | None = field(default=None, init=False)
     _place: Place | None = field(default=None, init=False)
     _acquired: bool = field(default=False, init=False)
@@ -72,7 +73,7 @@ class Lock(FencedKey):
 
     @property
     def key(self) -> str:
-        """The key that represents this holder or waiter; empty until it is created."""
+        """The key that represents this holder or waiter, or an empty string if it has none yet."""
         return lock_key(self.name, self.lease) if self.lease else ""
 
     @property
@@ -82,9 +83,10 @@ class Lock(FencedKey):
 
     @property
     def is_held(self) -> bool:
-        """Whether the lock is still held; turns False before another process can acquire it.
+        """Whether this process still holds the lock.
 
-        Safe to read from any thread.
+        This turns False before another process can acquire the lock.  It is safe to read from any
+        thread.
         """
         lease = self._lease
         return self._acquired and lease is not None and lease.seconds_left > 0
@@ -122,8 +124,8 @@ class Lock(FencedKey):
 
         Raises LockTimeout after ``wait`` seconds, or its subclass LockUnavailable if no node
         responded.  Raises another Unavailable error if the cluster is unavailable for the client's
-        timeout or a third of ``ttl``, whichever is longer.  Anything left behind by an error or a
-        cancellation expires within ``ttl``.
+        timeout or a third of ``ttl``, whichever is longer.  If an error or a cancellation leaves a
+        key behind, that key expires within ``ttl`` seconds.
 
         Raises SelfDeadlock immediately if an enclosing block already holds the lock.
         """
@@ -200,7 +202,7 @@ class Lock(FencedKey):
     async def release(self) -> None:
         """Release the lock within a few seconds, even if this call is cancelled.
 
-        Never raises: if no node is reachable, the client retries in the background.
+        This never raises.  If no node is reachable, the client retries in the background.
         """
         await self._release(RELEASE_SECONDS)
 

@@ -22,9 +22,10 @@ LOAD_MAX = 1e100
 
 @define(eq=False)
 class Partition(FencedKey):
-    """A partition this worker owns; ``run``, ``put``, ``txn`` and ``fence`` work as on a lock.
+    """A partition that this worker owns.
 
-    It moves to another worker only after the work in :meth:`run` finishes or the lease expires.
+    ``run``, ``put``, ``txn`` and ``fence`` work as they do on a lock.  The partition moves to
+    another worker only after the work in :meth:`run` finishes or the lease expires.
     """
 
     _calls: KeyCalls
@@ -68,7 +69,10 @@ class Partition(FencedKey):
 
     @property
     def is_held(self) -> bool:
-        """Whether this worker still owns the partition; turns False before another can own it."""
+        """Whether this worker still owns the partition.
+
+        This turns False before another worker can own the partition.
+        """
         return self._loss is None and self._is_valid()
 
     async def run(self, work: Awaitable[T]) -> T:
@@ -87,11 +91,12 @@ class Partition(FencedKey):
             self._check_end()
 
     def add_load(self, amount: float = 1) -> None:
-        """Report completed work, in any unit that all workers share: jobs, bytes or seconds.
+        """Report an ``amount`` of completed work, such as a number of jobs, bytes or seconds.
 
-        With ``balance="load"``, partitions are balanced by their load per second; otherwise, this
-        has no effect.  It sends no request, and is thread-safe.  Raises ValueError or TypeError
-        unless ``amount`` is a finite, non-negative number.
+        All workers must use the same unit.  With ``balance="load"``, partitions are balanced by
+        their load per second.  Otherwise, the load has no effect.  This method sends no request,
+        and is thread-safe.  Raises ValueError or TypeError unless ``amount`` is a finite,
+        non-negative number.
         """
         if not hasattr(amount, "__float__"):
             raise InvalidType(f"a load must be a number, not {amount!r}")

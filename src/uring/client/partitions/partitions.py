@@ -48,8 +48,8 @@ def check_name(name: str) -> str:
 class Partitions:
     """A set of partitions that workers share; see :meth:`uring.client.Client.partitions`.
 
-    ``async with`` joins as a worker.  ``async for`` then yields each partition assigned to this
-    worker, until :meth:`stop` is called.
+    The ``async with`` block joins the set as a worker.  ``async for`` then yields each partition
+    assigned to this worker, until :meth:`stop` is called.
     """
 
     _context: Context
@@ -108,7 +108,7 @@ class Partitions:
     def count(self) -> int:
         """The current number of partitions.
 
-        In asyncio and Twisted, it is available in a worker, or after :meth:`read_count` or
+        In asyncio and Twisted, the count is available in a worker, or after :meth:`read_count` or
         :meth:`owner`.  The blocking client fetches it on first use.
         """
         count = (self._followed is not None and self._followed.last_count) or self._count
@@ -143,8 +143,8 @@ class Partitions:
     async def owner(self, key: str) -> Owner | None:
         """Return the worker that owns the partition for ``key``, or None if it has no owner.
 
-        Only the first call sends a request; a watch keeps the result up to date.  Raises NotFound
-        if the partition set does not exist.
+        Only the first call sends a request.  After that, a watch keeps the result up to date.
+        Raises NotFound if the partition set does not exist.
         """
         check_text("key", key)
         self._start_keepers()
@@ -153,7 +153,7 @@ class Partitions:
         return await owners.owner(key)
 
     async def resize(self, count: int) -> None:
-        """Change the number of partitions to a multiple of the current number.
+        """Change the number of partitions to ``count``, a multiple of the current number.
 
         With N partitions, partition p splits into p, p + N, p + 2N and so on, once its owner has
         stopped working on it.
@@ -236,7 +236,7 @@ class Partitions:
         raise StopAsyncIteration
 
     def stop(self) -> None:
-        """Stop iterating.  :meth:`run` then stops all work, hands it over, and returns."""
+        """End the iteration, or make :meth:`run` stop all work, hand it over, and return."""
         self._is_stopping = True
         self._changed.notify()
 

@@ -72,8 +72,8 @@ class RateLimit:
     async def acquire(self, cost: int = 1, *, wait: float | timedelta | None = None) -> None:
         """Wait until the rate limit allows ``cost`` calls, and count them against it.
 
-        Raises RateLimited, and reserves nothing, if that would take longer than ``wait`` seconds;
-        None waits forever.  Raises UringError if no node responds.
+        Raises RateLimited, and reserves nothing, if that would take longer than ``wait`` seconds.
+        ``wait=None`` waits forever.  Raises UringError if no node responds.
         """
         if check_number("cost", cost, 1) > self._burst:
             raise InvalidValue(f"cost={cost} can never be granted with burst={self._burst}")

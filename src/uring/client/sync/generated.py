@@ -67,7 +67,7 @@ class Watch(Facade, core="uring.client.watches.watch.Watch"):
 
     @property
     def next(self) -> int | None:
-        """The revision after the last change read; pass it as ``start`` to resume later."""
+        """The revision after the last change read.  Pass it as ``start`` to resume the watch."""
         return self._get(lambda: self._core.next)
 
     @property
@@ -83,42 +83,47 @@ class Watch(Facade, core="uring.client.watches.watch.Watch"):
         self._wait(self._core.__aexit__, *raised)
 
     def read(self, timeout: float | None = None) -> News | None:
-        """Return the next change or snapshot, or None on ``timeout`` or once closed."""
+        """Wait for the next change or snapshot, and return it.
+
+        Returns None after ``timeout`` seconds, or if the watch is closed.
+        """
         return self._wait(self._core.read, timeout)
 
     def start(self) -> None:
-        """Start connecting; iterating does this automatically."""
+        """Start connecting to a node.  Iterating over the watch calls this automatically."""
         self._call(self._core.start)
 
     def close(self) -> None:
-        """Close the watch; changes that were already received can still be read."""
+        """Close the watch.  Changes that were already received can still be read."""
         self._wait(self._core.close)
 
 
 class Lock(Facade, core="uring.client.locks.lock.Lock"):
-    """A distributed lock, returned by :meth:`Client.lock`; use each object once.
+    """A distributed lock, returned by :meth:`Client.lock`.
 
-    ``with`` acquires and releases it, and raises LockLost on exit if the lock was lost.
+    The ``with`` block acquires and releases the lock, and raises LockLost on exit if the lock
+    was lost.  Use each Lock object only once.
     """
 
     _core: CoreLock
 
     @property
     def token(self) -> int:
-        """The fencing token, greater than any previous holder's; 0 if the key is not held."""
+        """The fencing token, which is greater than any previous holder's, or 0 if not held."""
         return self._get(lambda: self._core.token)
 
     @property
     def is_held(self) -> bool:
-        """Whether the lock is still held; turns False before another process can acquire it.
+        """Whether this process still holds the lock.
 
-        Safe to read from any thread.
+        This turns False before another process can acquire the lock.  It is safe to read from any
+        thread.
         """
         return self._get_held(lambda: self._core.is_held, in_child=False)
 
     @property
     def key(self) -> str:
-        """The key that represents this holder or waiter; empty until it is created."""
+        """The key that represents this holder or waiter, or an empty string if it has none yet."""
         return self._get(lambda: self._core.key)
 
     @property
@@ -128,35 +133,39 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
 
     @property
     def fence(self) -> dict[str, Any]:
-        """A comparison that makes a transaction fail unless the key is still held."""
+        """A comparison that makes a transaction fail unless this process is still the holder."""
         return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait up to ``timeout`` seconds for the key to be lost or released.
+        """Wait up to ``timeout`` seconds for the lock, partition or run to be lost or released.
 
-        Return True if the key is no longer held, in which case the work must stop.
+        Returns True if this process no longer holds it, in which case the work must stop.
         """
         return self._wait(self._core.wait_lost, timeout)
 
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
     ) -> TxnResult:
-        """Run the operations ``then`` if all comparisons succeed and the key is still held.
+        """Run the operations in ``then`` if all comparisons in ``compare`` succeed.
 
-        Raises LockLost and changes nothing if the key is not held.  For a transaction with an else
-        branch, use :attr:`fence`.
+        Raises LockLost and changes nothing if this process is no longer the holder.  For a
+        transaction with an else branch, pass :attr:`fence` to the client's ``txn``.
         """
         return self._wait(self._core.txn, compare, then)
 
     def put(self, key: str, value: Value) -> int:
-        """Store ``value`` and return its revision, or raise LockLost if no longer the holder."""
+        """Store ``value`` under ``key``, and return the new revision.
+
+        Raises LockLost and stores nothing if this process is no longer the holder.
+        """
         return self._wait(self._core.put, key, value)
 
     def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Call blocking code in a separate thread, and return its result.
 
-        Threads cannot be cancelled, so this always waits for the thread to finish; the code should
-        check :attr:`is_held` regularly.  Raises LockLost, like :meth:`run`.
+        Threads cannot be cancelled, so this always waits for the thread to finish.  The blocking
+        code should check :attr:`is_held` regularly.  Raises LockLost if this process is no longer
+        the holder.
         """
         return self._wait(self._core.to_thread, function, *args, **kwargs)
 
@@ -182,7 +191,7 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
 
     @property
     def limit(self) -> float:
-        """The maximum number of concurrent holders; infinite for a shared lock."""
+        """The maximum number of concurrent holders, which is infinite for a shared lock."""
         return self._get(lambda: self._core.limit)
 
     @property
@@ -201,8 +210,8 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
 
         Raises LockTimeout after ``wait`` seconds, or its subclass LockUnavailable if no node
         responded.  Raises another Unavailable error if the cluster is unavailable for the client's
-        timeout or a third of ``ttl``, whichever is longer.  Anything left behind by an error or a
-        cancellation expires within ``ttl``.
+        timeout or a third of ``ttl``, whichever is longer.  If an error or a cancellation leaves a
+        key behind, that key expires within ``ttl`` seconds.
 
         Raises SelfDeadlock immediately if an enclosing block already holds the lock.
         """
@@ -211,7 +220,7 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
     def release(self) -> None:
         """Release the lock within a few seconds, even if this call is cancelled.
 
-        Never raises: if no node is reachable, the client retries in the background.
+        This never raises.  If no node is reachable, the client retries in the background.
         """
         self._wait(self._core.release)
 
@@ -222,7 +231,10 @@ class Leadership(Lock, core="uring.client.locks.elections.Leadership"):
     _core: CoreLeadership
 
     def proclaim(self, value: Value) -> int:
-        """Publish a new ``value`` and return its revision; raises LockLost if not the leader."""
+        """Publish a new ``value`` as the leader, and return its revision.
+
+        Raises LockLost if this process is not the leader.
+        """
         return self._wait(self._core.proclaim, value)
 
     def resign(self) -> None:
@@ -251,7 +263,11 @@ class Election(Facade, core="uring.client.locks.elections.Election"):
         return self._get(lambda: self._core.witness)
 
     def campaign(self, value: Value, wait: float | None = None) -> Leadership:
-        """Return a candidacy: ``with election.campaign("me") as leadership``."""
+        """Return a context manager that waits until this process is elected.
+
+        Use it as ``with election.campaign("me") as leadership``.  The leader publishes
+        ``value``.  ``wait`` is the timeout in seconds, and None waits forever.
+        """
         return self._call(self._core.campaign, value, wait)
 
     def run(self, lead: Callable[[Leadership], Any], value: Value | None = None) -> None:
@@ -260,8 +276,8 @@ class Election(Facade, core="uring.client.locks.elections.Election"):
         The leader publishes ``value``, which defaults to the host and process.  If leadership is
         lost, ``lead`` is told to stop, and the process campaigns again.  SIGTERM and :meth:`stop`
         also tell ``lead`` to stop, and then resign.  If ``lead`` returns or raises while it is the
-        leader, this resigns and passes on the result or exception.  While no node is reachable,
-        this keeps reconnecting.
+        leader, the process resigns, and this method returns that result or raises that exception.
+        While no node is reachable, the client keeps reconnecting.
         """
         self._wait(self._core.run, lead, value)
 
@@ -279,9 +295,10 @@ class Election(Facade, core="uring.client.locks.elections.Election"):
 
 
 class Partition(Facade, core="uring.client.partitions.partition.Partition"):
-    """A partition this worker owns; ``run``, ``put``, ``txn`` and ``fence`` work as on a lock.
+    """A partition that this worker owns.
 
-    It moves to another worker only after the work in :meth:`run` finishes or the lease expires.
+    ``run``, ``put``, ``txn`` and ``fence`` work as they do on a lock.  The partition moves to
+    another worker only after the work in :meth:`run` finishes or the lease expires.
     """
 
     _core: CorePartition
@@ -293,7 +310,10 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
 
     @property
     def is_held(self) -> bool:
-        """Whether this worker still owns the partition; turns False before another can own it."""
+        """Whether this worker still owns the partition.
+
+        This turns False before another worker can own the partition.
+        """
         return self._get_held(lambda: self._core.is_held, in_child=False)
 
     @property
@@ -307,35 +327,39 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
 
     @property
     def fence(self) -> dict[str, Any]:
-        """A comparison that makes a transaction fail unless the key is still held."""
+        """A comparison that makes a transaction fail unless this process is still the holder."""
         return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait up to ``timeout`` seconds for the key to be lost or released.
+        """Wait up to ``timeout`` seconds for the lock, partition or run to be lost or released.
 
-        Return True if the key is no longer held, in which case the work must stop.
+        Returns True if this process no longer holds it, in which case the work must stop.
         """
         return self._wait(self._core.wait_lost, timeout)
 
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
     ) -> TxnResult:
-        """Run the operations ``then`` if all comparisons succeed and the key is still held.
+        """Run the operations in ``then`` if all comparisons in ``compare`` succeed.
 
-        Raises LockLost and changes nothing if the key is not held.  For a transaction with an else
-        branch, use :attr:`fence`.
+        Raises LockLost and changes nothing if this process is no longer the holder.  For a
+        transaction with an else branch, pass :attr:`fence` to the client's ``txn``.
         """
         return self._wait(self._core.txn, compare, then)
 
     def put(self, key: str, value: Value) -> int:
-        """Store ``value`` and return its revision, or raise LockLost if no longer the holder."""
+        """Store ``value`` under ``key``, and return the new revision.
+
+        Raises LockLost and stores nothing if this process is no longer the holder.
+        """
         return self._wait(self._core.put, key, value)
 
     def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Call blocking code in a separate thread, and return its result.
 
-        Threads cannot be cancelled, so this always waits for the thread to finish; the code should
-        check :attr:`is_held` regularly.  Raises LockLost, like :meth:`run`.
+        Threads cannot be cancelled, so this always waits for the thread to finish.  The blocking
+        code should check :attr:`is_held` regularly.  Raises LockLost if this process is no longer
+        the holder.
         """
         return self._wait(self._core.to_thread, function, *args, **kwargs)
 
@@ -364,11 +388,12 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
         return self._get(lambda: self._core.next)
 
     def add_load(self, amount: float = 1) -> None:
-        """Report completed work, in any unit that all workers share: jobs, bytes or seconds.
+        """Report an ``amount`` of completed work, such as a number of jobs, bytes or seconds.
 
-        With ``balance="load"``, partitions are balanced by their load per second; otherwise, this
-        has no effect.  It sends no request, and is thread-safe.  Raises ValueError or TypeError
-        unless ``amount`` is a finite, non-negative number.
+        All workers must use the same unit.  With ``balance="load"``, partitions are balanced by
+        their load per second.  Otherwise, the load has no effect.  This method sends no request,
+        and is thread-safe.  Raises ValueError or TypeError unless ``amount`` is a finite,
+        non-negative number.
         """
         self._call(self._core.add_load, amount)
 
@@ -380,8 +405,8 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
 class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
     """A set of partitions that workers share; see :meth:`Client.partitions`.
 
-    ``with`` joins as a worker.  ``for`` then yields each partition assigned to this
-    worker, until :meth:`stop` is called.
+    The ``with`` block joins the set as a worker.  ``for`` then yields each partition
+    assigned to this worker, until :meth:`stop` is called.
     """
 
     _core: CorePartitions
@@ -407,7 +432,7 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
     def count(self) -> int:
         """The current number of partitions.
 
-        In asyncio and Twisted, it is available in a worker, or after :meth:`read_count` or
+        In asyncio and Twisted, the count is available in a worker, or after :meth:`read_count` or
         :meth:`owner`.  The blocking client fetches it on first use.
         """
         self._load()
@@ -429,13 +454,13 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
     def owner(self, key: str) -> Owner | None:
         """Return the worker that owns the partition for ``key``, or None if it has no owner.
 
-        Only the first call sends a request; a watch keeps the result up to date.  Raises NotFound
-        if the partition set does not exist.
+        Only the first call sends a request.  After that, a watch keeps the result up to date.
+        Raises NotFound if the partition set does not exist.
         """
         return self._wait(self._core.owner, key)
 
     def resize(self, count: int) -> None:
-        """Change the number of partitions to a multiple of the current number.
+        """Change the number of partitions to ``count``, a multiple of the current number.
 
         With N partitions, partition p splits into p, p + N, p + 2N and so on, once its owner has
         stopped working on it.
@@ -455,7 +480,7 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
         return self._wait(self._core.__anext__)
 
     def stop(self) -> None:
-        """Stop iterating.  :meth:`run` then stops all work, hands it over, and returns."""
+        """End the iteration, or make :meth:`run` stop all work, hand it over, and return."""
         self._call(self._core.stop)
 
     def drain(self, timeout: float | None = None) -> bool:
@@ -488,24 +513,25 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
 
 
 class Assignment(Facade, core="uring.client.assignments.assignment.Assignment"):
-    """An item that this worker holds; ``is_held``, ``wait_lost`` and ``txn`` work as on a lock.
+    """An item that is assigned to this worker.
 
-    The worker loses the item when it is removed, gets new data, or moves to another worker.
+    ``is_held``, ``wait_lost`` and ``txn`` work as they do on a lock.  The worker loses the item
+    when the item is removed, gets new data, or moves to another worker.
     """
 
     _core: CoreAssignment
 
     @property
     def token(self) -> int:
-        """The fencing token, greater than any previous holder's; 0 if the key is not held."""
+        """The fencing token, which is greater than any previous holder's, or 0 if not held."""
         return self._get(lambda: self._core.token)
 
     @property
     def is_held(self) -> bool:
-        """Whether this worker still owns the item; turns False before another can own it.
+        """Whether this worker still owns the item.
 
-        The worker notices a removal or a change after a short delay, but :meth:`txn` fails
-        immediately.
+        This turns False before another worker can own the item.  The worker notices a removal or a
+        change after a short delay, but :meth:`txn` fails immediately.
         """
         return self._get_held(lambda: self._core.is_held, in_child=False)
 
@@ -521,35 +547,39 @@ class Assignment(Facade, core="uring.client.assignments.assignment.Assignment"):
 
     @property
     def fence(self) -> dict[str, Any]:
-        """One comparison cannot protect an item; use :attr:`fences`."""
+        """Raise AttributeError, because an item needs two comparisons.  Use :attr:`fences`."""
         return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait up to ``timeout`` seconds for the key to be lost or released.
+        """Wait up to ``timeout`` seconds for the lock, partition or run to be lost or released.
 
-        Return True if the key is no longer held, in which case the work must stop.
+        Returns True if this process no longer holds it, in which case the work must stop.
         """
         return self._wait(self._core.wait_lost, timeout)
 
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
     ) -> TxnResult:
-        """Run the operations ``then`` if all comparisons succeed and the key is still held.
+        """Run the operations in ``then`` if all comparisons in ``compare`` succeed.
 
-        Raises LockLost and changes nothing if the key is not held.  For a transaction with an else
-        branch, use :attr:`fence`.
+        Raises LockLost and changes nothing if this process is no longer the holder.  For a
+        transaction with an else branch, pass :attr:`fence` to the client's ``txn``.
         """
         return self._wait(self._core.txn, compare, then)
 
     def put(self, key: str, value: Value) -> int:
-        """Store ``value`` and return its revision, or raise LockLost if no longer the holder."""
+        """Store ``value`` under ``key``, and return the new revision.
+
+        Raises LockLost and stores nothing if this process is no longer the holder.
+        """
         return self._wait(self._core.put, key, value)
 
     def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Call blocking code in a separate thread, and return its result.
 
-        Threads cannot be cancelled, so this always waits for the thread to finish; the code should
-        check :attr:`is_held` regularly.  Raises LockLost, like :meth:`run`.
+        Threads cannot be cancelled, so this always waits for the thread to finish.  The blocking
+        code should check :attr:`is_held` regularly.  Raises LockLost if this process is no longer
+        the holder.
         """
         return self._wait(self._core.to_thread, function, *args, **kwargs)
 
@@ -580,15 +610,15 @@ class Assignments(Facade, core="uring.client.assignments.assignments.Assignments
 
     @property
     def partitions(self) -> Partitions:
-        """The partitions that the items belong to, for ``drain``, ``number`` and ``resize``."""
+        """The underlying partition set, whose ``drain``, ``number`` and ``resize`` you can call."""
         return self._get(lambda: self._core.partitions)
 
     def add(self, name: str, data: Any = None) -> bool:
         """Add the item ``name``, or replace its ``data``, which restarts its work.
 
-        Return False if it exists with the same data; its work is then not disturbed.  ``data`` is
-        JSON of a limited size (docs/reference/limits.md).  Raises ValueError or TypeError for an
-        invalid argument.
+        Returns False, and leaves the work running, if the item already exists with the same data.
+        ``data`` is JSON of a limited size (docs/reference/limits.md).  Raises ValueError or
+        TypeError for an invalid argument.
         """
         return self._wait(self._core.add, name, data)
 
@@ -600,7 +630,7 @@ class Assignments(Facade, core="uring.client.assignments.assignments.Assignments
         return self._wait(self._core.remove, name)
 
     def get(self, name: str) -> AssignmentInfo | None:
-        """Return the item ``name``, or None."""
+        """Return the item ``name``, or None if it does not exist."""
         return self._wait(self._core.get, name)
 
     def list(self, prefix: str = "", *, failing: bool = False) -> list[AssignmentInfo]:
@@ -611,7 +641,7 @@ class Assignments(Facade, core="uring.client.assignments.assignments.Assignments
         return self._wait(self._core.list, prefix, failing=failing)
 
     def owner(self, name: str) -> Owner | None:
-        """Return the owner of the item ``name``; None if it has none, or does not exist."""
+        """Return the owner of the item ``name``, or None if the item is unowned or missing."""
         return self._wait(self._core.owner, name)
 
     def run(
@@ -623,10 +653,10 @@ class Assignments(Facade, core="uring.client.assignments.assignments.Assignments
     ) -> None:
         """Run ``work(item)`` for each item that this worker owns, until SIGTERM or :meth:`stop`.
 
-        Work that returns or raises is restarted with backoff.  When its item is removed, changed or
-        moved, it is told to stop, and must finish.  If that takes longer than ``stop_within``
-        seconds, this process is killed.  Items beyond ``max_items`` get an error, and wait until
-        there is room; docs/reference/limits.md has the default.
+        Work that returns or raises is restarted with backoff.  When an item is removed, changed or
+        moved, its work is told to stop.  If stopping takes longer than ``stop_within`` seconds,
+        this process is killed.  Items beyond ``max_items`` get an error, and wait until there is
+        room.  See docs/reference/limits.md for the default of ``max_items``.
         """
         self._wait(self._core.run, work, stop_within, max_items=max_items)
 
@@ -638,7 +668,7 @@ class Assignments(Facade, core="uring.client.assignments.assignments.Assignments
 class Member(Facade, core="uring.client.groups.Member"):
     """This process's membership in a group, returned by :meth:`Group.join`.
 
-    ``with`` joins and leaves the group.  If its lease expires, the member rejoins.
+    The ``with`` block joins and leaves the group.  If the member's lease expires, it rejoins.
     """
 
     _core: CoreMember
@@ -678,7 +708,10 @@ class Group(Facade, core="uring.client.groups.Group"):
         return self._get(lambda: self._core.name)
 
     def join(self, value: Value) -> Member:
-        """Return a membership: ``with group.join("10.0.0.7:9000")``."""
+        """Return a context manager that makes this process a member and publishes ``value``.
+
+        Use it as ``with group.join("10.0.0.7:9000")``.
+        """
         return self._call(self._core.join, value)
 
     def members(self) -> list[Value]:
@@ -691,20 +724,23 @@ class Group(Facade, core="uring.client.groups.Group"):
 
 
 class Run(Facade, core="uring.client.jobs.run.Run"):
-    """One attempt to run a job; ``token``, ``put``, ``txn`` and ``wait_lost`` work as on a lock."""
+    """One attempt to run a job.
+
+    ``token``, ``put``, ``txn`` and ``wait_lost`` work as they do on a lock.
+    """
 
     _core: CoreRun
 
     @property
     def token(self) -> int:
-        """The fencing token, greater than any previous attempt's or run's with this key."""
+        """The fencing token, which increases with each attempt or run that has the same key."""
         return self._core.token
 
     @property
     def is_held(self) -> bool:
-        """Whether this process still holds the run; turns False before another attempt can start.
+        """Whether this process still holds the run.
 
-        Safe to read from any thread.
+        This turns False before another attempt can start.  It is safe to read from any thread.
         """
         return self._get_held(lambda: self._core.is_held, in_child=False)
 
@@ -720,34 +756,38 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
 
     @property
     def fence(self) -> dict[str, Any]:
-        """A comparison that makes a transaction fail unless the key is still held."""
+        """A comparison that makes a transaction fail unless this process is still the holder."""
         return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait up to ``timeout`` seconds for the key to be lost or released.
+        """Wait up to ``timeout`` seconds for the lock, partition or run to be lost or released.
 
-        Return True if the key is no longer held, in which case the work must stop.
+        Returns True if this process no longer holds it, in which case the work must stop.
         """
         return self._wait(self._core.wait_lost, timeout)
 
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
     ) -> TxnResult:
-        """Run the operations ``then`` if all comparisons succeed and the run is still held.
+        """Run the operations in ``then`` if all comparisons succeed and the run is still held.
 
         Raises LockLost and changes nothing if the run is not held.
         """
         return self._wait(self._core.txn, compare, then)
 
     def put(self, key: str, value: Value) -> int:
-        """Store ``value`` and return its revision, or raise LockLost if no longer the holder."""
+        """Store ``value`` under ``key``, and return the new revision.
+
+        Raises LockLost and stores nothing if this process is no longer the holder.
+        """
         return self._wait(self._core.put, key, value)
 
     def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Call blocking code in a separate thread, and return its result.
 
-        Threads cannot be cancelled, so this always waits for the thread to finish; the code should
-        check :attr:`is_held` regularly.  Raises LockLost, like :meth:`run`.
+        Threads cannot be cancelled, so this always waits for the thread to finish.  The blocking
+        code should check :attr:`is_held` regularly.  Raises LockLost if this process is no longer
+        the holder.
         """
         return self._wait(self._core.to_thread, function, *args, **kwargs)
 
@@ -758,22 +798,22 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
 
     @property
     def id(self) -> str:
-        """A unique ID that all attempts of the run share; usable as an idempotency key."""
+        """The run's unique ID, which all its attempts share.  Use it as an idempotency key."""
         return self._core.id
 
     @property
     def due(self) -> datetime:
-        """The time the run was scheduled for; the same for all of its attempts."""
+        """The time the run was scheduled for, which is the same for all of its attempts."""
         return self._core.due
 
     @property
     def attempt(self) -> int:
-        """The attempt number: starts at 1, and increases after each failure or interruption."""
+        """The attempt number, which starts at 1 and grows after each failure or interruption."""
         return self._core.attempt
 
     @property
     def timer(self) -> str | None:
-        """The name of the timer; None for a schedule."""
+        """The name of the timer, or None if the run belongs to a schedule."""
         return self._core.timer
 
     @property
@@ -811,19 +851,23 @@ class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
     def run(self, job: Callable[[Run], JobResult]) -> None:
         """Call ``job(run)`` for each run that this process claims, until SIGTERM or :meth:`stop`.
 
-        Both let a running job finish.  Cancellation or Ctrl-C tells the job to stop, and another
-        process retries the run.  While no node is reachable, this keeps reconnecting.
+        SIGTERM and :meth:`stop` let a running job finish.  Cancellation or Ctrl-C tells the job to
+        stop, and another process retries the run.  While no node is reachable, the client keeps
+        reconnecting.
         """
         self._wait(self._core.run, job)
 
     def start(self, job: Callable[[Run], JobResult]) -> None:
-        """Like :meth:`run`, but in the background, until :meth:`stop` or ``client.close()``."""
+        """Start :meth:`run` in the background, until :meth:`stop` or ``client.close()``."""
         self._call(self._core.start, job)
 
     def local_run(
         self, due: datetime | None = None, token: int = 1, *, is_last_attempt: bool = True
     ) -> Run:
-        """Return a run to pass to the job in a test.  The run is always held."""
+        """Return a run that a test can pass to the job, without a cluster.
+
+        The arguments set the run's attributes, and its ``is_held`` is always true.
+        """
         return self._call(self._core.local_run, due, token, is_last_attempt=is_last_attempt)
 
     def history(self) -> list[PastRun]:
@@ -855,9 +899,10 @@ class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
         self._wait(self._core.trigger)
 
     def remove(self) -> None:
-        """Delete the schedule's state and history; a process that still runs it recreates it.
+        """Delete the schedule's state and history.
 
-        Raises NotFound if the schedule does not exist, or Conflict during a run.
+        Any process that still runs the schedule will recreate it.  Raises NotFound if the schedule
+        does not exist, or Conflict during a run.
         """
         self._wait(self._core.remove)
 
@@ -921,7 +966,7 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         """Set any number of timers, each with the arguments of :meth:`set`.
 
         All arguments are checked before anything is sent.  The timers are then stored in batches,
-        so some may be set after UringError; it is safe to call this again.
+        so some may already be set when UringError is raised.  It is safe to repeat the call.
         """
         self._wait(self._core.set_many, timers, replace=replace)
 
@@ -934,7 +979,7 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         return self._wait(self._core.cancel, name)
 
     def retry(self, name: str) -> bool:
-        """Retry the failed run of the timer ``name`` now; return False if there is none.
+        """Retry the timer ``name`` now, or return False if it has no failed run.
 
         The run keeps its ``due`` and ``id``.  If it was given up, its retry count is reset.
         """
@@ -947,12 +992,12 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
     def history(self, name: str) -> list[PastRun]:
         """Return the recent attempts and cancellations of the timer ``name``, the newest first.
 
-        The list is empty unless the set has ``keep``.
+        The list is empty unless the set's ``keep`` option turns the history on.
         """
         return self._wait(self._core.history, name)
 
     def get(self, name: str) -> Timer | None:
-        """Return the timer ``name``, or None."""
+        """Return the timer ``name``, or None if it does not exist."""
         return self._wait(self._core.get, name)
 
     def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer]:
@@ -997,7 +1042,7 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
     ) -> None:
-        """Like :meth:`run`, but in the background, until :meth:`stop` or ``client.close()``."""
+        """Start :meth:`run` in the background, until :meth:`stop` or ``client.close()``."""
         self._call(
             self._core.start,
             job,
@@ -1018,7 +1063,10 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         *,
         is_last_attempt: bool = True,
     ) -> Run:
-        """Return a run to pass to the job in a test.  The run is always held."""
+        """Return a run that a test can pass to the job, without a cluster.
+
+        The arguments set the run's attributes, and its ``is_held`` is always true.
+        """
         return self._call(
             self._core.local_run, name, data, due, token, is_last_attempt=is_last_attempt
         )
@@ -1037,8 +1085,8 @@ class RateLimit(Facade, core="uring.client.rate_limits.rate_limit.RateLimit"):
     def acquire(self, cost: int = 1, *, wait: float | timedelta | None = None) -> None:
         """Wait until the rate limit allows ``cost`` calls, and count them against it.
 
-        Raises RateLimited, and reserves nothing, if that would take longer than ``wait`` seconds;
-        None waits forever.  Raises UringError if no node responds.
+        Raises RateLimited, and reserves nothing, if that would take longer than ``wait`` seconds.
+        ``wait=None`` waits forever.  Raises UringError if no node responds.
         """
         self._wait(self._core.acquire, cost, wait=wait)
 
@@ -1050,8 +1098,8 @@ class RateLimit(Facade, core="uring.client.rate_limits.rate_limit.RateLimit"):
 class Settings(Facade, Mapping[str, Decoded], core="uring.client.live_settings.Settings"):
     """A live mapping of the keys under a prefix; see :meth:`Client.settings`.
 
-    ``with`` loads the values and keeps them up to date, so reading one sends no request.
-    Names do not include the prefix.
+    The ``with`` block loads the values and keeps them up to date, so reading one sends no
+    request.  Names do not include the prefix.
     """
 
     _core: CoreSettings
@@ -1128,15 +1176,16 @@ class Settings(Facade, Mapping[str, Decoded], core="uring.client.live_settings.S
         return self._wait(self._core.start)
 
     def close(self) -> None:
-        """Stop watching for changes; the last values remain readable."""
+        """Stop watching for changes.  The last values remain readable."""
         self._wait(self._core.close)
 
 
 class BaseClient(Facade, core="uring.client.base.BaseClient"):
-    """A client of a cluster, which uses any node that can serve.
+    """A client that sends each call to any available node of a cluster.
 
-    Calls are repeated, at other nodes too, until ``timeout`` is over.  Then they raise UringError:
-    Unavailable if the call had no effect, OutcomeUnknown if a write may have taken effect.
+    A failed call is retried, on other nodes too, for ``timeout`` seconds.  It then raises a
+    UringError: Unavailable if the call had no effect, or OutcomeUnknown if a write may have taken
+    effect.
     """
 
     _core: CoreBaseClient
@@ -1147,7 +1196,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """Send several key-value commands in one request, up to the ``batch_commands`` limit.
 
         ``commands`` are (name, fields) pairs, such as ("Put", {"key": "k", "store": "v"}), where
-        the name is Get, Put, Delete or Cas.  Returns the replies in the same order; any of them may
+        the name is Get, Put, Delete or Cas.  Returns the replies in the same order.  Any reply may
         be an error.  A batch is not a transaction.  If its outcome is unknown, it is retried only
         if every command is a Get.
         """
@@ -1158,11 +1207,11 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.status)
 
     def timeline(self, last: int = 86400) -> dict[str, Any]:
-        """Return the events that the node has seen recently."""
+        """Return the events that the node has seen in the past ``last`` seconds."""
         return self._wait(self._core.timeline, last)
 
     def warnings(self, last: int = 86400) -> dict[str, Any]:
-        """Return the warnings that the node has logged recently."""
+        """Return the warnings that the node has logged in the past ``last`` seconds."""
         return self._wait(self._core.warnings, last)
 
     def findings(self) -> dict[str, Any]:
@@ -1174,7 +1223,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.cluster)
 
     def checks(self) -> str:
-        """Return the results of the /readyz health checks, one per line; needs no token."""
+        """Return the results of the /readyz health checks, one per line.  No token is needed."""
         return self._wait(self._core.checks)
 
     def probe_disk(self) -> list[float]:
@@ -1200,7 +1249,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         self._wait(self._core.add_member, node_id, address)
 
     def remove_member(self, node_id: int, force: bool = False) -> None:
-        """Remove a member; requires ``force`` if the cluster would lose its quorum."""
+        """Remove a member.  Pass ``force`` if the cluster would lose its quorum as a result."""
         self._wait(self._core.remove_member, node_id, force)
 
     def transfer(self, node_id: int) -> None:
@@ -1210,10 +1259,11 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def add_token(
         self, role: str, name: str = "", prefixes: Sequence[str] = (), certificate: bool = False
     ) -> dict[str, Any]:
-        """Create a token and return its fields; the secret, ``token``, is shown only once.
+        """Create a token and return its fields, including the secret, which is shown only once.
 
-        ``role`` is read, write or admin.  Raises Conflict if the first token is not an admin token.
-        After OutcomeUnknown, the secret is lost: find the token by name and remove it.
+        The secret is in the ``token`` field.  ``role`` is read, write or admin, and ``prefixes``
+        restricts the token to certain keys.  Raises Conflict if the first token is not an admin
+        token.  After OutcomeUnknown, the secret is lost: find the token by name and remove it.
 
         With ``certificate``, there is no secret: the role goes to clients whose certificate has the
         common name ``name``.
@@ -1225,7 +1275,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.tokens)
 
     def remove_token(self, token_id: str) -> None:
-        """Remove a token; raises NotFound if it is missing, Conflict for the last admin token."""
+        """Remove the access token with the ID ``token_id``.
+
+        Raises NotFound if it does not exist, or Conflict if it is the last admin token.
+        """
         self._wait(self._core.remove_token, token_id)
 
     def ring_size(self) -> int | None:
@@ -1233,7 +1286,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.ring_size)
 
     def set_ring_size(self, size: int, hold: bool | None = None) -> None:
-        """Set the number of vnodes; raises Conflict if it is already set to another value.
+        """Set the ring's number of vnodes, or raise Conflict if it already has another size.
 
         With ``hold``, the vnodes of a worker that has exited wait for it to return.  Otherwise,
         they move to other workers without their data.  ``hold`` can be changed later.
@@ -1244,11 +1297,17 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.ring_nodes)
 
     def add_ring_node(self, node: str) -> list[RingNode]:
-        """Add a node and return the ring; raises PreconditionFailed if the ring has no size yet."""
+        """Add a worker to the ring, and return the ring's nodes.
+
+        Raises PreconditionFailed if the ring has no size yet.
+        """
         return self._wait(self._core.add_ring_node, node)
 
     def remove_ring_node(self, node: str) -> list[RingNode]:
-        """Remove a node and return the others; raises NotFound if the ring has no such node."""
+        """Remove a worker from the ring, and return the remaining nodes.
+
+        Raises NotFound if the ring has no such node.
+        """
         return self._wait(self._core.remove_ring_node, node)
 
     def plan_ring(
@@ -1258,11 +1317,17 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         weights: Mapping[str, int] | None = None,
         zones: Mapping[str, str] | None = None,
     ) -> dict[str, Any]:
-        """Preview a change to the ring; pass the result's "plan" to :meth:`commit_ring`."""
+        """Preview adding or removing ring nodes, or changing their weights or zones.
+
+        To apply the change, pass the result's "plan" field to :meth:`commit_ring`.
+        """
         return self._wait(self._core.plan_ring, add, remove, weights, zones)
 
     def commit_ring(self, plan: dict[str, Any]) -> list[RingNode]:
-        """Apply a planned change and return the ring; raises Conflict if the plan is outdated."""
+        """Apply a ``plan`` from :meth:`plan_ring`, and return the ring's nodes.
+
+        Raises Conflict if the plan is outdated.
+        """
         return self._wait(self._core.commit_ring, plan)
 
     def ring_vnode(self, vnode: int) -> dict[str, Any]:
@@ -1270,7 +1335,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.ring_vnode, vnode)
 
     def ring_handoffs(self, start: int = 0) -> dict[str, Any]:
-        """Return the handoff limits, the participating nodes, and the pending handoffs."""
+        """Return the handoff limits, the participating nodes, and the pending handoffs.
+
+        The list of handoffs begins at the vnode number ``start``.
+        """
         return self._wait(self._core.ring_handoffs, start)
 
     def abandon_ring_node(self, node: str) -> int:
@@ -1326,11 +1394,12 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def get(
         self, key: str, *, stale: bool = False, revision: int = 0, detail: bool = False
     ) -> Value | Item | None:
-        """Return the value of ``key``, or None if it is missing; non-UTF-8 values are bytes.
+        """Return the value of ``key``, or None if the key does not exist.
 
-        With ``detail``, return an :class:`Item`, which includes the revisions and the lease.  With
-        ``stale``, the node answers immediately from its own copy, which may be out of date.  With
-        ``revision``, return the value at that revision, or raise Compacted if it is too old.
+        A value that is not valid UTF-8 is returned as bytes.  With ``detail``, return an
+        :class:`Item`, which includes the revisions and the lease.  With ``stale``, the node answers
+        immediately from its own copy, which may be out of date.  With ``revision``, return the
+        value at that revision, or raise Compacted if it is too old.
         """
         return self._wait(self._core.get, key, stale=stale, revision=revision, detail=detail)
 
@@ -1343,7 +1412,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         absent: bool = False,
         lease: int = 0,
     ) -> int:
-        """Store ``value``, a string or bytes, and return its revision.
+        """Store ``value``, a string or bytes, under ``key``, and return the new revision.
 
         Raises PreconditionFailed if the key is not at ``revision``, or if it exists and ``absent``
         is set.  The key is deleted when ``lease`` expires or is revoked.
@@ -1358,7 +1427,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.delete, key, revision=revision)
 
     def cas(self, key: str, check: Value | None, store: Value) -> Swap:
-        """Compare and swap: set ``key`` to ``store`` if its value is ``check`` (None: absent)."""
+        """Compare and swap: set ``key`` to ``store`` if its current value is ``check``.
+
+        With ``check=None``, the key is set only if it does not exist.
+        """
         return self._wait(self._core.cas, key, check, store)
 
     def look(self, key: str, *, stale: bool = False, revision: int = 0) -> Item | None:
@@ -1408,11 +1480,11 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         *,
         repeatable: bool | None = None,
     ) -> TxnResult:
-        """Run ``then`` if all comparisons succeed, or else ``otherwise``; see :func:`compare`.
+        """Run the operations in ``then`` if all comparisons succeed, or else ``otherwise``.
 
-        Pass ``repeatable`` if the transaction is idempotent.  This only matters when the data is
-        stored in etcd, where a large transaction leaves no room for the marker that detects
-        duplicates.
+        Build the comparisons with :func:`compare`.  Pass ``repeatable`` if the transaction is
+        idempotent.  That option only matters when the data is stored in etcd, where a large
+        transaction leaves no room for the marker that detects duplicates.
         """
         return self._wait(self._core.txn, compare, then, otherwise, repeatable=repeatable)
 
@@ -1421,19 +1493,19 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.grant, ttl)
 
     def keep_alive(self, lease: int) -> float:
-        """Renew ``lease``, and return its TTL in seconds; raises NotFound if it has expired."""
+        """Renew ``lease`` and return its TTL in seconds, or raise NotFound if it has expired."""
         return self._wait(self._core.keep_alive, lease)
 
     def revoke(self, lease: int) -> None:
-        """Revoke ``lease`` and delete its keys; raises NotFound if it is already gone."""
+        """Revoke ``lease`` and delete its keys, or raise NotFound if the lease is gone."""
         self._wait(self._core.revoke, lease)
 
     def lease_keys(self, lease: int) -> list[str]:
-        """Return the keys attached to ``lease``; raises NotFound if it has expired."""
+        """Return the keys attached to ``lease``, or raise NotFound if the lease has expired."""
         return self._wait(self._core.lease_keys, lease)
 
     def lease_ttl(self, lease: int) -> float:
-        """Return the TTL of ``lease`` in seconds; raises NotFound if it has expired."""
+        """Return the TTL of ``lease`` in seconds, or raise NotFound if the lease has expired."""
         return self._wait(self._core.lease_ttl, lease)
 
     @property
@@ -1463,7 +1535,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         self._wait(self._core.close)
 
     def follow_test_node(self) -> Self:
-        """Use the test node instead of the configured endpoints while a test runs one.
+        """Use the test node, whenever one is running, instead of the configured endpoints.
 
         A client without endpoints always does this.  Returns the client.
         """
@@ -1474,9 +1546,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         self._call(self._core.move_on)
 
     def backup(self, file: BinaryIO, progress: Callable[[int], None] | None = None) -> None:
-        """Write a backup of the cluster to ``file``, and report byte counts to ``progress``.
+        """Write a backup of the cluster to ``file``.
 
-        If this raises Unavailable, the file is incomplete and cannot be restored.
+        ``progress`` is called with the size in bytes of each chunk that is written.  If this method
+        raises Unavailable, the file is incomplete and cannot be restored.
         """
         self._wait(self._core.backup, file, progress)
 
@@ -1490,9 +1563,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     ) -> Watch:
         """Watch ``channel`` ("kv", "mring" or "uring") for changes to keys with ``prefix``.
 
-        The watch begins at revision ``start``, or with the next change if that is None.  To resume
-        another watch, pass its ``next``.  With ``snapshot``, the current keys are delivered first.
-        If the connection is lost, the watch fails over to the next endpoint.
+        The watch begins at revision ``start``, or with the next change if ``start`` is None.  To
+        resume another watch, pass its ``next`` attribute as ``start``.  With ``snapshot``, the
+        current keys are delivered first.  If the connection is lost, the watch fails over to the
+        next endpoint.
         """
         return self._call(self._core.watch, channel, prefix=prefix, start=start, snapshot=snapshot)
 
@@ -1507,12 +1581,12 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         limit: int | None = None,
         shared: bool = False,
     ) -> Lock:
-        """Return the lock ``name``, not yet acquired: ``with client.lock("jobs") as lock``.
+        """Return the lock ``name``.  To acquire it, use ``with client.lock("jobs")``.
 
         If the holder dies, the lock is released after ``ttl`` seconds.  ``wait`` is the timeout for
-        acquiring it; None waits forever.  ``value`` is stored in the lock's key, and defaults to
-        the host and process.  With ``witness``, a small helper process releases the lock as soon as
-        this process dies, and renews it while this process is blocked.  Raises ValueError or
+        acquiring it, and None waits forever.  ``value`` is stored in the lock's key, and defaults
+        to the host and process.  With ``witness``, a small helper process releases the lock as soon
+        as this process dies, and renews it while this process is blocked.  Raises ValueError or
         TypeError for an invalid argument.
 
         With ``limit``, the lock is a semaphore for that many holders.  With ``shared``, it is a
@@ -1545,7 +1619,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
 
         Fields in ``name``, as in "customer/{customer}", are filled in from the call's arguments.
         Takes the same options as :meth:`lock`.  Raises ValueError or TypeError for an invalid
-        argument, as does the decorator for an unknown field or the wrong kind of function.
+        argument.  The decorator raises them if ``name`` has an unknown field, or if it is applied
+        to the wrong kind of function.
         """
         from uring.client.locks.decorator import decorator
 
@@ -1590,14 +1665,14 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """Return the schedule ``name``: a recurring job that runs in one process each time.
 
         The job is due according to the ``cron`` expression in the time ``zone``, or at intervals of
-        ``every`` seconds.  ``missed`` controls which missed runs are made up later.  A job that
-        raises is retried up to ``retries`` times.  ``backoff=(5, 3600)`` waits 5, 10, 20 and at
-        most 3600 seconds between attempts; ``backoff`` can also be a function of the number of
-        failures.  If a machine fails, its runs are retried after ``ttl`` seconds.  You only need
+        ``every`` seconds.  ``missed`` controls which missed runs still happen after downtime.  A
+        job that raises is retried up to ``retries`` times.  ``backoff=(5, 3600)`` waits 5, 10, 20
+        and at most 3600 seconds between attempts.  ``backoff`` can also be a function of the number
+        of failures.  If a machine fails, its runs are retried after ``ttl`` seconds.  You only need
         the name to pause, resume, trigger or remove a schedule.
 
         A run that keeps crashing its process is given up after ``max_attempts``.  A run fails when
-        it exceeds ``time_limit`` seconds; with ``on_stuck="kill"``, the process is killed if the
+        it exceeds ``time_limit`` seconds.  With ``on_stuck="kill"``, the process is killed if the
         job still does not stop.  Raises ValueError or TypeError for an invalid argument.
         """
         return self._call(
@@ -1627,7 +1702,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._call(self._core.timers, name, ttl=ttl, keep=keep)
 
     def run_schedules(self) -> None:
-        """Like :meth:`Schedule.run`, but for all schedules and timers started with ``start``."""
+        """Wait for all schedules and timers that were started with ``start``.
+
+        Signals and cancellation have the same effect as in :meth:`Schedule.run`.
+        """
         self._wait(self._core.run_schedules)
 
     def around_jobs(self, hook: Hook) -> Hook:
@@ -1658,12 +1736,13 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def settings(
         self, prefix: str, *, decode: Callable[[Any], Decoded] | None = None, lazy: bool = False
     ) -> Settings[Decoded]:
-        """Return the keys with ``prefix`` as a mapping: ``with client.settings("config/")``.
+        """Return a live mapping of the keys under ``prefix`` to their values.
 
-        ``decode``, such as ``json.loads``, converts each value.  If it raises, the setting keeps
-        its previous value.  In the blocking client, ``lazy`` settings need no start: their first
-        read connects, and raises Unavailable if no node answers.  In the other clients, they start
-        without a cluster, and reads raise Unavailable until they are loaded.
+        Use it as ``with client.settings("config/") as config``.  ``decode``, such as
+        ``json.loads``, converts each value.  If it raises, the setting keeps its previous value.
+        In the blocking client, ``lazy`` settings need not be started.  Their first read connects,
+        and raises Unavailable if no node answers.  In the other clients, ``lazy`` settings start
+        even if the cluster is down, and reads raise Unavailable until the values are loaded.
         """
         return self._call(self._core.settings, prefix, decode=decode, lazy=lazy)
 
@@ -1686,7 +1765,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         silent_for: float | None = None,
         on_stuck: Literal["kill"] | None = None,
     ) -> Assignments:
-        """Return the item set named ``assignments``; each item is assigned to one worker.
+        """Return the item set named ``assignments``, which gives each item to one worker.
 
         The items are spread over ``count`` partitions, rounded up to a power of two.  The other
         options describe this worker, as in :meth:`partitions`.  Raises ValueError or TypeError for
@@ -1727,8 +1806,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
 
         The first worker sets the ``count``.  After a graceful stop, a worker with a ``name`` has
         ``grace`` seconds to return before its partitions move.  If its machine fails, other workers
-        take over after ``ttl`` seconds.  Each worker's share is proportional to its ``weight``;
-        with ``balance="load"``, shares are measured in the load reported to
+        take over after ``ttl`` seconds.  Each worker's share is proportional to its ``weight``.
+        With ``balance="load"``, shares are measured in the load reported to
         :meth:`Partition.add_load`.  Other clients can read ``value`` and ``zone`` with
         :meth:`Partitions.owner`.  With ``keep_on``, work continues while no node is reachable.  See
         docs/reference/partitions.md for ``silent_for`` and ``on_stuck``.  Raises ValueError or

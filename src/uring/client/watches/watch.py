@@ -57,7 +57,7 @@ class Watch(Subscription[News]):
     _context: Context
     prefix: str = ""
     next: int | None = None
-    """The revision after the last change read; pass it as ``start`` to resume later."""
+    """The revision after the last change read.  Pass it as ``start`` to resume the watch."""
     _snapshot: bool = False
     _next: int | None = field(init=False)
     """The revision after the news that were received; the next subscription resumes there."""
@@ -116,7 +116,10 @@ class Watch(Subscription[News]):
         await self.close()
 
     async def read(self, timeout: float | None = None) -> News | None:
-        """Return the next change or snapshot, or None on ``timeout`` or once closed."""
+        """Wait for the next change or snapshot, and return it.
+
+        Returns None after ``timeout`` seconds, or if the watch is closed.
+        """
         if self._running is None and not self._queue:
             self.start()
         if await self._changed.until(lambda: self._queue or self._end, timeout):
@@ -132,14 +135,14 @@ class Watch(Subscription[News]):
         return news
 
     def start(self) -> None:
-        """Start connecting; iterating does this automatically."""
+        """Start connecting to a node.  Iterating over the watch calls this automatically."""
         if isinstance(self._end, StopAsyncIteration):
             self._end = None
             self._context.state.resources[self] = None
             self._running = self._context.runtime.start(self._run())
 
     async def close(self) -> None:
-        """Close the watch; changes that were already received can still be read."""
+        """Close the watch.  Changes that were already received can still be read."""
         self._stop()
 
     async def _abandon(self) -> None:

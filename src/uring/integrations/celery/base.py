@@ -13,7 +13,11 @@ from uring.integrations.celery.delayed_sender import DelayedSender
 
 
 class BaseScheduler(beat.Scheduler):
-    """It connects at its first tick, because Celery also creates one to print its banner."""
+    """The base class of uring's beat schedulers.
+
+    A scheduler does not connect until its first tick, because Celery also creates an instance just
+    to print its banner.
+    """
 
     def __init__(self, app: Celery[Any], *args: Any, **options: Any) -> None:
         self._configuration = configure(app)
@@ -23,7 +27,7 @@ class BaseScheduler(beat.Scheduler):
         super().__init__(app, *args, **options)
 
     def tick(self, *args: Any, **options: Any) -> float:
-        """Return the seconds until the next tick."""
+        """Run one iteration of the scheduler, and return the seconds until the next one."""
         if self._delayed is None:
             self._delayed = DelayedSender(self.app, self._configuration)
             self._start()

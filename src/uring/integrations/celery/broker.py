@@ -13,15 +13,18 @@ _OUTAGES = {"OperationalError", "InterfaceError", "ConnectionError"}
 
 
 def connect_once(connection: Any) -> None:
-    """Try each broker once.  Celery would keep trying, although another beat may succeed."""
+    """Connect to the broker, trying each of its addresses only once.
+
+    Celery would keep retrying, even though another beat may be able to send the task.
+    """
     connection.ensure_connection(max_retries=len(connection.alt), interval_start=0, interval_step=0)
 
 
 def is_refusal(error: BaseException) -> bool:
-    """Tell whether the task or its arguments have caused ``error``, and not a server.
+    """Return whether ``error`` was caused by the task or its arguments rather than a server.
 
-    Libraries such as celery-once refuse with any exception, and transports fail with any.  So this
-    mostly looks at where the error was raised.
+    Both transports and libraries such as celery-once can raise any type of exception, so this
+    function mostly looks at where the error was raised.
     """
     cause = error.__context__
     if not isinstance(error, SchedulingError) or cause is None:

@@ -25,7 +25,7 @@ class Configuration(NamedTuple):
 
 
 def configure(app: Celery[Any]) -> Configuration:
-    """Read the settings, without connecting."""
+    """Return the configuration from the application's ``uring_*`` settings, without connecting."""
     prefix, ttl, given, shared = read_prefix(app), read_ttl(app), _client_settings(app), None
     if hasattr(django_settings(), "URING"):
         from uring.integrations.django import client
@@ -37,7 +37,7 @@ def configure(app: Celery[Any]) -> Configuration:
 
 
 def read_prefix(app: Celery[Any]) -> str:
-    """Return ``uring_prefix``, without the ``PREFIX`` of a Django project."""
+    """Return the ``uring_prefix`` setting, without adding the Django project's ``PREFIX``."""
     default = "celery/" if app.main in (None, "__main__") else f"celery/{app.main}/"
     with _checked():
         prefix = check_text("uring_prefix", _setting(app, "prefix", default))
@@ -52,7 +52,7 @@ def read_ttl(app: Celery[Any]) -> float:
 
 
 def can_use_django_client(app: Celery[Any], own: Client) -> bool:
-    """Return whether there is a Django project, whose client is as good as ``own``."""
+    """Return whether a Django project's client has the same cluster and credentials as ``own``."""
     if django_settings() is None:
         return False
     if not _client_settings(app):

@@ -44,13 +44,14 @@ def send_later(
     replace: bool = True,
     using: str | None = None,
 ) -> str | None:
-    """Let a beat send a task ``after`` some seconds or ``at`` a time, and return the task's ID.
+    """Have a beat send a task ``after`` some seconds or ``at`` a time, and return the task's ID.
 
-    This replaces the delayed task ``name``.  With ``replace=False``, an existing one stays, and its
-    ID is returned; in a transaction, that is not known yet, and the result is None.
+    The task replaces any delayed task with the same ``name``.  With ``replace=False``, an existing
+    task is kept, and its ID is returned.  Inside a transaction, that ID is not known yet, so the
+    result is None.
 
-    In a Django transaction, the change commits with the database ``using``, by default with the one
-    that has the transaction.  Raises ValueError or TypeError for an invalid argument.
+    In a Django transaction, the change commits with the database ``using``, or by default with the
+    database that has an open transaction.  Raises ValueError or TypeError for an invalid argument.
     """
     if not isinstance(signature, Signature):
         raise InvalidType(f"send_later needs a signature, such as remind.s(17), not {signature!r}")
@@ -69,7 +70,8 @@ def send_later(
 def cancel_later(app: Celery[Any], name: str, *, using: str | None = None) -> bool | None:
     """Cancel the delayed task ``name``, and return whether there was one.
 
-    In a Django transaction, this returns None, and commits as :func:`send_later` does.
+    In a Django transaction, this returns None, and the cancellation commits with the transaction,
+    as in :func:`send_later`.
     """
     if not isinstance(app, Celery):
         raise InvalidType(f"cancel_later needs the Celery application first, not {app!r}")
@@ -77,7 +79,7 @@ def cancel_later(app: Celery[Any], name: str, *, using: str | None = None) -> bo
 
 
 def decode(app: Celery[Any], data: Any) -> Signature[Any]:
-    """Return the signature in the data of a timer."""
+    """Return the Celery signature that is stored in a timer's ``data``."""
     return app.signature(loads(json_text.encode(data["signature"])))
 
 

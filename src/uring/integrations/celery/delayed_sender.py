@@ -29,7 +29,10 @@ log = logging.getLogger("celery.beat")
 
 
 class DelayedSender:
-    """Works in the background.  If it cannot, the beat keeps sending its periodic tasks."""
+    """Sends delayed tasks from a background thread when they are due.
+
+    If that thread fails, the beat keeps sending its periodic tasks.
+    """
 
     def __init__(self, app: Celery[Any], configuration: Configuration) -> None:
         self._app, self._configuration = app, configuration
@@ -40,7 +43,7 @@ class DelayedSender:
 
     @contextmanager
     def stopping(self) -> Iterator[None]:
-        """Claim no more tasks; after the block, wait for those that are being sent."""
+        """Stop claiming tasks, and wait after the ``with`` block for those still being sent."""
         self._is_stopping, deadline = True, time.monotonic() + STOP_SECONDS
         if self._timers is not None:
             self._timers.stop()

@@ -29,7 +29,7 @@ def close_old_connections() -> None:
 
 
 def warn_of_database_entries(scheduled: Collection[str], stopped: Event) -> None:
-    """Until ``stopped`` is set, warn whenever other entries of django-celery-beat are ignored."""
+    """Warn about django-celery-beat entries that this beat ignores, until ``stopped`` is set."""
     if "django_celery_beat.models" not in sys.modules:
         return
     reported = None

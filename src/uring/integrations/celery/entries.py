@@ -20,7 +20,11 @@ _TASK_IDS = uuid.UUID("3f0c5a52-8d0e-4b6f-9a41-6c1e7d2b9e37")
 
 
 def name_of(prefix: str, entry: ScheduleEntry) -> str:
-    """Return the name of the schedule.  That of an unnamed entry contains all its arguments."""
+    """Return the name of the uring schedule for a beat ``entry``.
+
+    Names that are invalid or too long are escaped and shortened, because Celery names an unnamed
+    entry after all its arguments.
+    """
     name = str(entry.name)
     if len(name) <= NAME_MAX and is_valid_name(name):
         return prefix + name
@@ -29,7 +33,7 @@ def name_of(prefix: str, entry: ScheduleEntry) -> str:
 
 
 def timetable_of(entry: ScheduleEntry) -> Timetable:
-    """Describe the schedule for people, in the same words in each process that has it."""
+    """Return the entry's timetable for display, worded identically in every process."""
     schedule = entry.schedule
     zone = getattr(getattr(schedule, "tz", None), "key", None) or "UTC"
     if type(schedule) is schedules.schedule and not schedule.relative:
@@ -46,20 +50,23 @@ def timetable_of(entry: ScheduleEntry) -> Timetable:
 
 
 def task_id(name: str, state: State) -> str:
-    """Return an ID that all attempts of the current run have, and no other run."""
+    """Return a task ID that is unique to the current run, and shared by all its attempts."""
     assert state.current is not None
     earlier_attempts = state.count - state.current.attempt
     return str(uuid.uuid5(_TASK_IDS, f"{name}/{state.current.due}/{earlier_attempts}"))
 
 
 def last_run_ms(entry: ScheduleEntry) -> int:
-    """Return ``last_run_at``, rounded up: it must not lie before the time that was due."""
+    """Return ``last_run_at`` in milliseconds, rounded up so that it never precedes the due time."""
     assert entry.last_run_at is not None
     return -((_EPOCH - maybe_make_aware(entry.last_run_at)) // _MILLISECOND)
 
 
 def follow_state(entry: ScheduleEntry, state: State) -> None:
-    """Tell the entry of runs of other beats.  After an own run, it keeps the exact time."""
+    """Update ``entry`` with the runs that other beats have recorded in ``state``.
+
+    If this beat made the last run, the entry keeps its more precise ``last_run_at``.
+    """
     entry.total_run_count = state.count
     if last_run_ms(entry) != state.begun:
         time, zone = from_ms(state.begun), entry.default_now().tzinfo

@@ -23,7 +23,7 @@ log = logging.getLogger("celery.beat")
 
 
 class Scheduler(BaseScheduler):
-    """Sends the tasks of ``beat_schedule``, together with the other beats of the application."""
+    """Sends the tasks in ``beat_schedule``, sharing the work with the application's other beats."""
 
     def __init__(self, app: Celery[Any], *args: Any, **options: Any) -> None:
         self._running: tuple[ExternalSchedules, Sender, Ticker] | None = None
@@ -60,7 +60,7 @@ class Scheduler(BaseScheduler):
             run(schedules.close())
 
     def sync(self) -> None:
-        """Touch the file of Celery's own scheduler, whose age many liveness probes check."""
+        """Touch Celery's schedule file, because many liveness probes check its age."""
         if self._schedule_file:
             with suppress(OSError):  # uring does not need the file, so the disk may be read-only
                 Path(self._schedule_file).touch()

@@ -66,7 +66,7 @@ class Sender:
         """Whether the last sending of this beat has failed."""
 
     def tick(self) -> float:
-        """Take one step for each entry that needs it; return the seconds until the next step."""
+        """Process each entry that needs attention, and return the seconds until the next tick."""
         self._offer()
         wake_at = self._now() + POLL
         for name in self._wait(self._schedules.own()):

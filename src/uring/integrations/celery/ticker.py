@@ -21,7 +21,7 @@ STOP_SECONDS = 3.0
 
 
 class Ticker:
-    """Calls ``tick`` whenever it is asked to, and stays within ``context`` until it is stopped."""
+    """A thread that calls ``tick`` on request, and stays inside ``context`` until it is stopped."""
 
     def __init__(self, tick: Callable[[], float], context: AbstractContextManager[None]) -> None:
         # A signal handler can use a SimpleQueue, even if it has interrupted a call of it.
@@ -34,9 +34,10 @@ class Ticker:
         self._thread.start()
 
     def tick(self, waits_for_cluster: Callable[[], bool]) -> float:
-        """Return the result of a tick; during an outage of the cluster, leave it to the next call.
+        """Run one tick in the thread, and return its result.
 
-        If a schedule or the broker hangs, so does this call, and liveness probes fail.
+        During a cluster outage, this returns early, and the next call collects the result.  If a
+        schedule or the broker hangs, this call blocks too, so liveness probes fail.
         """
         if not self._is_busy:
             self._is_busy = True

@@ -21,13 +21,16 @@ class Hook:
     number: int = field(factory=count().__next__, kw_only=True)
 
     def apply(self) -> None:
-        """Make the change now, for a test whose transaction is never committed."""
+        """Apply the timer change now, for a test whose transaction is never committed."""
         raise NotImplementedError
 
 
 @define(eq=False)
 class RelayHook(Hook):
-    """Relays rows of the outbox.  The first hook of a transaction does so for all of them."""
+    """A commit hook that relays outbox rows to the cluster.
+
+    A transaction's first hook relays the rows of all its hooks.
+    """
 
     using: str
     digests: list[str]
@@ -47,7 +50,7 @@ class RelayHook(Hook):
 
 @define(eq=False)
 class DirectHook(Hook):
-    """Makes a change without the outbox, when the last of the open transactions is committed."""
+    """A commit hook that changes a timer without the outbox, once all open transactions commit."""
 
     change: Callable[[], object]
     open_transactions: int
@@ -66,8 +69,8 @@ class DirectHook(Hook):
 def open_transactions() -> list[BaseDatabaseWrapper]:
     """Return this thread's connections that have a transaction.
 
-    TestCase wraps all its databases in transactions.  These count as one, and only if the code
-    under test has none of its own.
+    TestCase wraps all its databases in transactions.  These count as a single transaction, and are
+    ignored if the code under test has opened its own.
     """
     found = [
         each
@@ -99,7 +102,7 @@ def change_on_commit(waiting: Sequence[BaseDatabaseWrapper], change: Callable[[]
 
 
 def waiting_hooks() -> list[Hook]:
-    """Return the hooks that wait in this thread, and that no rollback has dropped, in order."""
+    """Return this thread's pending commit hooks in order, except those dropped by a rollback."""
     callbacks: list[object] = [
         hook for each in connections.all(initialized_only=True) for _, hook, _ in each.run_on_commit
     ]

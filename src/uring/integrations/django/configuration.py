@@ -25,7 +25,10 @@ _TYPES: dict[str, tuple[tuple[type, ...], str]] = {
 
 
 def read_setting() -> dict[str, Any]:
-    """Return the items of the setting that are not None.  Raises ImproperlyConfigured."""
+    """Return the items of the ``URING`` setting that are not None.
+
+    Raises ImproperlyConfigured if the setting is invalid.
+    """
     given = getattr(settings, "URING", {})
     if not isinstance(given, Mapping):
         raise ImproperlyConfigured('URING must be a dict such as {"ENDPOINTS": ["10.0.0.1:8080"]}')
@@ -47,7 +50,10 @@ def read_setting() -> dict[str, Any]:
 
 
 def client_configuration() -> Configuration:
-    """Complete the setting from the variables ``URING_*``.  Raises ImproperlyConfigured."""
+    """Return the client's configuration from the ``URING`` setting and the environment.
+
+    ``URING_*`` variables supply missing values.  Raises ImproperlyConfigured if a value is invalid.
+    """
     given = read_setting()
     endpoints = given.get("ENDPOINTS", ())
     try:
@@ -67,7 +73,7 @@ def client_configuration() -> Configuration:
 
 
 def name_prefix() -> str:
-    """Return ``PREFIX``.  Raises ImproperlyConfigured."""
+    """Return ``URING["PREFIX"]``, or raise ImproperlyConfigured if it is invalid."""
     return str(read_setting().get("PREFIX", ""))
 
 
@@ -78,7 +84,10 @@ def prefixed(name: str) -> str:
 
 
 def keep_days() -> int:
-    """Return the age at which rows of the table are deleted.  Raises ImproperlyConfigured."""
+    """Return ``URING["KEEP_DAYS"]``, the age in days at which fence rows are deleted.
+
+    Raises ImproperlyConfigured if the value is invalid.
+    """
     try:
         return check_number("KEEP_DAYS", read_setting().get("KEEP_DAYS", KEEP_DAYS), 1, 36_500)
     except (ValueError, TypeError) as error:

@@ -34,7 +34,7 @@ def apply_timer_changes() -> None:
 
 @contextmanager
 def inline_worker() -> Iterator[Callable[[float], None]]:
-    """Start all jobs, and return a function that waits for one of them to be due, and calls it."""
+    """Start all jobs, and yield a function that runs the next due job in the calling thread."""
     calls: SimpleQueue[tuple[Job, Run, Future[None]]] = SimpleQueue()
 
     def hand_over(job: Job, run: Run) -> None:

@@ -14,7 +14,7 @@ from uring.runtime.threaded import ThreadedRuntime
 
 
 class DjangoRuntime(ThreadedRuntime):
-    """Lets each call of the user's work begin and end as a request does."""
+    """Cleans up connections around each call of the user's work, as Django does for requests."""
 
     def call_work(self, work: Callable[..., Any], holder: Holder) -> Awaitable[Any]:
         return super().call_work(partial(_call, work), holder)

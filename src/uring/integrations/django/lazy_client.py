@@ -67,7 +67,10 @@ client: Client = _Client(context)
 
 
 def prepare_client() -> None:
-    """Read the settings.  An error is left to the system checks, and to the first call."""
+    """Configure the client from Django's settings.
+
+    Invalid settings are reported later, by the system checks and by the client's first call.
+    """
     with suppress(ImproperlyConfigured):
         context.read_settings()
 

@@ -30,8 +30,8 @@ def atomic_lock(
     """Hold the lock ``name``, and run the block in a transaction on the database ``using``.
 
     The next holder starts only after the outermost transaction commits or rolls back.  Raises
-    LockTimeout after waiting ``wait`` seconds, and LockLost if the lock was lost; either way, the
-    block has no effect on the database.  ``ttl`` and ``witness`` work as in ``client.lock``.
+    LockTimeout after waiting ``wait`` seconds, and LockLost if the lock was lost.  In both cases,
+    the block has no effect on the database.  ``ttl`` and ``witness`` work as in ``client.lock``.
     """
 
     def make_lock(seconds: float | None) -> Lock:

@@ -6,7 +6,7 @@ from django.db import models
 
 
 class Fence(models.Model):
-    """The last holder of a lock, or a run whose effect is committed."""
+    """A row that records a lock's last holder, or a run whose transaction has committed."""
 
     kind = models.CharField(max_length=4)
     key = models.TextField()
@@ -28,7 +28,7 @@ class Fence(models.Model):
 
 
 class Outbox(models.Model):
-    """The latest change of a timer, until it has reached the cluster."""
+    """A row that holds a timer's latest change until the change has reached the cluster."""
 
     digest = models.CharField(max_length=64, primary_key=True)
     change_id = models.CharField(max_length=32)

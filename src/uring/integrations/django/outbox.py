@@ -39,7 +39,10 @@ def start_relay() -> None:
 def change_timers(
     timers: str, using: str | None, rows: Sequence[Row], change: Callable[[], T]
 ) -> T | None:
-    """In a transaction, write ``rows`` to the outbox.  Otherwise, return ``change()``."""
+    """Write timer changes to the outbox as ``rows`` if a transaction is open.
+
+    Outside a transaction, call ``change()`` to apply them directly, and return its result.
+    """
     if using is not None:
         check_alias(using)
     digests = [row.digest for row in rows]

@@ -55,13 +55,14 @@ class Job:
             check_database(self.using)
 
     def start(self, call: Callable[[Run], JobResult]) -> Schedule | Timers:
-        """Offer to run the job in this process, by ``call``."""
+        """Start claiming this job's runs in this process, and pass each run to ``call``."""
         raise NotImplementedError
 
     def call(self, run: Run, is_local: bool = False) -> Any:
-        """Call the function; with ``atomic``, only if no other attempt has committed its effect.
+        """Call the job's function with ``run``, and return its result.
 
-        No cluster knows of a run that ``is_local``.
+        An ``atomic`` job is skipped if another attempt has already committed.  ``is_local`` marks a
+        test's run, which does not exist in any cluster.
         """
         with aware_times_in_queries():
             return self._call_once(run, is_local) if self.atomic else self.function(run)
@@ -91,7 +92,10 @@ jobs: list[Job] = []
 
 
 def add_job_hooks() -> None:
-    """Pass the hooks of ``AROUND_JOBS`` to the client.  Raises ImproperlyConfigured."""
+    """Register the hooks listed in ``URING["AROUND_JOBS"]`` with the client.
+
+    Raises ImproperlyConfigured if an entry is not the dotted path of a hook.
+    """
     for path in read_setting().get("AROUND_JOBS", ()):
         try:
             client.around_jobs(import_string(path))

@@ -52,11 +52,11 @@ class UringMixin(_Base):
             return super().run(result)
 
     def apply_timer_changes(self) -> None:
-        """Carry out the calls of ``set`` and ``cancel`` that wait for a commit, in their order."""
+        """Apply the timer ``set`` and ``cancel`` calls that are waiting for a commit, in order."""
         apply_timer_changes()
 
     def advance(self, delta: timedelta | float = 0, **units: float) -> None:
-        """Move the clock of jobs, and run the due ones in this thread, as ``uring_node`` does."""
+        """Move the jobs' clock forward by ``delta``, and run the due jobs in this thread."""
         self.uring_node.advance(delta, **units)
 
 

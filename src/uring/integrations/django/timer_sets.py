@@ -42,7 +42,7 @@ class TimerSet:
         return client.timers(prefixed(self.name), ttl=self.ttl, keep=self.keep)
 
     def set(self, name: str, **options: Unpack[TimerArguments]) -> Timer | None:
-        """Set or replace the timer ``name``; ``zone`` defaults to ``TIME_ZONE``.
+        """Set or replace the timer ``name``.  Its ``zone`` defaults to Django's ``TIME_ZONE``.
 
         UUIDs, decimals, dates and times in ``data`` become strings.  Inside a transaction, this
         returns None, and the change commits with the transaction.
@@ -69,7 +69,10 @@ class TimerSet:
         return change_timers(timers.name, self.using, rows, partial(timers.cancel, name))
 
     def retry(self, name: str) -> bool:
-        """Retry a failed timer now, without waiting for a commit; return False if there is none."""
+        """Retry the timer ``name`` now, or return False if it has no failed run.
+
+        The retry does not wait for the current transaction to commit.
+        """
         return self._timers.retry(name)
 
     def retry_failed(self, prefix: str = "") -> int:
@@ -77,7 +80,10 @@ class TimerSet:
         return self._timers.retry_failed(prefix)
 
     def history(self, name: str) -> list[PastRun]:
-        """Return the recent attempts and cancellations of a timer, if the set has ``keep``."""
+        """Return the recent attempts and cancellations of the timer ``name``.
+
+        The list is empty unless the set's ``keep`` option turns the history on.
+        """
         return self._timers.history(name)
 
     def get(self, name: str) -> Timer | None:
@@ -85,7 +91,10 @@ class TimerSet:
         return self._timers.get(name)
 
     def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer]:
-        """Return the timers whose names begin with ``prefix``, as :meth:`get` does."""
+        """Return up to ``limit`` timers whose names begin with ``prefix``.
+
+        Like :meth:`get`, this ignores changes that have not reached the cluster yet.
+        """
         return self._timers.list(prefix, limit=limit)
 
     def handler(
@@ -97,7 +106,7 @@ class TimerSet:
     ) -> Callable[[F], F]:
         """Register the decorated function for ``manage.py uring_worker`` to call on due timers.
 
-        ``atomic`` and ``using`` work as in :func:`schedule`; ``using`` defaults to the set's
+        ``atomic`` and ``using`` work as in :func:`schedule`.  ``using`` defaults to the set's
         database.
         """
 

@@ -31,7 +31,10 @@ def as_json(data: Any) -> Any:
 
 
 def as_aware(value: Any) -> Any:
-    """Without ``USE_TZ``, a naive datetime is local time.  Other values stay as they are."""
+    """Convert a naive datetime to an aware one in local time, if ``USE_TZ`` is off.
+
+    Any other value is returned unchanged.
+    """
     is_local = not settings.USE_TZ and isinstance(value, datetime) and timezone.is_naive(value)
     return value.astimezone() if is_local else value
 

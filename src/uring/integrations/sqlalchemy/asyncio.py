@@ -33,7 +33,7 @@ F = TypeVar("F", bound=Callable[[Run, Any], Awaitable[object]])
 
 
 class AsyncDatabase:
-    """:class:`Database` for asyncio.  ``async with database:`` runs the worker."""
+    """The asyncio version of :class:`Database`.  ``async with database:`` runs the worker."""
 
     def __init__(
         self,
@@ -116,7 +116,7 @@ class AsyncDatabase:
 
 
 class AsyncTimerSet:
-    """:class:`TimerSet` for asyncio."""
+    """The asyncio version of :class:`TimerSet`."""
 
     def __init__(self, jobs: Jobs, make_timers: Callable[[], Timers]) -> None:
         self._jobs, self._core, self._make_timers = jobs, jobs.core, make_timers

@@ -22,7 +22,10 @@ if TYPE_CHECKING:
 
 
 class SessionConnection(Connection):
-    """An atomic block is a savepoint, or in the session of a job the whole transaction."""
+    """Runs uring's SQL statements in a SQLAlchemy session.
+
+    An atomic block is a savepoint, except in a job's session, where it is the whole transaction.
+    """
 
     IntegrityError = IntegrityError
     TransactionError = InvalidRequestError
@@ -100,7 +103,7 @@ class SessionBackend(Backend):
         return self._keep_days
 
     def new_session(self) -> Any:
-        """Return a session of the program's kind, for a job or a relay."""
+        """Return a new session from the program's session factory, for a job or the relay."""
         session = self._sessions()
         self.unwrap(session).autobegin = True
         return session
@@ -112,7 +115,10 @@ class SessionBackend(Backend):
             session.commit()
 
     def unwrap(self, session: Any) -> Session:
-        """Return the blocking session for one of the program.  Raises TypeError."""
+        """Return the blocking Session behind the program's ``session``.
+
+        Raises TypeError if ``session`` is the wrong kind of object.
+        """
         found = session() if hasattr(session, "registry") else session
         if not isinstance(found, Session):
             raise TypeError(
@@ -125,7 +131,7 @@ class SessionBackend(Backend):
         self.context.runtime.check_blocking(function)
 
     def as_job(self, call: Callable[[Any], object]) -> Callable[[Any], Any]:
-        """Return a job that the client can run."""
+        """Adapt the blocking function ``call`` into a job that the client can run."""
         return call
 
     def finish_job(self, result: Any) -> Any:
@@ -133,7 +139,10 @@ class SessionBackend(Backend):
 
 
 class AsyncSessionBackend(SessionBackend):
-    """The blocking code runs in a greenlet, which lets the event loop continue while it waits."""
+    """The backend for AsyncSession.
+
+    It runs blocking code in a greenlet, so that the event loop continues while that code waits.
+    """
 
     def unwrap(self, session: Any) -> Session:
         found = session() if hasattr(session, "registry") else session

@@ -90,8 +90,8 @@ class Database:
         """Hold the lock ``name``, and run the block in a savepoint of ``session``.
 
         The next holder starts only after the session's transaction commits or rolls back.  Raises
-        LockTimeout after waiting ``wait`` seconds, and LockLost if the lock was lost; either way,
-        the block has no effect on the database.
+        LockTimeout after waiting ``wait`` seconds, and LockLost if the lock was lost.  In both
+        cases, the block has no effect on the database.
         """
         return self._core.lock(session, name, wait, ttl, witness)
 
@@ -131,7 +131,7 @@ class Database:
         return self._jobs.run_job(function, timer, data, due)
 
     def apply_timer_changes(self) -> None:
-        """For tests whose sessions join a transaction that never commits: relay the outbox now."""
+        """Apply the timer changes in the outbox now, for tests whose transaction never commits."""
         self._core.outbox.flush_all()
 
 
@@ -160,7 +160,10 @@ class TimerSet:
         self._core.cancel(self._make_timers(), session, name)
 
     def history(self, name: str) -> list[PastRun]:
-        """Return the recent attempts and cancellations of a timer, if the set has ``keep``."""
+        """Return the recent attempts and cancellations of the timer ``name``.
+
+        The list is empty unless the set's ``keep`` option turns the history on.
+        """
         return self._make_timers().history(name)
 
     def get(self, name: str) -> Timer | None:
@@ -168,11 +171,14 @@ class TimerSet:
         return self._make_timers().get(name)
 
     def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer]:
-        """Return the timers whose names begin with ``prefix``, as :meth:`get` does."""
+        """Return up to ``limit`` timers whose names begin with ``prefix``.
+
+        Like :meth:`get`, this ignores changes that have not reached the cluster yet.
+        """
         return self._make_timers().list(prefix, limit=limit)
 
     def retry(self, name: str) -> bool:
-        """Retry a failed timer now; return False if there is none."""
+        """Retry the timer ``name`` now, or return False if it has no failed run."""
         return self._make_timers().retry(name)
 
     def retry_failed(self, prefix: str = "") -> int:

@@ -13,7 +13,7 @@ log = logging.getLogger("uring.sqlalchemy")
 
 
 class CommitHooks:
-    """The hooks of a session's transaction.  Rolling back to a savepoint drops none of them."""
+    """The commit hooks of a session's transaction, which survive a rollback to a savepoint."""
 
     def __init__(self, session: Session) -> None:
         self._hooks: dict[Hashable, Any] = {}
@@ -24,7 +24,7 @@ class CommitHooks:
 
     @classmethod
     def add(cls, session: Session, key: Hashable, hook: Callable[[], object]) -> Any:
-        """Add ``hook`` unless the transaction has one with this ``key``; return the one it has."""
+        """Register ``hook`` under ``key`` unless that key is taken, and return the key's hook."""
         hooks = session.info.get(cls) or session.info.setdefault(cls, cls(session))
         hooks._connection = session.connection()
         return hooks._hooks.setdefault(key, hook)

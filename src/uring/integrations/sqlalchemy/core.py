@@ -23,7 +23,10 @@ from uring.integrations.sqlalchemy.tables import add_tables
 
 
 class Core:
-    """``client`` is the program's own, so its calls return either results or coroutines."""
+    """The implementation that Database and AsyncDatabase share.
+
+    ``client`` is the program's own client, so its calls may return either results or coroutines.
+    """
 
     def __init__(
         self,

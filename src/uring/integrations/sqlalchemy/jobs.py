@@ -82,7 +82,7 @@ class Jobs:
             raise ValueError(f"{title} is declared twice")
 
     def start(self, job: Job) -> Any:
-        """Offer to run ``job`` in this process, and return its schedule or set of timers."""
+        """Start claiming runs of ``job`` in this process, and return its schedule or timer set."""
         service = job.make_service()
         service.start(self.core.backend.as_job(partial(self._call, job)), **job.start_options)
         return service

@@ -20,7 +20,7 @@ FENCE, OUTBOX = "uring_fence", "uring_outbox"
 
 
 def add_tables(metadata: MetaData) -> None:
-    """Add the tables, unless another ``Database`` or reflection has done so."""
+    """Add uring's tables to ``metadata``, unless another ``Database`` or reflection already has."""
     existing = {each.name for each in metadata.tables.values() if each.schema == metadata.schema}
     if FENCE not in existing:
         Table(

@@ -9,7 +9,7 @@ from uring.runtime.base import Condition
 
 
 class Worker:
-    """Its coroutines run in the client's event loop."""
+    """Runs a database's jobs and relays its outbox, in the client's event loop."""
 
     def __init__(self, jobs: Jobs) -> None:
         self._jobs, self._backend, self._outbox = jobs, jobs.core.backend, jobs.core.outbox
@@ -41,7 +41,10 @@ class Worker:
         self._runtime.threadsafe()(self._stop)
 
     def finish(self) -> None:
-        """Stop, and wait for the running jobs.  Raises the error that has stopped one of them."""
+        """Stop the worker, and wait for the running jobs.
+
+        If an error has stopped a schedule or timer set, this raises that error.
+        """
         self._is_stopping = True
         self._backend.wait(self._until_stopped())
 

@@ -63,19 +63,23 @@ class Schedule(Service):
     async def run(self, job: Callable[[Run], Awaitable[Any]]) -> None:
         """Call ``job(run)`` for each run that this process claims, until SIGTERM or :meth:`stop`.
 
-        Both let a running job finish.  Cancellation or Ctrl-C tells the job to stop, and another
-        process retries the run.  While no node is reachable, this keeps reconnecting.
+        SIGTERM and :meth:`stop` let a running job finish.  Cancellation or Ctrl-C tells the job to
+        stop, and another process retries the run.  While no node is reachable, the client keeps
+        reconnecting.
         """
         await self._run(partial(self._begin, job))
 
     def start(self, job: Callable[[Run], Awaitable[Any]]) -> None:
-        """Like :meth:`run`, but in the background, until :meth:`stop` or ``client.close()``."""
+        """Start :meth:`run` in the background, until :meth:`stop` or ``client.close()``."""
         self._begin(job, None)
 
     def local_run(
         self, due: datetime | None = None, token: int = 1, *, is_last_attempt: bool = True
     ) -> Run:
-        """Return a run to pass to the job in a test.  The run is always held."""
+        """Return a run that a test can pass to the job, without a cluster.
+
+        The arguments set the run's attributes, and its ``is_held`` is always true.
+        """
         time = now_ms(self._runtime) if due is None else check_time("due", due)
         due = (self._timetable or Timetable(None, None, "UTC")).as_datetime(time)
         name, token = self.name, check_number("token", token, 1)
@@ -151,9 +155,10 @@ class Schedule(Service):
         await self._steer(partial(control.trigger, self._context.calls, self.name, now))
 
     async def remove(self) -> None:
-        """Delete the schedule's state and history; a process that still runs it recreates it.
+        """Delete the schedule's state and history.
 
-        Raises NotFound if the schedule does not exist, or Conflict during a run.
+        Any process that still runs the schedule will recreate it.  Raises NotFound if the schedule
+        does not exist, or Conflict during a run.
         """
         await control.remove(self._context.calls, self.name)
 

@@ -95,7 +95,7 @@ class Timers(Service):
         """Set any number of timers, each with the arguments of :meth:`set`.
 
         All arguments are checked before anything is sent.  The timers are then stored in batches,
-        so some may be set after UringError; it is safe to call this again.
+        so some may already be set when UringError is raised.  It is safe to repeat the call.
         """
         changes = []
         for change in prepare_changes(job_time(self._runtime), timers, replace):
@@ -114,7 +114,7 @@ class Timers(Service):
         return (await self._change(TimerChange(_check_name(name), None))).existed
 
     async def retry(self, name: str) -> bool:
-        """Retry the failed run of the timer ``name`` now; return False if there is none.
+        """Retry the timer ``name`` now, or return False if it has no failed run.
 
         The run keeps its ``due`` and ``id``.  If it was given up, its retry count is reset.
         """
@@ -146,13 +146,13 @@ class Timers(Service):
     async def history(self, name: str) -> list[PastRun]:
         """Return the recent attempts and cancellations of the timer ``name``, the newest first.
 
-        The list is empty unless the set has ``keep``.
+        The list is empty unless the set's ``keep`` option turns the history on.
         """
         now = now_ms(self._runtime)
         return await read_history(self._context.calls, self._keys, _check_name(name), now)
 
     async def get(self, name: str) -> Timer | None:
-        """Return the timer ``name``, or None."""
+        """Return the timer ``name``, or None if it does not exist."""
         value = await self._context.calls.get(self._keys.timer + _check_name(name))
         record = None if value is None else Record.decode(value)
         return None if record is None else as_timer(name, record)
@@ -202,7 +202,7 @@ class Timers(Service):
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
     ) -> None:
-        """Like :meth:`run`, but in the background, until :meth:`stop` or ``client.close()``."""
+        """Start :meth:`run` in the background, until :meth:`stop` or ``client.close()``."""
         options = Options.check(retries, max_attempts, time_limit, on_stuck, backoff)
         self._begin(job, concurrency, options, None)
 
@@ -215,7 +215,10 @@ class Timers(Service):
         *,
         is_last_attempt: bool = True,
     ) -> Run:
-        """Return a run to pass to the job in a test.  The run is always held."""
+        """Return a run that a test can pass to the job, without a cluster.
+
+        The arguments set the run's attributes, and its ``is_held`` is always true.
+        """
         now, after = job_time(self._runtime), 0 if due is None else None
         record = make_record(now, after, due, None, None, "UTC", "last", data)
         timer, key = as_timer(_check_name(name), record), self._keys.run + name

@@ -29,10 +29,10 @@ log = logging.getLogger("celery.beat")
 
 
 class Term:
-    """The time in which this beat is the active one.
+    """A period during which this beat is the active one.
 
-    Meanwhile it runs a schedule without effect, so that the commands, the dashboard and the alerts
-    show which beat is active, or that none is.
+    During its term, the beat runs a schedule whose job does nothing, so that the commands, the
+    dashboard and the alerts show which beat is active, or that none is.
     """
 
     def __init__(
@@ -57,7 +57,10 @@ class Term:
             self._heartbeat.trigger()
 
     def continues(self) -> bool:
-        """Return whether this beat is still active.  One that stops asking is taken to hang."""
+        """Return whether this beat is still active.
+
+        A beat that stops calling this method is considered to be hanging.
+        """
         self._progress_at = time.monotonic()
         _check_clock(self._clock)
         return self._leadership.is_held
@@ -72,10 +75,11 @@ class Term:
 
 
 class Candidate:
-    """Campaigns in the background whenever ``prepare`` succeeds, and calls ``work`` in each term.
+    """Campaigns in the background to become the active beat, and calls ``work`` when elected.
 
-    If that raises, the beat resigns, because another one may reach the database or the broker.
-    Both run outside the main thread, so that Celery's signal handler does not interrupt them.
+    A campaign starts only after ``prepare`` succeeds.  If ``work`` raises, the beat resigns,
+    because another beat may be able to reach the database or the broker.  Both functions run
+    outside the main thread, so that Celery's signal handler does not interrupt them.
     """
 
     def __init__(
@@ -97,9 +101,10 @@ class Candidate:
         self._thread.start()
 
     def supervise(self) -> float:
-        """Return the seconds until the next call.  Raise the errors that will not pass.
+        """Resign if the active beat hangs, and return the seconds until the next check.
 
-        While the work hangs, so does this call, and liveness probes fail.
+        Raises any permanent error from the campaign.  While the work hangs, this call blocks too,
+        so liveness probes fail.
         """
         if self._fatal is not None:
             raise self._fatal

@@ -18,7 +18,7 @@ _TASK_IDS = uuid.UUID("9b1d7c0e-52a4-4f3b-8e67-d0c4a5f1b283")
 
 
 class RowEntry(ModelEntry):
-    """An entry that writes to its row only if that is still as it was read."""
+    """A beat entry that updates its database row only if the row is unchanged since it was read."""
 
     def __init__(self, model: Any, app: Celery[Any] | None = None) -> None:
         self._row = _primary(type(model)).filter(
@@ -45,9 +45,9 @@ class RowEntry(ModelEntry):
         return bool(self._unchanged_row.exists())
 
     def record_run(self, at: datetime) -> Self:
-        """Store that the task was sent, and return the entry for the next one.
+        """Record that the task was sent, and return the entry for the next run.
 
-        This is a single statement, so that a beat that is paused meanwhile holds no lock.
+        The update is a single SQL statement, so that a paused beat holds no database lock.
         """
         model = self.model
         self._row.update(last_run_at=at, total_run_count=model.total_run_count + 1)

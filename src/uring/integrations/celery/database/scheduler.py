@@ -38,7 +38,7 @@ log = logging.getLogger("celery.beat")
 
 
 class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
-    """Sends the tasks of django-celery-beat's rows, while it is the active beat."""
+    """Sends the periodic tasks in django-celery-beat's tables while this beat is the active one."""
 
     Entry = RowEntry
     max_interval: int
@@ -85,7 +85,7 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
                 log.exception("beat: Cannot add %s to the database", name)
 
     def all_as_schedule(self) -> dict[str, RowEntry]:
-        """Unlike in the base class, no invalid row stops the others."""
+        """Return the enabled entries by name.  Unlike the base class, log and skip invalid rows."""
         entries = {}
         for model in self.enabled_models():
             if self._term is not None and not self._term.continues():
@@ -99,7 +99,10 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
         return entries
 
     def schedule_changed(self) -> bool:
-        """Unlike the base class, this raises the errors of the database."""
+        """Return whether the entries need reloading.
+
+        Unlike the base class, this method lets database errors propagate.
+        """
         last, self._last_timestamp = self._last_timestamp, self.Changes.last_change()  # type: ignore[has-type]
         is_stale, self._is_stale = self._is_stale, False
         return is_stale or last != self._last_timestamp
