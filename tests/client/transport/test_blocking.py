@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 import socket
 import ssl
 import threading
 from collections.abc import Callable
-from contextlib import suppress
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -85,7 +85,7 @@ class Server:
         self._port.shutdown(socket.SHUT_RDWR)
         self._port.close()
         if self._connection is not None:
-            with suppress(OSError):  # it is closed, unless the client has kept it
+            with contextlib.suppress(OSError):  # it is closed, unless the client has kept it
                 self._connection.shutdown(socket.SHUT_RDWR)
         self._thread.join(SECONDS)
 
