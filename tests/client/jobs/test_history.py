@@ -52,7 +52,7 @@ class HistoryTests(TimersTestCase):
         self.assertIsNone(self.past("a")[1].duration)
 
     def test_one_name_keeps_a_limited_number_of_events_and_tracebacks(self):
-        self.behaviour["a"] = OSError("x" * 100_000)
+        self.behaviour["a"] = OSError("x" * 10_000)
         self.worker()
         self.set("a", every=1)
         self.clock.run_for(EVENTS_MAX + 5)
