@@ -139,8 +139,8 @@ def write_rows(connection: Connection, prefix: str, rows: Collection[Row]) -> bo
         )
         try:
             connection.execute(statement, **parameters)
-        except Exception:
-            if not is_sqlite or has_table(connection, table):
+        except Exception as error:
+            if "SQLITE_ERROR" not in driver_codes(error) or has_table(connection, table):
                 raise
             return False
     return True
