@@ -1,6 +1,7 @@
 """``AsyncDatabase``, with aiosqlite and asyncpg."""
 
 import asyncio
+import time
 from functools import wraps
 
 from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_async_engine
@@ -9,6 +10,8 @@ from tests.integrations.sqlalchemy.support import EFFECTS, Base, DatabaseTestCas
 from tests.selection import slow
 from tests.support.patience import TEST_SECONDS, WAIT_SECONDS
 from uring.client.asyncio import Client, GiveUp, LockLost, LockTimeout, Snooze
+from uring.integrations.sql.outbox import Outbox
+from uring.integrations.sql.outbox_table import OutboxTable
 from uring.integrations.sqlalchemy import AsyncDatabase
 
 
@@ -80,6 +83,20 @@ class SqliteTests(DatabaseTestCase):
         with self.node.unreachable():
             async with self.sessions.begin() as session:
                 await self.timers.set(session, "a", after=60)
+        await self.until(self.names, ["a"])
+
+    @in_loop
+    async def test_slow_query_does_not_stop_the_relay_before_its_row_is_due(self):
+        def backlog(table):
+            found = original(table)
+            time.sleep(1.5)
+            return found
+
+        original = OutboxTable.backlog
+        self.patch(OutboxTable, "backlog", backlog)
+        self.patch(Outbox, "_relay_quickly", lambda *arguments: False)
+        async with self.sessions.begin() as session:
+            await self.timers.set(session, "a", after=60)
         await self.until(self.names, ["a"])
 
     @in_loop

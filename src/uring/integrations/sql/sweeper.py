@@ -114,7 +114,12 @@ class Sweeper:
         self.unreachable = None
 
     def _has_caught_up(self, began: float) -> bool:
-        return not self._table.exists() or self._table.backlog().age < monotonic() - began
+        """Return whether all rows that are left were created after this sweeper began."""
+        if not self._table.exists():
+            return True
+        elapsed = monotonic() - began  # first, because the query's answer may be delayed
+        backlog = self._table.backlog()
+        return not backlog.size or backlog.age < elapsed - SWEEP_SECONDS
 
     def _warn(self, error: Exception) -> None:
         if not self._is_stopped and monotonic() >= self._warned_at + WARNING_SECONDS:
