@@ -33,13 +33,17 @@ linkcheck_timeout = 20
 linkcheck_ignore = [r"https?://(127\.0\.0\.1|localhost)[:/].*"]
 
 
-def qualify_results(
+def qualify_classes(
     app: Sphinx, what: str, name: str, thing: object, options: object, arguments: str, result: str
 ) -> tuple[str, str] | None:
-    """Link the classes that the integrations return, whose names exist in several modules."""
-    if name.startswith("uring.integrations.") and result:
-        return arguments, re.sub(r"(?<![\w.])(Lock|Settings)\b", r"~uring.client.sync.\1", result)
-    return None
+    """Link the classes that the integrations use, whose names exist in several modules."""
+    if not name.startswith("uring.integrations."):
+        return None
+    module = "uring.client" if ".Async" in name else "uring.client.sync"
+    arguments = arguments and re.sub(
+        r"(?<![\w.])Client\b", "~uring.client.asyncio.Client", arguments
+    )
+    return arguments, result and re.sub(r"(?<![\w.])(Lock|Settings)\b", rf"~{module}.\1", result)
 
 
 def add_navigation(app: Sphinx, name: str, source: list[str]) -> None:
@@ -54,4 +58,4 @@ def setup(app: Sphinx) -> None:
     # Pygments has no lexer for HAProxy.  The tests find its block in the manual by this name.
     app.add_lexer("haproxy", TextLexer)
     app.connect("source-read", add_navigation)
-    app.connect("autodoc-process-signature", qualify_results)
+    app.connect("autodoc-process-signature", qualify_classes)
