@@ -250,7 +250,7 @@ class ClusterCalls:
         return found
 
     async def all_schedules(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all schedules by name, with their last and next runs."""
+        """Return a list of all schedules, with their last and next runs."""
         return await self._do("GetSchedules", stale=stale)
 
     async def all_timers(self, stale: bool = False) -> list[dict[str, Any]]:

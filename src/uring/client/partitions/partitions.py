@@ -236,7 +236,7 @@ class Partitions:
         raise StopAsyncIteration
 
     def stop(self) -> None:
-        """End the iteration, or make :meth:`run` stop all work, hand it over, and return."""
+        """Stop this worker: iteration ends, and :meth:`run` hands over its work and returns."""
         self._is_stopping = True
         self._changed.notify()
 

@@ -480,7 +480,7 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
         return self._wait(self._core.__anext__)
 
     def stop(self) -> None:
-        """End the iteration, or make :meth:`run` stop all work, hand it over, and return."""
+        """Stop this worker: iteration ends, and :meth:`run` hands over its work and returns."""
         self._call(self._core.stop)
 
     def drain(self, timeout: float | None = None) -> bool:
@@ -1366,7 +1366,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.all_leases, stale)
 
     def all_schedules(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all schedules by name, with their last and next runs."""
+        """Return a list of all schedules, with their last and next runs."""
         return self._wait(self._core.all_schedules, stale)
 
     def all_timers(self, stale: bool = False) -> list[dict[str, Any]]:

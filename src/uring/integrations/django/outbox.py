@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 
 def backlog(using: str = DEFAULT_DB_ALIAS) -> Backlog:
-    """Return the ``size`` and the ``age`` in seconds of the outbox in the database ``using``."""
+    """Return the outbox's ``size``, and the ``age`` of its oldest change in seconds."""
     check_alias(using)
     return Outbox(DjangoBackend(using)).backlog()
 
