@@ -34,7 +34,7 @@ STUCK_MAX = 8
 
 
 class Progress(NamedTuple):
-    """What has happened to a run before the current attempt."""
+    """The attempts of a run so far, and how many of them failed or crashed."""
 
     attempts: int
     """The attempts that count towards ``max_attempts``, including the current one."""

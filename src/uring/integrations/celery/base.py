@@ -1,4 +1,4 @@
-"""What both schedulers have: the settings, the delayed tasks, and the connection to the broker."""
+"""The base of both schedulers: settings, delayed tasks, and the broker connection."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a beat does in a Django project.  Django is imported only if the application uses it."""
+"""Django support for Celery beat.  Django is imported only if the application uses it."""
 
 from __future__ import annotations
 

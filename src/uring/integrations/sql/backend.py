@@ -1,4 +1,4 @@
-"""What a framework supplies: connections, transactions, and a way to wait for the client."""
+"""The interface to a framework: connections, transactions, and a way to wait for the client."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ class Backend(ABC):
     @property
     @abstractmethod
     def prefix(self) -> str:
-        """What precedes the names of this environment in the cluster."""
+        """The prefix of this environment's names in the cluster."""
 
     @property
     @abstractmethod

@@ -1,4 +1,4 @@
-"""What ``Database`` and ``AsyncDatabase`` do with timers and locks, as blocking code."""
+"""The blocking timer and lock operations of ``Database`` and ``AsyncDatabase``."""
 
 from __future__ import annotations
 
