@@ -19,8 +19,8 @@ from collections.abc import Iterator
 from itertools import cycle
 
 from bench.protocols import PROTOCOLS
-from uring.cli.load.connection import Connection, Request
-from uring.cli.load.generator import Load
+from uring.cli.load_generator.connection import Connection, Request
+from uring.cli.load_generator.generator import Load
 from uring.errors import UringError
 from uring.runtime import threaded
 

@@ -15,7 +15,7 @@ from bench.cluster import NODES, Cluster, ClusterFailed, fetch
 from contrib import ROOT
 from contrib.blocking_cluster import BlockingCluster, BlockingNode
 from contrib.disks import Folder
-from uring.cli.local.server import NodeStopped
+from uring.cli.local_cluster.server import NodeStopped
 
 
 class Uring(Cluster):

@@ -20,7 +20,7 @@ SOURCE = Path(uring.__file__).resolve().parent.parent
 
 from contrib.clients import RaftClient  # noqa: E402
 from contrib.cluster import Cluster, Node, read_config, rotate  # noqa: E402
-from uring.cli.local.server import UringServer  # noqa: E402
+from uring.cli.local_cluster.server import UringServer  # noqa: E402
 
 __all__ = [
     "ROOT",

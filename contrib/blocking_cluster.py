@@ -20,8 +20,8 @@ from twisted.internet.pollreactor import PollReactor
 from twisted.internet.task import LoopingCall
 from twisted.internet.threads import blockingCallFromThread
 
-from uring.cli.local.cluster import Cluster, Node
-from uring.cli.local.server import UringServer
+from uring.cli.local_cluster.cluster import Cluster, Node
+from uring.cli.local_cluster.server import UringServer
 
 REAP_SECONDS = 0.05
 

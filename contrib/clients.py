@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from uring.cli.local.cluster import wait_for
+from uring.cli.local_cluster.cluster import wait_for
 from uring.client import Client, Reply, Swap, WebSocketSession
 
 

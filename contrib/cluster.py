@@ -13,11 +13,11 @@ from tempfile import gettempdir
 from typing import Any, TypeVar
 
 from contrib.clients import RaftClient
-from uring.cli.local import cluster as local
-from uring.cli.local.cluster import Node as Node
-from uring.cli.local.cluster import PortTaken as PortTaken
-from uring.cli.local.cluster import require_free as require_free
-from uring.cli.local.server import UringServer
+from uring.cli.local_cluster import cluster as local
+from uring.cli.local_cluster.cluster import Node as Node
+from uring.cli.local_cluster.cluster import PortTaken as PortTaken
+from uring.cli.local_cluster.cluster import require_free as require_free
+from uring.cli.local_cluster.server import UringServer
 
 Item = TypeVar("Item")
 

@@ -15,7 +15,7 @@ from contrib.cluster import Cluster
 from contrib.load import Load
 from contrib.relay import Network
 from contrib.sight import ANSWER_SECONDS, PATIENCE_SECONDS, Sight
-from uring.cli.local.server import UringServer
+from uring.cli.local_cluster.server import UringServer
 from uring.client import Change, Client
 from uring.errors import UringError
 

@@ -14,7 +14,7 @@ from twisted.internet.task import react
 from contrib.cluster import Cluster, ConfigError, PortTaken, read_config, require_free
 from contrib.keyboard import stop_at_key_press
 from uring.cli.commands.up import run_cluster
-from uring.cli.local import cluster as local
+from uring.cli.local_cluster import cluster as local
 from uring.client import Change, Client, Watch
 from uring.errors import UringError
 

@@ -77,7 +77,7 @@ BRIDGE = (
     "uring.integrations.celery.configuration imports uring.integrations.django",
     "uring.integrations.celery.database.rows imports django",
     "uring.integrations.celery.database.scheduler imports django",
-    "uring.integrations.celery.delayed imports uring.integrations.django",
+    "uring.integrations.celery.delayed_tasks imports uring.integrations.django",
     "uring.integrations.celery.delayed_sender imports uring.integrations.django",
     "uring.integrations.celery.django_project imports django",
 )
@@ -93,7 +93,7 @@ PURE = (
     "uring.raft",
     "uring.keyspace",
     "uring.placement",
-    "uring.partitions.assignment",
+    "uring.partitions.ownership_changes",
     "uring.recipes",
     "uring.ring.plans",
 )
@@ -284,7 +284,7 @@ class LayeringTests(SynchronousTestCase):
         allowed = [
             "uring.client.transport.json_text",
             "uring.client.witness.program",
-            "uring.server.logs",
+            "uring.server.log_format",
         ]
         self.assertEqual(found, allowed)
 
@@ -403,7 +403,7 @@ class CheckerTests(SynchronousTestCase):
         self.assertTrue(may_import("uring.node.node", "uring.raft.types"))
         self.assertFalse(may_import("uring.raft.log", "uring.errors"))
         self.assertFalse(may_import("uring.node.node", "uring.server.service"))
-        self.assertFalse(may_import("uring.api.rest.keys", "uring.node.node"))
+        self.assertFalse(may_import("uring.api.rest.single_key", "uring.node.node"))
 
     def test_reactor_forms(self) -> None:
         """A reactor is found at module level, in classes and conditions, but not in functions."""

@@ -16,7 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 from docs.generate import REFERENCE, doctor, errors, limits, renewed_pages, variables
 from tests.compat import surface
 from uring.api.client_limits import Limits
-from uring.api.schema.messages import CONTROL, PROTOCOLS
+from uring.api.schema.websocket_messages import CONTROL, PROTOCOLS
 from uring.cli import exit_codes
 from uring.client.websocket_session import BATCH_COMMANDS_MAX
 from uring.errors import UringError

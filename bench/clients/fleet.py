@@ -15,7 +15,7 @@ from itertools import permutations
 
 from bench.clients.base import LOCK_TTL
 from uring.client.asyncio import Client
-from uring.client.leases import RENEWALS
+from uring.client.lease_renewal import RENEWALS
 from uring.server.file_descriptors import raise_limit
 
 AT_ONCE = 32

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from bench.protocols.grpc import Grpc
 from bench.protocols.http import Gateway, Rest
-from uring.cli.load.connection import Connection
-from uring.cli.load.websocket import WebSocketConnection
+from uring.cli.load_generator.connection import Connection
+from uring.cli.load_generator.websocket import WebSocketConnection
 
 PROTOCOLS: dict[str, type[Connection]] = {
     "websocket": WebSocketConnection,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Mapping, Sequence
 
-from uring.cli.load.connection import Connection, Kind, Request, Sample
+from uring.cli.load_generator.connection import Connection, Kind, Request, Sample
 from uring.client.errors import ProtocolError
 from uring.runtime.base import Runtime
 from uring.runtime.network import Network

@@ -6,7 +6,7 @@ import base64
 import re
 from collections.abc import Sequence
 
-from uring.cli.load.connection import Connection, Kind, Request, Sample
+from uring.cli.load_generator.connection import Connection, Kind, Request, Sample
 from uring.client.errors import ProtocolError
 from uring.runtime.base import Runtime
 

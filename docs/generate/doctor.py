@@ -5,10 +5,10 @@ from uring.client.partitions.partitions import FAILURES_REPORTED
 from uring.diagnosis import members
 from uring.diagnosis.diagnose import CLOCK_SECONDS
 from uring.diagnosis.findings import Kind
-from uring.diagnosis.unserved_work import STOP_SECONDS
+from uring.diagnosis.partitions_and_rings import STOP_SECONDS
 from uring.inputs.reloading import EXPIRY_WARNING_DAYS
 from uring.partitions.views import BEGIN_BY_LOAD_SECONDS, BEGIN_SECONDS
-from uring.recipes.retries import SUSPECT_CRASHES
+from uring.recipes.retry_rules import SUSPECT_CRASHES
 from uring.recipes.schedules.views import OVERDUE_SECONDS
 
 _FINDINGS = {

@@ -7,15 +7,15 @@ from itertools import pairwise
 from docs.generate.markdown import number, prose, require_described, size, table
 from uring.api.etcd.ranges import RESPONSE_BYTES_MAX, SMALL_BYTES
 from uring.api.http.connection import ABORT_SECONDS
-from uring.api.schema import holders, timer_search
-from uring.api.schema import timers as timer_views
+from uring.api.schema import lock_holders, timer_search
+from uring.api.schema import timer_counts as timer_views
 from uring.api.schema.arguments import PAGE_BYTES, PAGE_MAX
-from uring.api.schema.sets import SETS_MAX
+from uring.api.schema.named_sets import SETS_MAX
 from uring.api.websocket.subscriptions import PROGRESS_SECONDS_MAX
 from uring.auth import tokens
 from uring.cli import json_input
 from uring.cli.import_export import importer
-from uring.client.arguments import DATA_BYTES_MAX
+from uring.client.argument_checks import DATA_BYTES_MAX
 from uring.client.assignments.runner import TASKS_MAX, THREADS_MAX
 from uring.client.jobs.timers.timers import CONCURRENCY_MAX
 from uring.etcd_protocol.http2_frames import HEADER_BYTES_MAX
@@ -108,7 +108,7 @@ _FIXED = {
         "a token's name": size(tokens.NAME_BYTES_MAX),
         "leases per page of `GET /lease` or `GET /locks`": number(keyspace.LEASES_SHOWN),
         "keys per lease that these pages examine": number(keyspace.LEASE_KEYS_SHOWN),
-        "the part of a lock's value that they show": size(holders.LOCK_VALUE_BYTES),
+        "the part of a lock's value that they show": size(lock_holders.LOCK_VALUE_BYTES),
         "sets in `GET /timers` and `GET /assignments`": number(SETS_MAX),
         "failed timers examined per set": number(timer_views.EXAMINED_MAX),
         "timers listed or retried per request": number(timer_search.PAGE_TIMERS_MAX),

@@ -20,7 +20,7 @@ _NODE: pytest.StashKey[tuple[UringNode, ExitStack]] = pytest.StashKey()
 @pytest.fixture
 def uring_node(request: pytest.FixtureRequest) -> Iterator[UringNode]:
     """A node of uring without any keys, which each ``Client()`` uses during the test."""
-    from uring.client.redirection import redirected_to
+    from uring.client.endpoint_override import redirected_to
 
     node = _node_of(request.node)
     with redirected_to(node.endpoint):  # an earlier fixture may have set the variables

@@ -35,7 +35,7 @@ from attrs import define, field
 from twisted.internet.defer import Deferred
 from twisted.internet.threads import blockingCallFromThread
 
-from uring.client.redirection import redirected_to
+from uring.client.endpoint_override import redirected_to
 from uring.engine.interface import Engine
 from uring.server.embedded import EmbeddedNode
 

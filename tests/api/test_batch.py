@@ -15,7 +15,7 @@ from tests.selection import slow
 from tests.support.fake_engine import FakeEngine
 from tests.support.http import SiteTestCase
 from uring.api.client_limits import Limits
-from uring.api.schema.messages import CONTROL
+from uring.api.schema.websocket_messages import CONTROL
 from uring.api.websocket.session import READS_MAX, Session
 from uring.engine.callbacks import Done
 from uring.errors import Overloaded

@@ -23,7 +23,7 @@ from tests.support.commands import put
 from tests.support.fake_engine import FakeEngine
 from tests.support.watching import Recorder
 from uring.api.client_limits import Limits
-from uring.api.schema.events import event_texts
+from uring.api.schema.watch_events import event_texts
 from uring.api.websocket.session import Session
 from uring.errors import Overloaded, Unavailable
 from uring.keyspace.records import CLIENT

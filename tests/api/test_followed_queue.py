@@ -6,7 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.api.test_multiplexing import Peer
 from tests.support.fake_engine import FakeEngine
-from uring.api.websocket import followed_queue
+from uring.api.websocket import lock_queue_cache
 from uring.errors import Unavailable
 from uring.keyspace.commands import DeleteRange, Put, Range, Revoke
 from uring.watch import hub
@@ -91,8 +91,8 @@ class Run:
 class RandomClientsTests(SynchronousTestCase):
     def test_told_in_time(self):
         """In the end, each client knows its state, and nothing remains of those that have left."""
-        self.patch(followed_queue, "FIRST_PAGE_KEYS", 1)
-        self.patch(followed_queue, "PAGE_KEYS", 2)
+        self.patch(lock_queue_cache, "FIRST_PAGE_KEYS", 1)
+        self.patch(lock_queue_cache, "PAGE_KEYS", 2)
         seen = set()
         for seed in range(200):
             run = Run(self, seed)
@@ -105,7 +105,7 @@ class RandomClientsTests(SynchronousTestCase):
                 if client["state"] != "ended":
                     self.assertEqual(client["state"], run.true_state(client), seed)
                 client["peer"].session.close()
-            run.engine.clock.advance(followed_queue.UNUSED_SECONDS + hub.SWEEP_SECONDS)
+            run.engine.clock.advance(lock_queue_cache.UNUSED_SECONDS + hub.SWEEP_SECONDS)
             run.engine.hub.sweep()
             self.assertEqual((run.engine.followed_queues, run.engine.hub.count(b"")), ({}, 0), seed)
         self.assertEqual(seen, {"waiting", "holding", "lost", "ended"})

@@ -5,12 +5,12 @@ import json
 from tests.support.commands import put
 from tests.support.http import SiteTestCase
 from tests.support.jobs import at, crashing_schedule, schedule_keys, timer_keys
-from uring.api.schema import timers as timer_tasks
-from uring.diagnosis.schedules import check_schedules, check_timers
+from uring.api.schema import timer_counts as timer_tasks
+from uring.diagnosis.jobs import check_schedules, check_timers
 from uring.engine.requests import write
 from uring.keyspace.commands import Grant
 from uring.recipes.celery_names import ACTIVE_BEAT, delayed_tasks
-from uring.recipes.retries import GIVEN_UP, INTERRUPTED, TIMED_OUT
+from uring.recipes.retry_rules import GIVEN_UP, INTERRUPTED, TIMED_OUT
 from uring.recipes.schedules.keys import CRASHES, RUN, history_key
 from uring.recipes.schedules.state import Attempt, Crashes, encode
 from uring.recipes.timers import ClaimInfo, Keys

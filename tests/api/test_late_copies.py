@@ -2,7 +2,7 @@
 
 from tests.api.test_session import SessionTestCase
 from uring.api.schema import ring
-from uring.api.schema.calls import run_once
+from uring.api.schema.idempotent_tasks import run_once
 from uring.keyspace import idempotency
 from uring.keyspace.commands import Call, Step, Txn
 

@@ -1,7 +1,7 @@
 """The command Lock of the WebSocket."""
 
 from tests.api.test_multiplexing import Peer, PeerTestCase
-from uring.api.websocket import followed_queue
+from uring.api.websocket import lock_queue_cache
 from uring.errors import NoLeader
 from uring.keyspace import leases
 from uring.keyspace.commands import DeleteRange, Grant, Put, Revoke
@@ -31,7 +31,7 @@ class LockTests(PeerTestCase):
         self.assertEqual((item["value"], item["lease"], item["created"]), ("me", 2**52, 2))
         self.assertEqual(self.ask("Revoke", lease=2**52)[1]["ttl"], 5)
         self.assertEqual(self.news(peer), ["Lost"])
-        self.pass_seconds(followed_queue.UNUSED_SECONDS)
+        self.pass_seconds(lock_queue_cache.UNUSED_SECONDS)
         self.assertEqual((self.engine.hub.count(b"k"), peer.session.in_flight), (0, 0))
         self.assertEqual(self.engine.followed_queues, {})
 
@@ -56,7 +56,7 @@ class LockTests(PeerTestCase):
     def test_failure_ends_the_shared_queue(self):
         """A queue whose watch was dropped would keep all later clients waiting."""
         holder, _ = self.lock(1)
-        broken = self.patch(followed_queue.FollowedQueue, "_front", lambda queue: 1 / 0)
+        broken = self.patch(lock_queue_cache.FollowedQueue, "_front", lambda queue: 1 / 0)
         self.ask("Put", key="jobs/data", store="")
         broken.restore()
         self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
@@ -65,13 +65,13 @@ class LockTests(PeerTestCase):
 
     def test_changes_between_the_pages(self):
         """Keys that leave and join while a long queue is read are counted once."""
-        self.patch(followed_queue, "FIRST_PAGE_KEYS", 2)
+        self.patch(lock_queue_cache, "FIRST_PAGE_KEYS", 2)
         for lease in range(1, 5):
             self.engine.submit([Grant(5000, lease), Put(b"kjobs/%016x" % lease, b"", lease)], list)
         query = type(self.engine).query
 
         def changing(engine, queries, *arguments):
-            if queries[0].limit == followed_queue.PAGE_KEYS:
+            if queries[0].limit == lock_queue_cache.PAGE_KEYS:
                 gone = [DeleteRange(b"kjobs/%016x" % number) for number in (1, 3, 4)]
                 engine.submit([*gone, Put(b"kjobs/%016x" % 4, b"", 4)], list)
             query(engine, queries, *arguments)
@@ -134,8 +134,8 @@ class LockTests(PeerTestCase):
         self.assertEqual(self.lock(2)[1]["ahead"], len(turns))
 
     def test_long_queue(self):
-        self.patch(followed_queue, "FIRST_PAGE_KEYS", 2)
-        self.patch(followed_queue, "PAGE_KEYS", 2)
+        self.patch(lock_queue_cache, "FIRST_PAGE_KEYS", 2)
+        self.patch(lock_queue_cache, "PAGE_KEYS", 2)
         for lease in range(1, 7):
             self.lock(lease)
         last, data = self.lock(7)

@@ -14,8 +14,8 @@ from tests.support.commands import put
 from tests.support.http import Response, SiteTestCase, complete, has_code, has_head, parse
 from tests.support.jobs import schedule_keys, timer_keys
 from uring.api.authentication import PUBLIC
-from uring.api.rest.keys import PREFIXES
 from uring.api.rest.resource import Rest, openapi
+from uring.api.rest.single_key import PREFIXES
 from uring.keyspace.commands import Grant
 from uring.recipes import assignments
 from uring.ring.plans import NewNode

@@ -16,7 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.fake_engine import FakeEngine
 from tests.support.http import SiteTestCase, masked
 from uring.api.client_limits import Limits
-from uring.api.rest.keys import PutBody
+from uring.api.rest.single_key import PutBody
 from uring.api.schema import decode, kv, ring
 from uring.api.websocket.session import Session
 from uring.errors import BadRequest, OutcomeUnknown, Unavailable

@@ -12,7 +12,7 @@ from tests.support.commands import cas, put
 from tests.support.fake_engine import FakeEngine
 from tests.support.http import RawClient, SiteTestCase, parse
 from uring.api.client_limits import Limits
-from uring.api.schema.events import CHANNELS, read_keys, read_ring
+from uring.api.schema.watch_events import CHANNELS, read_keys, read_ring
 from uring.keyspace.commands import Command, Compact, Txn
 from uring.keyspace.records import CLIENT
 from uring.ring.plans import NewNode

@@ -16,7 +16,7 @@ from tests.support.http import Response, SiteTestCase, WebSocketClient, complete
 from uring.api.authentication import Authenticator
 from uring.api.client_limits import Limits
 from uring.api.rest.resource import Rest
-from uring.api.schema.messages import CONTROL, PROTOCOLS
+from uring.api.schema.websocket_messages import CONTROL, PROTOCOLS
 from uring.auth import tokens
 from uring.auth.tokens import Token, digest
 from uring.engine.requests import update

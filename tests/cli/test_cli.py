@@ -21,12 +21,12 @@ from uring.cli.commands.backup import by_progress
 from uring.cli.exit_codes import Stop
 from uring.cli.main import main
 from uring.cli.settings import Settings
-from uring.client import discovery
+from uring.client import local_cluster
 from uring.client.errors import ProtocolError
 from uring.client.key_calls import KeyCalls
-from uring.client.transport.nodes import NodeTransport
+from uring.client.transport.node_transport import NodeTransport
 from uring.diagnosis.cluster_view import Outcome, ProbeResult
-from uring.diagnosis.unserved_work import as_text
+from uring.diagnosis.partitions_and_rings import as_text
 from uring.errors import (
     BadRequest,
     Conflict,
@@ -212,8 +212,8 @@ class OptionTests(SynchronousTestCase):
 
     def test_no_cluster(self) -> None:
         """Where there is no cluster, the answer comes at once and says what to do."""
-        self.patch(discovery, "clusters", list)
-        self.patch(discovery, "default_node", tuple)
+        self.patch(local_cluster, "clusters", list)
+        self.patch(local_cluster, "default_node", tuple)
         for words in (("get", "k"), ("status",), ("members",)):
             result = CliRunner().invoke(main, words, env={"URING_ENDPOINTS": ""})
             self.assertEqual(result.exit_code, exit_codes.UNAVAILABLE)

@@ -19,7 +19,7 @@ from uring.cli.init.certificates import new_authority
 from uring.cli.main import main
 from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
-from uring.client import discovery
+from uring.client import local_cluster
 from uring.client.configuration import configure
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
@@ -173,7 +173,7 @@ class TokenTests(CommandTestCase):
         self.assertIn("URING_ENDPOINTS is empty", self.uring("get", "k", URING_ENDPOINTS=""))
 
     def test_python_client_warns_of_the_variable_of_a_node(self):
-        self.patch(discovery, "clusters", list)
+        self.patch(local_cluster, "clusters", list)
         os.environ["URING_ENDPOINT"] = "c:1"
         with TestCase().assertLogs("uring.client") as logs:
             configure([], None, None, True, True, None, None)
@@ -219,10 +219,10 @@ class TokenTests(CommandTestCase):
         """One of several is named, and its token is only for its nodes."""
         self.file.unlink()
         files = str(self.home / "ca.pem"), str(self.home / "stored")
-        running = [discovery.LocalCluster(("https://new:1",), "/new/data", *files)]
-        self.patch(discovery, "clusters", lambda: running)
+        running = [local_cluster.LocalCluster(("https://new:1",), "/new/data", *files)]
+        self.patch(local_cluster, "clusters", lambda: running)
         self.assertNotIn("uring up", self.uring("get", "k"))
-        running.append(discovery.LocalCluster(("old:1",), "/old/data"))
+        running.append(local_cluster.LocalCluster(("old:1",), "/old/data"))
         result = CliRunner().invoke(main, ["get", "k"])
         self.assertEqual(result.stderr.count("https://new:1 (/new/data)"), 1)
         self.assertNotIn("new:1", result.stdout)

@@ -21,8 +21,8 @@ from contrib.certificates import Authority
 from tests.support.waiting import until
 from uring.client import Client
 from uring.client.abandoned_leases import FormerLeases
-from uring.client.arguments import TTL_SECONDS_MAX
-from uring.client.leases import HeldLease
+from uring.client.argument_checks import TTL_SECONDS_MAX
+from uring.client.lease_renewal import HeldLease
 from uring.client.witness import program as witness_program
 from uring.client.witness.program import BY_WORKER, MEMORY_BYTES, LeaseWatcher, seconds
 from uring.errors import Unavailable

@@ -156,7 +156,7 @@ def metrics(text):
 def static_surface():
     """Return all lines but those of Python names and metrics."""
     from uring import errors
-    from uring.api.schema.messages import CONTROL, PROTOCOLS
+    from uring.api.schema.websocket_messages import CONTROL, PROTOCOLS
     from uring.cli import exit_codes as codes
     from uring.cli.main import main
     from uring.server.options import Options

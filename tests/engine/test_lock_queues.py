@@ -4,9 +4,9 @@ from threading import get_ident
 
 from tests.engine.test_engines import EtcdTestCase, NodeTestCase
 from tests.selection import slow
-from uring.api import lock_queues
+from uring.api import lock_admin
 from uring.api.authorization import Guard
-from uring.api.lock_queues import break_lock, find_names, read_queues
+from uring.api.lock_admin import break_lock, find_names, read_queues
 from uring.auth import tokens
 from uring.engine.requests import read, update, write
 from uring.errors import Forbidden, NotFound
@@ -72,9 +72,9 @@ class QueueContract:
 
     async def test_long_queues(self):
         """Many keys are sorted in a thread."""
-        self.patch(lock_queues, "FEW_TURNS", 2)
-        threads, sort = set(), lock_queues.Queue.of
-        self.patch(lock_queues.Queue, "of", lambda *it: threads.add(get_ident()) or sort(*it))
+        self.patch(lock_admin, "FEW_TURNS", 2)
+        threads, sort = set(), lock_admin.Queue.of
+        self.patch(lock_admin.Queue, "of", lambda *it: threads.add(get_ident()) or sort(*it))
         for value in (b"a", b"b", b"c"):
             await self.join(b"jobs", value)
         self.assertEqual(await self.listed(), {b"jobs": ([b"a"], [b"b", b"c"])})

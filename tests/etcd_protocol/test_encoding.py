@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
-from uring.api.etcd.methods import METHODS
+from uring.api.etcd.method_table import METHODS
 from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.encoding import (
     DecodingError,

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.memory_state import MemoryState
 from uring.keyspace.commands import Command, Query, Range, RangeResult
-from uring.keyspace.encoding import Proposal, encode
+from uring.keyspace.entry_encoding import Proposal, encode
 from uring.keyspace.keys import auth_revision
 from uring.keyspace.state_machine import RULES, Applied, StateMachine
 

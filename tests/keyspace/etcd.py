@@ -41,7 +41,7 @@ from uring.keyspace.commands import (
     Txn,
     TxnResult,
 )
-from uring.keyspace.encoding import Proposal, encode
+from uring.keyspace.entry_encoding import Proposal, encode
 from uring.keyspace.records import CLIENT, KeyValue
 from uring.keyspace.state_machine import StateMachine
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.keyspace.base import KeyspaceTestCase
 from tests.support.memory_state import MemoryState
-from uring.keyspace import answers, idempotency, keys, leases, sorting, state_machine, txn
+from uring.keyspace import idempotency, keys, leases, queries, sorting, state_machine, txn
 from uring.keyspace.commands import (
     Compare,
     DeleteRange,
@@ -21,7 +21,7 @@ from uring.keyspace.commands import (
     RevokeWithin,
     Txn,
 )
-from uring.keyspace.encoding import Proposal, encode
+from uring.keyspace.entry_encoding import Proposal, encode
 from uring.keyspace.limits import TXN_PARTS_MAX
 
 A, B, C = b"ka", b"kb", b"kc"
@@ -212,13 +212,13 @@ class QueryTests(KeyspaceTestCase):
 
     def test_sum_of_keys(self):
         """The limit is for several ranges.  A single one reads each key only once."""
-        self.patch(answers, "QUERY_KEYS_MAX", 1)
+        self.patch(queries, "QUERY_KEYS_MAX", 1)
         count = Range(*ALL, count_only=True)
         self.assertEqual(self.query(Txn((), (count, count))).code, "too_large")
         self.assertEqual(self.query(count).count, 2)
 
     def test_sum_of_results(self):
-        self.patch(answers, "RANGE_BYTES_MAX", 100)
+        self.patch(queries, "RANGE_BYTES_MAX", 100)
         self.assertEqual(self.query(Txn((), (Range(A),) * 5)).code, "too_large")
 
     def test_count_reads_no_values(self):
@@ -232,7 +232,7 @@ class QueryTests(KeyspaceTestCase):
     def test_sorted_in_parts(self):
         """Keys with the same value keep their order, as in one sort."""
         self.apply(*(Put(b"k%d" % number, b"%d" % (number % 3)) for number in range(9)))
-        queries = [Range(*ALL, sort="value", descending=each) for each in (False, True)]
-        whole = list(map(self.names, queries))
+        ranges = [Range(*ALL, sort="value", descending=each) for each in (False, True)]
+        whole = list(map(self.names, ranges))
         self.patch(sorting, "SORTED_AT_ONCE", 2)
-        self.assertEqual(list(map(self.names, queries)), whole)
+        self.assertEqual(list(map(self.names, ranges)), whole)

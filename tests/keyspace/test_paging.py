@@ -8,10 +8,10 @@ from msgspec.structs import replace
 
 from tests.keyspace.base import KeyspaceTestCase
 from uring.keyspace import paging
-from uring.keyspace.answers import answer, answer_within
 from uring.keyspace.commands import Compact, DeleteRange, Put, Range
-from uring.keyspace.metering import Budget
 from uring.keyspace.paging import Cursors
+from uring.keyspace.queries import answer, answer_within
+from uring.keyspace.work_budget import Budget
 
 FIRST = Range(b"ka", b"kb", limit=5, count_all=True)
 

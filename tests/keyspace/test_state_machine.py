@@ -13,7 +13,7 @@ from tests.support.memory_state import MemoryState
 from uring.keyspace.changes import Change, decode
 from uring.keyspace.changes import encode as encode_changes
 from uring.keyspace.commands import Command, Compare, Grant, Put, Txn
-from uring.keyspace.encoding import Proposal, encode
+from uring.keyspace.entry_encoding import Proposal, encode
 from uring.keyspace.keys import AUTH
 from uring.keyspace.state_machine import Applied, StateMachine
 

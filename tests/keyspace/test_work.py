@@ -10,9 +10,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.keyspace.requests import Requests
 from tests.selection import slow
 from tests.support.memory_state import MemoryState
-from uring.keyspace import answers, history, idempotency, keys, leases, state_machine, txn
+from uring.keyspace import history, idempotency, keys, leases, queries, state_machine, txn
 from uring.keyspace.commands import Refused
-from uring.keyspace.encoding import Proposal, encode
+from uring.keyspace.entry_encoding import Proposal, encode
 from uring.keyspace.state_machine import RULES, StateMachine
 
 KEYS, SIZE, PARTS = 40, 2000, 600
@@ -33,7 +33,7 @@ LIMITS = {
         "LEASE_PART_BYTES": 4 * SIZE,
         "EARLIER_VALUE_BYTES_MAX": SIZE,
     },
-    answers: {"QUERY_KEYS_MAX": 10 * KEYS, "RANGE_BYTES_MAX": READ, "TXN_PARTS_MAX": PARTS},
+    queries: {"QUERY_KEYS_MAX": 10 * KEYS, "RANGE_BYTES_MAX": READ, "TXN_PARTS_MAX": PARTS},
     keys: {"RANGE_BYTES_MAX": READ, "VALUE_BYTES_MAX": SIZE},
     leases: {"LEASE_KEYS_MAX": KEYS},
     history: {"RECORD_BYTES": SIZE},

@@ -13,7 +13,7 @@ from unittest.mock import patch
 
 from tests.support.commands import put
 from tests.support.node import RecordingMesh, make_bench
-from uring.keyspace.encoding import Proposal, encode
+from uring.keyspace.entry_encoding import Proposal, encode
 from uring.raft.encoding import seal
 from uring.raft.messages import Append, AppendResponse, Vote, VoteResponse
 from uring.raft.types import Entry, EntryKind

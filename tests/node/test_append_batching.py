@@ -14,9 +14,9 @@ from tests.support.commands import put
 from tests.support.node import TICK
 from tests.support.watching import Recorder
 from uring.keyspace.commands import DeleteRange
-from uring.keyspace.encoding import Proposal, encode
+from uring.keyspace.entry_encoding import Proposal, encode
 from uring.node import applier
-from uring.node.outbox import BATCH_BYTES, BATCH_SECONDS, Outbox
+from uring.node.outgoing_messages import BATCH_BYTES, BATCH_SECONDS, Outbox
 from uring.peers.messages import Forward, Report
 from uring.raft.messages import Append, Heartbeat, Message
 from uring.raft.types import Entry

@@ -7,8 +7,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.node import make_bench
 from uring.keyspace import leases
 from uring.keyspace.commands import Expire, Grant
-from uring.keyspace.encoding import Proposal, encode
-from uring.node.members import joins
+from uring.keyspace.entry_encoding import Proposal, encode
+from uring.node.members import join_history
 from uring.node.members.member import MemberRecord, encode_member
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change
@@ -84,4 +84,4 @@ class ClusterVersionTests(SynchronousTestCase):
     def test_joins_are_recorded_from_version_3_on(self):
         for version, recorded in ((2, set()), (3, {1, 2})):
             state = self.apply_together(self.add(1, version), self.add(2))
-            self.assertEqual(set(joins.load(state)), recorded)
+            self.assertEqual(set(join_history.load(state)), recorded)

@@ -18,7 +18,7 @@ from uring.auth import tokens
 from uring.auth.tokens import Token
 from uring.errors import NotMember, Unauthorized, Unavailable
 from uring.keyspace.commands import Grant, Lease, Put, RangeResult
-from uring.keyspace.encoding import Proposal, encode
+from uring.keyspace.entry_encoding import Proposal, encode
 from uring.keyspace.keys import AUTH
 from uring.keyspace.records import CLIENT
 from uring.node.members.member import MemberRecord, encode_member

@@ -11,10 +11,10 @@ from tests.node.test_membership import hello
 from tests.server.test_options import parse
 from tests.support.node import Bench, make_bench
 from uring.keyspace.commands import Command, Compare, Range
+from uring.node.fail_stop import ProgramTooOld
 from uring.node.members import bootstrap
 from uring.node.members.cluster_version import VERSION, ClusterVersion
 from uring.node.members.member import MemberRecord, encode_member
-from uring.node.runner import ProgramTooOld
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change
 from uring.raft.messages import Append, AppendResponse

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.node.outbox import NOTICE_SECONDS, Outbox
+from uring.node.outgoing_messages import NOTICE_SECONDS, Outbox
 from uring.raft.messages import Append, Heartbeat, Message
 from uring.raft.types import Entry
 

@@ -11,10 +11,10 @@ from tests.support.disk import JOURNAL_BYTES
 from tests.support.node import TICK, make_bench
 from uring.keyspace.commands import Grant, PutResult
 from uring.node import applier
-from uring.node.upkeep import log_compaction
-from uring.node.upkeep.log_compaction import THROTTLE_SECONDS
+from uring.node.maintenance import log_compaction
+from uring.node.maintenance.log_compaction import THROTTLE_SECONDS
 from uring.raft.messages import Vote, VoteResponse
-from uring.store.writer import DatabaseWriter
+from uring.store.state_writer import DatabaseWriter
 
 VALUE = "v" * (JOURNAL_BYTES // 64)
 

@@ -25,11 +25,11 @@ from uring.keyspace.commands import (
     Txn,
 )
 from uring.keyspace.keys import AUTH
-from uring.node.upkeep.disk_space import CHECK_SECONDS, grows
+from uring.node.maintenance.disk_space import CHECK_SECONDS, grows
 from uring.peers.messages import Report
 from uring.raft.messages import Heartbeat
 from uring.store import leveldb
-from uring.store.disk import Job
+from uring.store.disk_thread import Job
 from uring.store.records import DATA, DATA_END
 from uring.store.state import StateStore
 from uring.store.value_log import ValueLog

@@ -23,9 +23,9 @@ from uring.keyspace.commands import (
     RevokeWithin,
     Txn,
 )
-from uring.keyspace.encoding import decode
+from uring.keyspace.entry_encoding import decode
 from uring.keyspace.keys import AUTH
-from uring.keyspace.metering import Budget
+from uring.keyspace.work_budget import Budget
 from uring.node import applier
 from uring.node.members import bootstrap
 from uring.node.requests import queries

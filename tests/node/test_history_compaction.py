@@ -11,7 +11,7 @@ from tests.support.node import TICK, Bench, make_bench
 from uring.keyspace import history
 from uring.keyspace.commands import Range, RangeResult
 from uring.keyspace.records import CLIENT
-from uring.node.upkeep import history_compaction
+from uring.node.maintenance import history_compaction
 
 
 class HistoryCompactionTests(SynchronousTestCase):

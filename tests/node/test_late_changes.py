@@ -4,7 +4,7 @@ from twisted.internet.defer import Deferred
 
 from tests.node.bench_cluster import BenchClusterTestCase
 from uring.api.schema import members
-from uring.api.schema.calls import Stamp, run_once
+from uring.api.schema.idempotent_tasks import Stamp, run_once
 from uring.api.schema.tokens import AddToken, RemoveToken
 from uring.errors import (
     Conflict,

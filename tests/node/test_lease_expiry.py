@@ -8,8 +8,8 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from uring.keyspace.commands import Expire, Lease
-from uring.node.upkeep import lease_expiry
-from uring.node.upkeep.lease_expiry import LeaseExpiry
+from uring.node.maintenance import lease_expiry
+from uring.node.maintenance.lease_expiry import LeaseExpiry
 
 STEP = 0.5
 TERM = 3

@@ -8,7 +8,7 @@ from tests.support.node import Bench, make_bench
 from uring.keyspace.changes import Change
 from uring.keyspace.commands import Grant, Lease, Put, Revoke
 from uring.keyspace.records import CLIENT
-from uring.node.upkeep.lease_times import LOCKS_MAX, RELEASES_MAX, LeaseTimes, Since
+from uring.node.maintenance.lease_times import LOCKS_MAX, RELEASES_MAX, LeaseTimes, Since
 from uring.recipes.locks import lock_key
 
 

@@ -12,22 +12,22 @@ from tests.support.node import ELECTION, TICK, Bench, make_bench
 from tests.support.watching import Recorder
 from uring.errors import OutcomeUnknown, Overloaded, Unavailable
 from uring.keyspace.commands import Put, Range
-from uring.keyspace.encoding import Proposal, encode
+from uring.keyspace.entry_encoding import Proposal, encode
 from uring.keyspace.keys import after
-from uring.keyspace.metering import Budget
 from uring.keyspace.records import CLIENT
+from uring.keyspace.work_budget import Budget
 from uring.node import raft_loop
+from uring.node.fail_stop import DISK_REMEDY
 from uring.node.members.member import MemberRecord
 from uring.node.members.membership import MembershipChanges
 from uring.node.node import ANSWER_SECONDS
 from uring.node.raft_loop import RaftLoop
 from uring.node.requests import queries
-from uring.node.runner import DISK_REMEDY
 from uring.peers.messages import Forward, ForwardRefused, Report
 from uring.raft.messages import Append, Heartbeat
 from uring.store.failures import StoreFailed
 from uring.store.state import StateStore
-from uring.store.writer import DatabaseWriter
+from uring.store.state_writer import DatabaseWriter
 from uring.watch import Watch
 
 

@@ -28,12 +28,12 @@ from uring.errors import (
     Unavailable,
     UringError,
 )
+from uring.keyspace.batch_deduplication import WINDOW
 from uring.keyspace.commands import Command, Grant, Once, Put, PutResult, Result
-from uring.keyspace.encoding import Proposal, decode, encode, encode_commands
+from uring.keyspace.entry_encoding import Proposal, decode, encode, encode_commands
 from uring.keyspace.keys import AUTH, auth_revision
 from uring.keyspace.limits import COMMAND_BYTES_MAX, VALUE_BYTES_MAX
 from uring.keyspace.records import CLIENT
-from uring.keyspace.sessions import WINDOW
 from uring.keyspace.state_machine import Applied, StateMachine
 from uring.node.requests.command_batches import BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, Proposals
 from uring.node.settings import NodeSettings

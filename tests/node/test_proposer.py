@@ -9,7 +9,7 @@ from attrs import evolve
 from tests.node.test_membership import MembershipTestCase
 from tests.support.commands import put, values
 from uring.errors import NotLeader, Overloaded
-from uring.keyspace.encoding import Proposal, encode
+from uring.keyspace.entry_encoding import Proposal, encode
 from uring.peers.messages import Forward, ForwardRefused
 from uring.raft.messages import Append, Heartbeat
 

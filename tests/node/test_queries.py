@@ -11,8 +11,8 @@ from tests.support.node import Bench, make_bench
 from uring.errors import Unavailable
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
-from uring.keyspace.metering import Budget
 from uring.keyspace.records import CLIENT
+from uring.keyspace.work_budget import Budget
 from uring.node.requests import queries
 from uring.node.requests.queries import QUICK_KEYS, SWITCH_SECONDS, short_switch_interval
 from uring.store.failures import StoreFailed

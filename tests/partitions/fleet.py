@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred
 
 from tests.support.nearby import Nearby
 from uring.diagnosis.cluster_view import ProbeResult
-from uring.diagnosis.unserved_work import check_work
+from uring.diagnosis.partitions_and_rings import check_work
 from uring.engine.requests import read, write
 from uring.keyspace.changes import Change
 from uring.keyspace.commands import Revoke

@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.long.partitions.simulated import balance
 from tests.partitions.fleet import Fleet, findings, zipf
 from tests.selection import slow
-from uring.client.partitions import counting
+from uring.client.partitions import partition_count
 from uring.engine.requests import write
 from uring.keyspace.commands import Put
 
@@ -123,7 +123,7 @@ class BalancingTests(SynchronousTestCase):
         """After a resize, all partitions are served, and are balanced again."""
         fleet = balanced(count=32)
         fleet.rates = zipf(64, 0.7, fleet.random)
-        fleet.done(counting.resize(fleet.cluster.client(), "jobs", 64))
+        fleet.done(partition_count.resize(fleet.cluster.client(), "jobs", 64))
         fleet.run(60)
         self.assertEqual(len(fleet.served()), 64)
         self.assertLess(fleet.imbalance(), 1.2)

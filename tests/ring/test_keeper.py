@@ -10,10 +10,10 @@ from twisted.internet.defer import Deferred
 
 from tests.client.partitions.test_partitions import TTL
 from tests.client.partitions.test_registration import RegistrationTestCase
-from uring.client.partitions.membership import Membership
+from uring.client.partitions.worker import Membership
 from uring.diagnosis.cluster_view import ProbeResult
 from uring.diagnosis.findings import Kind
-from uring.diagnosis.unserved_work import check_work
+from uring.diagnosis.partitions_and_rings import check_work
 from uring.keyspace import keys
 from uring.keyspace.records import KeyValue
 from uring.partitions.model import PREFIX, partitions_range

@@ -6,10 +6,10 @@ from tests.keyspace.base import KeyspaceTestCase
 from tests.support.commands import get, put
 from uring.keyspace import history, keys, leases
 from uring.keyspace.commands import Grant, KeepAlive
-from uring.keyspace.counters import EPOCH, PER_SECOND
 from uring.keyspace.records import KeyValue
-from uring.partitions.assignment import assign
+from uring.keyspace.successor_revision import EPOCH, PER_SECOND
 from uring.partitions.model import PREFIX, load
+from uring.partitions.ownership_changes import assign
 from uring.recipes.timers import ClaimInfo, Keys
 from uring.server.new_cluster import first_revision, renew_state
 

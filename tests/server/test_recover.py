@@ -16,7 +16,7 @@ from tests.support.commands import get, put, value
 from tests.support.disk import JOURNAL_BYTES
 from uring.cli.commands.recover import recover as command
 from uring.keyspace.commands import Command, Grant, Lease
-from uring.keyspace.encoding import Proposal, encode
+from uring.keyspace.entry_encoding import Proposal, encode
 from uring.keyspace.state_machine import StateMachine
 from uring.node.members.member import MemberRecord, encode_member
 from uring.raft.encoding import seal

@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import Any
 
 from tests.store.base import DirectoryTestCase, run, sync, write
+from uring.store import state_writer as writer_module
 from uring.store import value_log
-from uring.store import writer as writer_module
 from uring.store.failures import DirectoryError, StoreDamaged
 from uring.store.leveldb import flush
 from uring.store.log import LogFlush

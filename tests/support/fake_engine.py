@@ -19,11 +19,11 @@ from uring.engine.metrics import Measures
 from uring.errors import Conflict, NotFound, Unavailable, UringError
 from uring.keyspace import idempotency
 from uring.keyspace.commands import Command, Query
-from uring.keyspace.encoding import Proposal, encode
+from uring.keyspace.entry_encoding import Proposal, encode
 from uring.keyspace.keys import auth_revision
 from uring.keyspace.state_machine import RULES, StateMachine
 from uring.watch import Hub, Sink, Subscription, Watch
-from uring.watch.history import History
+from uring.watch.recent_changes import History
 
 
 def at_once(job: Callable[[], Any], done: Callable[[Any], None]) -> None:

@@ -24,7 +24,7 @@ from uring.errors import Unavailable
 from uring.keyspace import leases
 from uring.keyspace.commands import Lease
 from uring.keyspace.state_machine import Applied, StateMachine
-from uring.node.upkeep.lease_expiry import LeaseExpiry
+from uring.node.maintenance.lease_expiry import LeaseExpiry
 
 TICK = 0.05
 ADDRESS = "127.0.0.1:8081"

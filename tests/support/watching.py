@@ -15,12 +15,12 @@ from tests.support.memory_state import MemoryState
 from uring.errors import UringError
 from uring.keyspace.changes import Change
 from uring.keyspace.commands import Command
-from uring.keyspace.encoding import Proposal, encode
+from uring.keyspace.entry_encoding import Proposal, encode
 from uring.keyspace.history import floor
 from uring.keyspace.records import CLIENT
 from uring.keyspace.state_machine import StateMachine
 from uring.watch import Hub, Notification, Subscription, Watch
-from uring.watch.history import History
+from uring.watch.recent_changes import History
 
 
 @define(eq=False)

@@ -12,7 +12,7 @@ from twisted.logger import Logger
 from uring.api.authorization import WHO, Guard
 from uring.api.client_limits import Limits
 from uring.api.dashboard import ASSETS
-from uring.api.rest.keys import Keys
+from uring.api.rest.single_key import Keys
 from uring.auth.tokens import Token
 from uring.engine.interface import Engine
 from uring.errors import TooManyFailures, Unauthorized, Unavailable

@@ -18,9 +18,9 @@ from uring.api.client_limits import Limits
 from uring.api.http.connection import UringChannel
 from uring.api.http.connection_limit import OverflowFactory
 from uring.api.http.request import UringRequest
-from uring.api.rest.keys import PREFIXES, Keys
 from uring.api.rest.resource import Rest
 from uring.api.rest.routes import refuse
+from uring.api.rest.single_key import PREFIXES, Keys
 from uring.api.schema import replies
 from uring.api.schema.replies import Response
 from uring.api.websocket.protocol import SessionFactory

@@ -25,7 +25,7 @@ from uring.keyspace.commands import (
 )
 from uring.keyspace.keys import AUTH, after
 from uring.keyspace.records import CLIENT, SYSTEM
-from uring.keyspace.validation import only_reads
+from uring.keyspace.txn_validation import only_reads
 
 _LEVELS = {"read": 0, "write": 1, "admin": 2}
 

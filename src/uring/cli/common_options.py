@@ -8,7 +8,7 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
-from uring.cli.parameters import Duration, Parsed
+from uring.cli.parameter_types import Duration, Parsed
 from uring.cli.settings import Source, parse_endpoints
 
 _PRECEDENCE = (

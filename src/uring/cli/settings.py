@@ -27,7 +27,7 @@ from uring.inputs.misspellings import mistaken_variables
 from uring.runtime.endpoints import ETCD, SECURE, endpoint
 
 if TYPE_CHECKING:
-    from uring.client.discovery import LocalCluster
+    from uring.client.local_cluster import LocalCluster
     from uring.client.sync import Client
 
 NO_CLUSTER = """\
@@ -94,7 +94,7 @@ class Settings:
 
         Raises Stop if there is neither.
         """
-        from uring.client import discovery
+        from uring.client import local_cluster
 
         self._warn_of_ignored_variables()
         if self._local is not None:
@@ -106,7 +106,7 @@ class Settings:
                 " `twist uring --engine etcd://... -e 127.0.0.1:8080`, and name that"
                 " endpoint",
             )
-        found = self.endpoints or discovery.default_node()
+        found = self.endpoints or local_cluster.default_node()
         if not found:
             raise Stop(exit_codes.UNAVAILABLE, NO_CLUSTER)
         return found
@@ -125,9 +125,9 @@ class Settings:
         """The cluster of ``uring up``, unless the user has named endpoints."""
         if self.endpoints:
             return None
-        from uring.client import discovery
+        from uring.client import local_cluster
 
-        found = discovery.clusters()
+        found = local_cluster.clusters()
         if len(found) > 1:
             text = (
                 f'uring: {len(found)} clusters of "uring up" are running; using the one at '

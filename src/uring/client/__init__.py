@@ -29,7 +29,7 @@ _MODULES = {
     "locks.elections": ("Election", "Leader", "Leadership"),
     "locks.errors": ("LockTimeout", "LockUnavailable", "SelfDeadlock"),
     "locks.lock": ("Lock",),
-    "partitions.owners": ("Owner",),
+    "partitions.owner_lookup": ("Owner",),
     "partitions.partition": ("Partition",),
     "partitions.partitions": ("Partitions",),
     "jobs.retry_options": ("GiveUp", "Snooze"),

@@ -12,7 +12,7 @@ from copy import copy
 from functools import partial
 from typing import TYPE_CHECKING, Any, BinaryIO, Literal, ParamSpec, Self, TypeVar
 
-from uring.client.arguments import TTL_SECONDS, check_flag, check_number, check_text
+from uring.client.argument_checks import TTL_SECONDS, check_flag, check_number, check_text
 from uring.client.cluster_calls import ClusterCalls
 from uring.client.context import Context, process_name
 from uring.client.context_managers import can_await, end_block
@@ -363,7 +363,7 @@ class BaseClient(KeyCalls, ClusterCalls):
         an invalid argument.
         """
         from uring.client.assignments.assignments import Assignments
-        from uring.client.partitions.options import Worker
+        from uring.client.partitions.worker_options import Worker
 
         worker = Worker(name or "", weight, zone, value, ttl, silent_for, on_stuck)
         return Assignments(self._context, assignments, count, worker, grace)
@@ -396,8 +396,8 @@ class BaseClient(KeyCalls, ClusterCalls):
         docs/reference/partitions.md for ``silent_for`` and ``on_stuck``.  Raises ValueError or
         TypeError for an invalid argument.
         """
-        from uring.client.partitions.options import Worker
         from uring.client.partitions.partitions import Partitions
+        from uring.client.partitions.worker_options import Worker
 
         worker = Worker(name or "", weight, zone, value, ttl, silent_for, on_stuck, balance)
         return Partitions(

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from uring.client.arguments import check_text
+from uring.client.argument_checks import check_text
 from uring.client.errors import field, parsing
 from uring.client.transport.failover import Limits, Transport
-from uring.client.transport.operations import Operation
 from uring.client.transport.requests import Answer
+from uring.client.transport.rest_operations import Operation
 from uring.errors import Conflict, NotFound, OutcomeUnknown
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from uring.client.configuration import TESTING_VARIABLE
 from uring.client.errors import is_transient
-from uring.client.transport.operations import Operation
+from uring.client.transport.rest_operations import Operation
 from uring.errors import NotFound, UringError
 from uring.inputs.environment import getenv
 

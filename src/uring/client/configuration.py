@@ -8,7 +8,7 @@ import warnings
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from uring.client.arguments import check_flag, check_seconds
+from uring.client.argument_checks import check_flag, check_seconds
 from uring.client.transport.failover import Limits
 from uring.client.transport.requests import authorization
 from uring.inputs.addresses import split_list
@@ -22,7 +22,7 @@ TIMEOUT_SECONDS = 10.0
 """Longer than the election of a leader, and than the time-outs of a node."""
 _TIMEOUT_SECONDS_MIN = 0.001
 TESTING_VARIABLE = "URING_TESTING"
-"""Set while a test has a node; see ``redirection.py``."""
+"""Set while a test has a node; see ``endpoint_override.py``."""
 
 
 class Configuration(NamedTuple):
@@ -144,18 +144,18 @@ def _running() -> tuple[str, ...]:
     """Return the endpoints of the cluster that ``uring up`` runs on this machine."""
     if os.name != "posix":
         return ()
-    from uring.client import discovery
+    from uring.client import local_cluster
 
-    return discovery.running()
+    return local_cluster.running()
 
 
 def _access_to(nodes: tuple[str, ...]) -> tuple[str | None, str | None]:
     """Return the authority and the token file, if these are the nodes of ``uring up --secure``."""
     if nodes == (DEFAULT_ENDPOINT,):
         return None, None
-    from uring.client import discovery
+    from uring.client import local_cluster
 
-    return discovery.access_to(nodes)
+    return local_cluster.access_to(nodes)
 
 
 def _timeout(given: float | None) -> float:

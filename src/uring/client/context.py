@@ -9,12 +9,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 from weakref import WeakKeyDictionary
 
-from uring.client import redirection
+from uring.client import endpoint_override
 from uring.client.abandoned_leases import FormerLeases, LeaseCalls
 from uring.client.configuration import Configuration
 from uring.client.key_calls import KeyCalls
 from uring.client.transport.failover import Transport
-from uring.client.transport.nodes import NodeTransport
+from uring.client.transport.node_transport import NodeTransport
 from uring.runtime.base import Runtime
 from uring.runtime.network import Http
 
@@ -82,7 +82,7 @@ class Context:
         self._open_etcd = _prepare_etcd(self.runtime, given) if given.etcd else None
         self._states: dict[Hashable, LoopState] = {}
         if own.follows_tests:
-            redirection.followers.add(self)
+            endpoint_override.followers.add(self)
 
     def __reduce__(self) -> tuple[Any, ...]:
         """A copy has the same configuration, and no connections."""
@@ -92,7 +92,7 @@ class Context:
     def follow_test_node(self) -> None:
         if not self._own.follows_tests:
             self._own = self._own._replace(follows_tests=True)
-            redirection.followers.add(self)
+            endpoint_override.followers.add(self)
             if self._own.in_effect() != self._own:
                 self.reconfigure()
 

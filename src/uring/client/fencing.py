@@ -8,7 +8,7 @@ from typing import Any, ParamSpec, TypeVar
 
 from attrs import define, field
 
-from uring.client.arguments import check_timeout
+from uring.client.argument_checks import check_timeout
 from uring.client.key_calls import KeyCalls
 from uring.client.results import TxnResult
 from uring.client.transactions import as_list, compare, get_op, holds, put_op

@@ -6,10 +6,10 @@ from collections.abc import AsyncIterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
-from uring.client.arguments import check_flag, check_length, check_text, check_ttl
+from uring.client.argument_checks import check_flag, check_length, check_text, check_ttl
 from uring.client.context_managers import InLoop, end_block
-from uring.client.locks.followed_queue import FollowedQueue
 from uring.client.locks.queue import check_name, read_queue
+from uring.client.locks.queue_watch import FollowedQueue
 from uring.client.session import Session
 from uring.client.values import Value, check_value
 from uring.client.watches.followed_keys import FollowedKeys

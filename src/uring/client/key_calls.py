@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from itertools import count
 from typing import TYPE_CHECKING, Any, Literal, overload
 
-from uring.client.arguments import check_flag, check_number, check_text, check_ttl
+from uring.client.argument_checks import check_flag, check_number, check_text, check_ttl
 from uring.client.errors import InvalidValue, field, parsing
 from uring.client.transactions import as_list
 from uring.client.transport.commands import Command

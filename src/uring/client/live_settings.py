@@ -17,7 +17,7 @@ from collections.abc import (
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Self
 
-from uring.client.arguments import check_length, check_text
+from uring.client.argument_checks import check_length, check_text
 from uring.client.errors import InvalidType
 from uring.client.results import Item
 from uring.client.values import Decoded

@@ -23,7 +23,7 @@ from uring.client.locks.errors import LockTimeout as LockTimeout
 from uring.client.locks.errors import LockUnavailable as LockUnavailable
 from uring.client.locks.errors import SelfDeadlock as SelfDeadlock
 from uring.client.locks.lock import Lock as Lock
-from uring.client.partitions.owners import Owner as Owner
+from uring.client.partitions.owner_lookup import Owner as Owner
 from uring.client.partitions.partition import Partition as Partition
 from uring.client.partitions.partitions import Partitions as Partitions
 from uring.client.rate_limits.rate_limit import RateLimit as RateLimit

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from uring.client.errors import RETRY_SECONDS, is_transient
-from uring.client.leases import RENEWALS, HeldLease
+from uring.client.lease_renewal import RENEWALS, HeldLease
 from uring.client.locks.lock import RELEASE_SECONDS
 from uring.client.results import Item
 from uring.client.transactions import put_op

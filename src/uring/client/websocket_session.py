@@ -12,8 +12,8 @@ from attrs import define, field
 from uring.client.errors import TlsFailed, Unreachable
 from uring.client.results import Reply
 from uring.client.transport.json_text import encode, json_or_text
-from uring.client.transport.liveness import QUIET_SECONDS, Liveness
-from uring.client.transport.websocket import NoWebSocket, WebSocket
+from uring.client.transport.keepalive import QUIET_SECONDS, Liveness
+from uring.client.transport.websocket_frames import NoWebSocket, WebSocket
 from uring.client.watches.subscription import Subscription
 from uring.errors import OutcomeUnknown, Unavailable, UringError
 from uring.runtime.base import Condition, Future, Runtime, resolve

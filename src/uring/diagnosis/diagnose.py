@@ -17,8 +17,8 @@ from uring.diagnosis.members import (
     check_quorum,
     wrong_disk_without_token,
 )
-from uring.diagnosis.refused_nodes import RefusedNodes
-from uring.diagnosis.unserved_work import check_work
+from uring.diagnosis.partitions_and_rings import check_work
+from uring.diagnosis.rejected_nodes import RefusedNodes
 from uring.errors import TlsRequired
 
 CLOCK_SECONDS = 2.0

@@ -25,7 +25,6 @@ from uring.keyspace.limits import (
     RANGE_BYTES_MAX,
     VALUE_BYTES_MAX,
 )
-from uring.keyspace.metering import Work
 from uring.keyspace.records import (
     KEY_SPACES,
     LEASED,
@@ -37,6 +36,7 @@ from uring.keyspace.records import (
 )
 from uring.keyspace.sorting import sorted_in_parts
 from uring.keyspace.state import Readable, Transaction
+from uring.keyspace.work_budget import Work
 
 Keep = Callable[[bytes, bytes], KeyValue]
 

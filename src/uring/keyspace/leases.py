@@ -1,9 +1,10 @@
 """Leases: keys that are deleted when nobody renews their lease.
 
 The state contains no time.  A lease is a record of its length and of the number of its renewals in
-the log.  The leader measures the time (uring.node.upkeep.lease_expiry) and proposes the end.  The
-end names this number, so that a later renewal in the log wins.  It also names the leader's term,
-because a later leader may have confirmed renewals without the log (uring.node.requests.renewals).
+the log.  The leader measures the time (uring.node.maintenance.lease_expiry) and proposes the end.
+The end names this number, so that a later renewal in the log wins.  It also names the leader's
+term, because a later leader may have confirmed renewals without the log
+(uring.node.requests.lease_renewals).
 
 The record is stored under ``l`` and the ID: length in milliseconds, renewals, number of keys.  For
 each attached key there is an empty record under ``a``, the ID and the key's name.  ``n`` holds the
@@ -37,9 +38,9 @@ from uring.keyspace.limits import (
     LEASES_MAX,
     LEASES_SHOWN,
 )
-from uring.keyspace.metering import CHECKED_BYTES, Work
 from uring.keyspace.records import SYSTEM, KeyValue
 from uring.keyspace.state import Readable, Transaction, read_all
+from uring.keyspace.work_budget import CHECKED_BYTES, Work
 
 _COUNTERS = b"n"
 _PAIR = struct.Struct(">QQ")

@@ -17,7 +17,16 @@ from typing import Any
 from attrs import field, frozen
 from msgspec import Struct
 
-from uring.keyspace import answers, history, idempotency, keys, leases, sessions, txn, version_1
+from uring.keyspace import (
+    batch_deduplication,
+    history,
+    idempotency,
+    keys,
+    leases,
+    queries,
+    txn,
+    version_1,
+)
 from uring.keyspace.changes import Change, Event
 from uring.keyspace.commands import (
     Command,
@@ -44,8 +53,7 @@ from uring.keyspace.commands import (
     Step,
     Txn,
 )
-from uring.keyspace.counters import REVISION_MAX
-from uring.keyspace.encoding import Proposal, ProposalError, decode
+from uring.keyspace.entry_encoding import Proposal, ProposalError, decode
 from uring.keyspace.history import Record
 from uring.keyspace.keys import Batch
 from uring.keyspace.limits import (
@@ -56,9 +64,10 @@ from uring.keyspace.limits import (
     KEY_BYTES_MAX,
     LEASE_PART_BYTES,
 )
-from uring.keyspace.metering import OverBudget, Work
 from uring.keyspace.records import CLIENT, LEASED, SYSTEM, KeyValue, lease_of, new_record
 from uring.keyspace.state import Readable, Transaction, read_all
+from uring.keyspace.successor_revision import REVISION_MAX
+from uring.keyspace.work_budget import OverBudget, Work
 
 RULES = 4
 """The last cluster version that has changed what entries do."""
@@ -114,19 +123,19 @@ class StateMachine:
         identity = (batch.proposer, batch.incarnation, batch.sequence)
         if not 0 < min(identity) <= max(identity) < 1 << 63:
             return Applied(0, 0, index, None)
-        if not sessions.is_first_time(transaction, *identity, batch.floor):
+        if not batch_deduplication.is_first_time(transaction, *identity, batch.floor):
             return Applied(*identity, None)
         if batch.tokens != keys.auth_revision(transaction):
             return Applied(*identity, [])
         if _must_wait(transaction, batch):
-            sessions.postpone(transaction, *identity)
+            batch_deduplication.postpone(transaction, *identity)
             return Applied(*identity, [], is_postponed=True)
         before, size = history.present(transaction)
         outcome = Batch(before, batch.version, self.work, term)
         results = _apply_all(transaction, batch.commands, outcome)
         is_postponed = len(results) < len(batch.commands) and not outcome.auth_changed
         if is_postponed:
-            sessions.postpone(transaction, *identity)
+            batch_deduplication.postpone(transaction, *identity)
         records: list[Record] = []
         if outcome.revision != before:
             records = history.append(transaction, outcome.revision, size, outcome.events)
@@ -168,7 +177,7 @@ class StateMachine:
 
         Old revisions must be read in a thread.  If they do not exist, the answer is Refused.
         """
-        return answers.answer(state, (query,))[0]
+        return queries.answer(state, (query,))[0]
 
     def revision(self, state: Readable) -> int:
         """Return the revision of the last change; that of an empty state is 1."""
@@ -196,10 +205,12 @@ class StateMachine:
 def _must_wait(transaction: Transaction, batch: Proposal) -> bool:
     """Tell whether earlier commands of the same proposer may still be applied."""
     proposer = batch.proposer, batch.incarnation
-    if batch.version > 1 and sessions.follows_postponed(transaction, *proposer, batch.floor):
+    if batch.version > 1 and batch_deduplication.follows_postponed(
+        transaction, *proposer, batch.floor
+    ):
         return True
-    is_ordered = batch.version >= sessions.IN_ORDER_VERSION
-    return is_ordered and sessions.has_overtaken(transaction, *proposer, batch.sequence)
+    is_ordered = batch.version >= batch_deduplication.IN_ORDER_VERSION
+    return is_ordered and batch_deduplication.has_overtaken(transaction, *proposer, batch.sequence)
 
 
 def _apply_all(transaction: Transaction, commands: list[Command], batch: Batch) -> list[Result]:

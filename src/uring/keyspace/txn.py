@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from attrs import define, field
 
-from uring.keyspace import comparisons, keys, leases, single_key, validation
+from uring.keyspace import comparisons, keys, leases, single_key, txn_validation
 from uring.keyspace.changes import FailedTxn
 from uring.keyspace.commands import (
     CAS,
@@ -35,10 +35,10 @@ from uring.keyspace.limits import (
     TXN_KEYS_MAX,
     TXN_PARTS_MAX,
 )
-from uring.keyspace.metering import Budget, Metered, OverBudget
 from uring.keyspace.omitted_values import Omitter
 from uring.keyspace.records import KeyValue
 from uring.keyspace.state import Transaction
+from uring.keyspace.work_budget import Budget, Metered, OverBudget
 
 NOTHING_TO_KEEP = "the key does not exist, so that it has no value or lease to keep"
 PREFETCHED_OPERATIONS = 16
@@ -73,12 +73,12 @@ def refusal(excess: OverBudget) -> Refused:
 
 def attempt(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult | Refused:
     """Do the same as :func:`apply`, but raise OverBudget instead of refusing for that reason."""
-    parts = validation.count_parts(command)
+    parts = txn_validation.count_parts(command)
     batch.work.parts += parts
     if parts > TXN_PARTS_MAX:
-        raise OverBudget(validation.TOO_MANY_PARTS)
+        raise OverBudget(txn_validation.TOO_MANY_PARTS)
     batch.work.check()
-    wrong = validation.problem(command, batch.version)
+    wrong = txn_validation.problem(command, batch.version)
     if wrong:
         return Refused("bad_request", wrong)
     budget = Budget(TXN_KEYS_MAX, RANGE_BYTES_MAX)

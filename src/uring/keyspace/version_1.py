@@ -13,7 +13,7 @@ from sys import maxsize
 
 from attrs import define
 
-from uring.keyspace import comparisons, keys, leases, txn, validation
+from uring.keyspace import comparisons, keys, leases, txn, txn_validation
 from uring.keyspace.commands import (
     KEEP_LEASE,
     DeleteRange,
@@ -29,9 +29,9 @@ from uring.keyspace.commands import (
     TxnResult,
 )
 from uring.keyspace.keys import Batch
-from uring.keyspace.metering import Budget, Metered, OverBudget
 from uring.keyspace.records import KeyValue
 from uring.keyspace.state import Readable, Transaction
+from uring.keyspace.work_budget import Budget, Metered, OverBudget
 
 DELETED_KEYS_MAX = 10_000
 DELETED_BYTES_MAX = 32 << 20
@@ -46,8 +46,8 @@ def apply(
     transaction: Transaction, command: Txn, batch: Batch, is_kept: bool = False
 ) -> TxnResult | Refused:
     """Apply a transaction or refuse it.  ``is_kept`` tells whether the result will be stored."""
-    batch.work.parts += validation.count_parts(command)
-    wrong = validation.problem(command)
+    batch.work.parts += txn_validation.count_parts(command)
+    wrong = txn_validation.problem(command)
     if wrong:
         return Refused("bad_request", wrong)
     state = Metered(transaction, UNLIMITED, batch.work)

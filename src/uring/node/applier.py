@@ -16,7 +16,7 @@ from msgspec import Struct
 from uring.keyspace import idempotency, leases
 from uring.keyspace.state_machine import Applied, StateMachine
 from uring.node.context import Context
-from uring.node.members import joins
+from uring.node.members import join_history
 from uring.node.members.cluster_version import ClusterVersion
 from uring.node.members.member import decode_member
 from uring.raft.membership import decode_conf_change
@@ -119,8 +119,8 @@ class Applier:
         kept = {node_id: member for node_id, member in members.items() if node_id in ids}
         transaction.addresses = {each: member.line() for each, member in kept.items()}
         version = transaction.cluster_version or self.cluster_version.current
-        if version >= joins.SINCE_VERSION:
-            joins.record(transaction, context.members.keys(), kept.keys())
+        if version >= join_history.SINCE_VERSION:
+            join_history.record(transaction, context.members.keys(), kept.keys())
         was_member, context.members = context.id in context.members, kept
         if was_member and context.id not in kept and entry.index >= raft.commit:
             # The leader sends nothing to a removed member, so nothing else ends its leadership

@@ -10,31 +10,31 @@ from uring.keyspace.state_machine import RULES
 from uring.node.applier import Applier, Outcomes
 from uring.node.backup.streaming import Backups
 from uring.node.context import Context
+from uring.node.maintenance.disk_space import DiskSpace
+from uring.node.maintenance.history_compaction import HistoryCompaction
+from uring.node.maintenance.lease_expiry import LeaseExpiry
+from uring.node.maintenance.lease_revocation import LeaseEndings
+from uring.node.maintenance.lease_times import LeaseTimes
+from uring.node.maintenance.log_compaction import Compaction
+from uring.node.maintenance.token_repair import TokenRepair
 from uring.node.members.admission import Admission
 from uring.node.members.cluster_version import ClusterVersion
 from uring.node.members.membership import MembershipChanges
-from uring.node.monitoring.health import HealthReports
+from uring.node.monitoring.health_reports import HealthReports
 from uring.node.monitoring.timeline import Timeline
-from uring.node.outbox import Outbox
+from uring.node.outgoing_messages import Outbox
 from uring.node.requests.availability import ServingStatus
 from uring.node.requests.budget_check import BudgetCheck
 from uring.node.requests.command_batches import Proposals
+from uring.node.requests.lease_renewals import Pacing, Renewals
+from uring.node.requests.lease_ttl import RemainingLeaseTime
+from uring.node.requests.linearizable_reads import LinearizableReads
 from uring.node.requests.proposer import Proposer
 from uring.node.requests.queries import QueryRunner
-from uring.node.requests.reads import LinearizableReads
-from uring.node.requests.renewals import Pacing, Renewals
-from uring.node.requests.time_to_live import RemainingLeaseTime
 from uring.node.snapshot_transfer import SnapshotTransfers
-from uring.node.upkeep.disk_space import DiskSpace
-from uring.node.upkeep.history_compaction import HistoryCompaction
-from uring.node.upkeep.lease_expiry import LeaseExpiry
-from uring.node.upkeep.lease_revocation import LeaseEndings
-from uring.node.upkeep.lease_times import LeaseTimes
-from uring.node.upkeep.log_compaction import Compaction
-from uring.node.upkeep.token_repair import TokenRepair
 from uring.store.view import StateView
 from uring.watch import Hub
-from uring.watch.history import History
+from uring.watch.recent_changes import History
 
 
 class Components:

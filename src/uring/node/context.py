@@ -13,9 +13,9 @@ from twisted.logger import Logger
 from uring.auth.tokens import Access
 from uring.engine.metrics import Measures
 from uring.keyspace.state_machine import StateMachine
+from uring.node.fail_stop import Runner
 from uring.node.interfaces import Directory, Peers, Thread
 from uring.node.members.member import MemberRecord
-from uring.node.runner import Runner
 from uring.node.settings import NodeSettings
 from uring.peers.codec import PeerMessage
 from uring.peers.hello import Hello

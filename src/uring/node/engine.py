@@ -38,11 +38,11 @@ from uring.keyspace.commands import (
 from uring.keyspace.records import KeyValue
 from uring.keyspace.state import Readable
 from uring.keyspace.state_machine import RULES
-from uring.keyspace.validation import only_reads
+from uring.keyspace.txn_validation import only_reads
 from uring.node.backup.streaming import Backup
 from uring.node.components import Components
 from uring.node.context import Context
-from uring.node.members import joins
+from uring.node.members import join_history
 from uring.node.members.membership import Action
 from uring.node.monitoring.disk_probe import DiskProbe
 from uring.peers.hello import NEWEST, OLDEST
@@ -272,7 +272,7 @@ class NodeEngine:
         return self.context.addresses()
 
     def joins(self) -> dict[int, int]:
-        return joins.load(self._own_state())
+        return join_history.load(self._own_state())
 
     def add_member(
         self, node_id: int, address: str | None, as_learner: bool = False, call: Call | None = None

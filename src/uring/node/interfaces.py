@@ -8,7 +8,7 @@ from typing import Any, Protocol, TypeVar
 from twisted.python.failure import Failure
 
 from uring.peers.codec import PeerMessage
-from uring.store.disk import Job
+from uring.store.disk_thread import Job
 from uring.store.identity import Identity
 from uring.store.log import LogStore
 from uring.store.snapshots import SnapshotWriter
@@ -31,7 +31,7 @@ class Directory(Protocol):
 
 
 class Thread(Protocol):
-    """Runs jobs in the order of their arrival; see :class:`uring.store.disk.DiskThread`."""
+    """Runs jobs in the order of their arrival; see :class:`uring.store.disk_thread.DiskThread`."""
 
     last_duration: float
 

@@ -27,7 +27,7 @@ from uring.peers.framing import PeerLimits
 from uring.peers.messages import SnapshotAck, SnapshotChunk
 from uring.raft.messages import InstallSnapshot
 from uring.raft.types import SnapshotMeta
-from uring.store.disk import Job
+from uring.store.disk_thread import Job
 from uring.store.snapshots import SnapshotReader, SnapshotSummary, SnapshotWriter
 
 CHUNK_BYTES = 256 * 1024

@@ -24,8 +24,8 @@ from uring.errors import Unavailable, UringError
 from uring.keyspace.changes import Change
 from uring.keyspace.commands import ASSIGNMENT, Range
 from uring.keyspace.keys import after
-from uring.partitions.assignment import Assignment, assign
 from uring.partitions.model import PREFIX, Partitions, is_report, load, name_of, partitions_range
+from uring.partitions.ownership_changes import Assignment, assign
 from uring.partitions.views import gauges
 from uring.watch import Notification, Subscription, Watch
 

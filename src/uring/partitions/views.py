@@ -11,10 +11,10 @@ import msgspec
 
 from uring.keyspace.records import KeyValue
 from uring.partitions.crash_isolation import Suspects
-from uring.partitions.crashes import Crashes
 from uring.partitions.loads import Evenness, Loads, evenness, read_loads, read_samples, rounded
 from uring.partitions.model import Owned, Partitions, WorkerRecord, load, name_of
-from uring.partitions.moves import read_moves
+from uring.partitions.move_history import read_moves
+from uring.partitions.probation import Crashes
 from uring.recipes.partitions import ranges
 
 BEGIN_SECONDS, BEGIN_BY_LOAD_SECONDS = 10, 25

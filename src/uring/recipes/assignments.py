@@ -18,7 +18,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from uring.recipes.partitions import partition_number
-from uring.recipes.stored import Stored
+from uring.recipes.stored_json import Stored
 
 PREFIX = "assignments/"
 PARTITIONS_PREFIX = "assignments:"

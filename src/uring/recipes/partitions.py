@@ -7,14 +7,15 @@ For the partitions with the name ``jobs``, they begin with ``partitions/jobs/``:
   mod revision shows whether partitions were assigned in the meantime.
 - ``workers/ID``: a running worker, attached to its lease; ID is the lease.
 - ``owners/ID/NUMBER``: partition NUMBER belongs to worker ID.  The create revision is the fencing
-  token.  Only the keeper creates and deletes these keys (:mod:`uring.partitions.assignment`).
+  token.  Only the keeper creates and deletes these keys
+  (:mod:`uring.partitions.ownership_changes`).
 - ``reports/ID``: what worker ID has received, which work fails, and the loads of its partitions.
 - ``stopped/NAME``: a worker that was told to stop and should return.  When its own lease has ended,
   its partitions wait for it until the lease of this key ends.
 - ``paused``: the partitions that an operator has paused.
 - ``keeper/...``: the keeper's notes, which the next keeper needs: ``crashes``
-  (:mod:`uring.partitions.crashes`), ``loads`` and ``samples/N`` (:mod:`uring.partitions.loads`),
-  and ``moves`` (:mod:`uring.partitions.moves`).  Single ownership depends on none of them.
+  (:mod:`uring.partitions.probation`), ``loads`` and ``samples/N`` (:mod:`uring.partitions.loads`),
+  and ``moves`` (:mod:`uring.partitions.move_history`).  Single ownership depends on none of them.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ from typing import Self
 
 from msgspec.structs import replace
 
-from uring.recipes.stored import Stored
+from uring.recipes.stored_json import Stored
 
 PREFIX = "rate-limits/"
 SKEW_SECONDS_MAX = 3.0

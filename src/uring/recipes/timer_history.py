@@ -9,8 +9,8 @@ from __future__ import annotations
 import msgspec
 from msgspec.structs import replace
 
-from uring.recipes.retries import Outcome
-from uring.recipes.stored import HasValue, Stored
+from uring.recipes.retry_rules import Outcome
+from uring.recipes.stored_json import HasValue, Stored
 from uring.recipes.timers import Keys, Record
 
 EVENTS_MAX, TRACEBACKS_MAX, DATA_BYTES_MAX = 20, 3, 512

@@ -14,13 +14,13 @@ from msgspec.structs import replace
 
 from uring.recipes.errors import InvalidValue
 from uring.recipes.locks import lock_key
-from uring.recipes.retries import (
+from uring.recipes.retry_rules import (
     GIVEN_UP,
     INTERRUPTED,
     Rules,
     crash_pause,
 )
-from uring.recipes.stored import Stored
+from uring.recipes.stored_json import Stored
 from uring.recipes.timetable import Timetable, latest_due
 
 PREFIX = "timers/"

@@ -20,7 +20,7 @@ from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeAlias, TypeVar
 
-from uring.runtime.threads import InThread
+from uring.runtime.thread_pool import InThread
 
 if TYPE_CHECKING:
     from uring.runtime.network import Network

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 from uring.runtime.base import Future, Runtime, resolve
 from uring.runtime.endpoints import SECURE, host_and_port
 from uring.runtime.errors import WrongCertificate, standard_tls_failure, tls_failed, unreachable
+from uring.runtime.happy_eyeballs import race
 from uring.runtime.network import Receiver, Route, Stream
-from uring.runtime.race import race
 
 if TYPE_CHECKING:
     import ssl

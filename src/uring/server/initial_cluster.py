@@ -20,7 +20,7 @@ from uring.auth import tokens
 from uring.auth.tokens import Token
 from uring.engine.requests import update
 from uring.errors import UringError
-from uring.node.members import joins
+from uring.node.members import join_history
 from uring.node.members.bootstrap import Bootstrap
 from uring.node.node import Node
 from uring.peers.hello import Hello, HelloRefused
@@ -107,8 +107,8 @@ class InitialMembers:
             return
         missing = (self.ids - context.members.keys()).intersection(context.mesh.connected())
         # Earlier versions have no record of the members that were removed.
-        if missing and context.directory.state.cluster_version >= joins.SINCE_VERSION:
-            new = missing - joins.load(context.directory.state).keys()
+        if missing and context.directory.state.cluster_version >= join_history.SINCE_VERSION:
+            new = missing - join_history.load(context.directory.state).keys()
             if new:
                 Deferred.fromCoroutine(self._add(min(new)))
 

@@ -17,7 +17,7 @@ from twisted.internet.error import ReactorNotRunning
 from twisted.logger import globalLogPublisher
 
 from uring.node.requests.queries import allow_short_switch_interval
-from uring.server import logs, memory
+from uring.server import log_format, memory_release
 from uring.server.api_service import ApiService
 from uring.server.file_descriptors import raise_limit
 from uring.server.log_observers import UnhandledErrors
@@ -45,10 +45,10 @@ def makeService(options: Options) -> IService:
     """
     from twisted.internet import reactor
 
-    memory.configure_malloc()
-    logs.install(json=options.settings.json_logs)
+    memory_release.configure_malloc()
+    log_format.install(json=options.settings.json_logs)
     use_monotonic_time(reactor)
-    logs.disable_contexts()
+    log_format.disable_contexts()
     allow_short_switch_interval()
     gc.set_threshold(*GC_THRESHOLDS)
     if options.settings.engine is not None:
@@ -87,18 +87,18 @@ class Process(ApiService):
         except (DirectoryError, ValueError) as problem:
             raise SystemExit(f"uring: {problem}") from None
         self.reactor.addSystemEventTrigger("before", "shutdown", self._limit_stop)
-        self.reactor.callWhenRunning(memory.freeze)
+        self.reactor.callWhenRunning(memory_release.freeze)
         self.reactor.callWhenRunning(self._handle_signals)
 
     def _create(self) -> None:
         super()._create()
-        releaser = memory.MemoryReleaser(
+        releaser = memory_release.MemoryReleaser(
             self.reactor,
-            memory.release,
+            memory_release.release,
             drop_caches=self.release_caches,
             allocated=sys.getallocatedblocks,
         )
-        timer = TimerService(memory.CHECK_SECONDS, releaser.check)
+        timer = TimerService(memory_release.CHECK_SECONDS, releaser.check)
         timer.clock = self.reactor
         self.addService(timer)
         self.addService(Watchdog(self.reactor, self._on_hang, progress=self._progress))

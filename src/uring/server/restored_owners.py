@@ -18,14 +18,14 @@ from uring.keyspace import keys, leases
 from uring.keyspace.commands import Grant, Lease, Put
 from uring.keyspace.keys import Batch, after
 from uring.keyspace.limits import LEASES_MAX
-from uring.keyspace.metering import Work
 from uring.keyspace.records import CLIENT, KeyValue
 from uring.keyspace.state import Readable, Transaction
 from uring.keyspace.state_machine import RULES
+from uring.keyspace.work_budget import Work
 from uring.partitions.model import PREFIX, Ownership, Partitions, Stopped, load, name_of, stored
+from uring.recipes.ephemeral_keys import claims_of, is_running, is_worker_key
 from uring.recipes.locks import is_in_queue, is_lock_key, lock_key
 from uring.recipes.partitions import kind_of
-from uring.recipes.running_keys import claims_of, is_running, is_worker_key
 from uring.recipes.timers import ClaimInfo
 
 

@@ -40,7 +40,7 @@ from uring.server.options import Settings
 from uring.server.start_command import shown
 from uring.server.startup_checks import open_data
 from uring.store.directory import DataDirectory
-from uring.store.disk import DiskThread
+from uring.store.disk_thread import DiskThread
 from uring.store.permissions import is_exposed
 
 HAND_OVER_SECONDS = 1.0

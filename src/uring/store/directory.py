@@ -17,7 +17,7 @@ from attrs import define, evolve, field
 from uring.raft.types import Snapshot
 from uring.store.binding import plyvel
 from uring.store.database import Database
-from uring.store.disk import Job
+from uring.store.disk_thread import Job
 from uring.store.failures import DirectoryError, Health, StoreDamaged, StoreFailed
 from uring.store.identity import ID_BYTES, Identity
 from uring.store.journal import JOURNAL_BYTES, PAGE, Journal, JournalFile, create_file, title

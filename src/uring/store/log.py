@@ -20,7 +20,7 @@ from uring.raft.encoding import DecodeError, decode_entry
 from uring.raft.storage import Compacted, SnapshotTemporarilyUnavailable, Unavailable
 from uring.raft.types import ConfState, Entry, HardState, Snapshot, SnapshotMeta
 from uring.store.database import Database
-from uring.store.disk import Job
+from uring.store.disk_thread import Job
 from uring.store.failures import StoreDamaged
 from uring.store.journal import Extent, Journal, Position, Record
 from uring.store.leveldb import LevelDB, open_cursor, walk

@@ -18,7 +18,7 @@ from attrs import define, field
 from uring.raft.types import ConfState, SnapshotMeta
 from uring.store.cache import RecordCache
 from uring.store.database import Database, iterate_state, range_of
-from uring.store.disk import Job
+from uring.store.disk_thread import Job
 from uring.store.failures import Health, StoreDamaged, StoreFailed
 from uring.store.identity import Identity
 from uring.store.leveldb import LevelDB, read
@@ -34,9 +34,9 @@ from uring.store.snapshots import (
     remove_leftovers,
     swap_in,
 )
+from uring.store.state_writer import DatabaseWriter
 from uring.store.transaction import StateTransaction
 from uring.store.view import StateView
-from uring.store.writer import DatabaseWriter
 
 DELETED_AT_ONCE = 1000
 """Keys that are deleted in one batch; other writes wait for it."""

@@ -14,11 +14,11 @@ from typing import Any
 
 from attrs import frozen
 
-from uring.client.arguments import check_seconds
+from uring.client.argument_checks import check_seconds
+from uring.client.endpoint_override import redirected_to
 from uring.client.jobs import time_travel
 from uring.client.locks.holders import holders_of
 from uring.client.locks.queue import queue_of
-from uring.client.redirection import redirected_to
 from uring.client.sync import Client
 from uring.errors import NotFound
 from uring.testbed.advance import advance

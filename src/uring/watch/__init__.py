@@ -2,8 +2,8 @@
 
 Start with ``hub.py``.  A watch that is up to date gets a change when it is applied.  One that is
 behind reads the history, one piece at a time and as fast as its client reads.  Therefore, a slow
-client needs no queue.  Such watches share the pieces (``pieces.py``).  A very large revision is
-sent in several turns (``parts.py``).
+client needs no queue.  Such watches share the pieces (``history_cache.py``).  A very large revision
+is sent in several turns (``large_batches.py``).
 """
 
 from uring.watch.hub import Hub

@@ -15,10 +15,10 @@ from uring.errors import InternalError, Overloaded, Unavailable, UringError
 from uring.keyspace.changes import Change, Event
 from uring.keyspace.history import read
 from uring.keyspace.state_machine import Applied
-from uring.watch import parts
-from uring.watch.history import PIECE_BYTES, History, notifications
-from uring.watch.pieces import Piece, PieceCache
+from uring.watch import large_batches
+from uring.watch.history_cache import Piece, PieceCache
 from uring.watch.prefix_index import PrefixIndex
+from uring.watch.recent_changes import PIECE_BYTES, History, notifications
 from uring.watch.subscription import (
     FAILED,
     Backlog,
@@ -219,7 +219,7 @@ class Hub:
             self._local[subscription] = None
 
     def _publish(self, events: Sequence[Event], now: float) -> None:
-        if parts.is_larger(events, parts.LARGE_BYTES):
+        if large_batches.is_larger(events, large_batches.LARGE_BYTES):
             matches = self._match_large(events)
         else:
             matches = self._live.match(notifications(events))
@@ -391,10 +391,11 @@ class Hub:
         self._work_done += piece.size * len(batch) / len(piece.changes)
         subscription.next = max(subscription.next, piece.last + 1)
         is_large = (
-            piece.size + piece.names_size + len(batch) * parts.EVENT_BYTES > parts.LARGE_BYTES
+            piece.size + piece.names_size + len(batch) * large_batches.EVENT_BYTES
+            > large_batches.LARGE_BYTES
         )
         if batch and is_large and subscription.watch.accepts_parts:
-            backlog = Backlog(parts.divide(batch), subscription.next)
+            backlog = Backlog(large_batches.divide(batch), subscription.next)
             self._begin_parts(subscription, backlog, batch[0].resume_point)
         elif batch:
             self._send(subscription, batch, self.clock.seconds())
@@ -406,9 +407,9 @@ class Hub:
     ) -> Iterator[tuple[Subscription, list[Notification]]]:
         """Begin to send ``events`` in parts, and yield the subscriptions that get them at once."""
         for subscriptions, matching in self._live.select(events):
-            if parts.is_larger(matching, parts.PART_BYTES):
+            if large_batches.is_larger(matching, large_batches.PART_BYTES):
                 accepting = [each for each in subscriptions if each.watch.accepts_parts]
-                copies = tee(parts.divide(notifications(matching)), len(accepting))
+                copies = tee(large_batches.divide(notifications(matching)), len(accepting))
                 for subscription, divided in zip(accepting, copies, strict=True):
                     backlog = Backlog(divided, self.history.next)
                     self._begin_parts(subscription, backlog, resume_point(matching[0]))
@@ -427,7 +428,7 @@ class Hub:
             subscription.next, subscription.backlog = backlog.following, None
         else:
             subscription.next = part[-1].revision + (not part[-1].has_more)
-            self._work_done += parts.PART_BYTES
+            self._work_done += large_batches.PART_BYTES
             self._send(subscription, part, self.clock.seconds())
         self._enqueue(subscription)
 

@@ -5,7 +5,7 @@ import socket
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.client.transport.test_blocking import Server
-from uring.cli.probe import probe_all
+from uring.cli.node_probe import probe_all
 from uring.cli.settings import Settings
 from uring.diagnosis.cluster_view import Outcome
 

@@ -11,7 +11,7 @@ from tests.support.fleet import Process
 from uring.client import put_op
 from uring.client.assignments import follower
 from uring.client.assignments.runner import RECOVERED_SECONDS, RETURNED, STUCK, STUCK_SECONDS
-from uring.client.leases import HeldLease
+from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import Unavailable

@@ -12,11 +12,11 @@ from tests.selection import slow
 from tests.support.fleet import ExactClock, Process
 from tests.support.nearby import Nearby
 from uring.client import Run, put_op
-from uring.client.jobs import job as job_module
+from uring.client.jobs import execution as job_module
 from uring.client.jobs.batching import Writer
 from uring.client.jobs.schedules import runner
-from uring.client.jobs.schedules.ranking import STAND_INS_MAX
-from uring.recipes.retries import GIVEN_UP, INTERRUPTED, TIMED_OUT
+from uring.client.jobs.schedules.claim_order import STAND_INS_MAX
+from uring.recipes.retry_rules import GIVEN_UP, INTERRUPTED, TIMED_OUT
 from uring.recipes.schedules.keys import CRASHES, RUN, STATE
 from uring.recipes.schedules.state import Attempt, State, encode
 from uring.recipes.timetable import Timetable

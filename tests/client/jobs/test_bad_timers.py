@@ -14,7 +14,7 @@ from tests.client.jobs.test_timers import KEYS, TimersTestCase
 from uring.client.jobs.timers import due_queue
 from uring.client.jobs.timers.changes import as_operations
 from uring.errors import Unavailable
-from uring.recipes.retries import GIVEN_UP
+from uring.recipes.retry_rules import GIVEN_UP
 from uring.recipes.schedules.keys import STATE, WORKER
 from uring.recipes.schedules.state import WorkerInfo as ScheduleWorker
 from uring.recipes.timers import ClaimInfo, Entry, Record, WorkerInfo

@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.nearby import TICK, Nearby
 from uring.client import Client, Lock, LockLost, LockTimeout, compare, put_op
 from uring.client.configuration import TIMEOUT_SECONDS
-from uring.client.leases import HeldLease
+from uring.client.lease_renewal import HeldLease
 from uring.client.locks.lock import RELEASE_SECONDS
 from uring.errors import BadRequest, Unavailable
 

@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred, succeed
 from tests.client.partitions.test_partitions import TTL, PartitionsTestCase
 from uring.client import Partition
 from uring.diagnosis.cluster_view import ProbeResult
-from uring.diagnosis.unserved_work import check_work
+from uring.diagnosis.partitions_and_rings import check_work
 from uring.engine.requests import read
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after

@@ -16,7 +16,7 @@ from contrib.certificates import Authority
 from uring.client.errors import TlsFailed
 from uring.client.key_calls import KeyCalls
 from uring.client.transport.failover import Limits
-from uring.client.transport.nodes import NodeTransport
+from uring.client.transport.node_transport import NodeTransport
 from uring.client.transport.requests import Request
 from uring.errors import OutcomeUnknown, Unavailable
 from uring.runtime.http import HttpClient

@@ -18,7 +18,7 @@ from twisted.web.http_headers import Headers
 from uring.client import Client
 from uring.client.errors import TlsNotSpoken, Unreachable
 from uring.client.transport.failover import Limits, Transport
-from uring.client.transport.nodes import NodeTransport
+from uring.client.transport.node_transport import NodeTransport
 from uring.client.transport.requests import Answer, Request
 from uring.client.transport.treq_client import TreqClient
 from uring.errors import NoLeader, OutcomeUnknown, Unavailable

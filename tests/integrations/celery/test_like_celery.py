@@ -14,7 +14,7 @@ from sentry_sdk.integrations.celery.beat import _wrap_beat_scheduler
 from tests.integrations.celery.support import BeatTestCase
 from tests.integrations.celery.test_scheduler import NAME, refuse
 from tests.selection import slow
-from uring.integrations.celery import Scheduler, ticker
+from uring.integrations.celery import Scheduler, scheduler_thread
 
 
 class RefusalTests(BeatTestCase):
@@ -129,7 +129,7 @@ class ProbeTests(BeatTestCase):
         beat, continues = self.beat({"a": 60}), Event()
         self.addCleanup(continues.set)
         beat.app.after_sending = continues.wait
-        self.patch(ticker, "TICK_SECONDS", 0.01)
+        self.patch(scheduler_thread, "TICK_SECONDS", 0.01)
         self.world.advance(60)
         ticks = []
 
@@ -150,7 +150,7 @@ class ProbeTests(BeatTestCase):
     @slow
     def test_tick_returns_while_the_cluster_is_down(self):
         beat = self.beat({"a": 60}, uring_ttl=600)
-        self.patch(ticker, "TICK_SECONDS", 0.01)
+        self.patch(scheduler_thread, "TICK_SECONDS", 0.01)
         with self.node.unreachable():
             self.world.advance(60)
             self.assertGreater(min(beat.tick() for _ in range(3)), 0)

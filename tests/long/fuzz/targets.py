@@ -46,9 +46,9 @@ from uring.etcd_protocol.messages import (
 from uring.keyspace import changes
 from uring.keyspace.changes import Change
 from uring.keyspace.commands import Command, Compare, Grant, Once, Put, Txn
-from uring.keyspace.encoding import Proposal, ProposalError
-from uring.keyspace.encoding import decode as decode_proposal
-from uring.keyspace.encoding import encode as encode_proposal
+from uring.keyspace.entry_encoding import Proposal, ProposalError
+from uring.keyspace.entry_encoding import decode as decode_proposal
+from uring.keyspace.entry_encoding import encode as encode_proposal
 from uring.keyspace.records import CLIENT, new_record
 from uring.keyspace.state_machine import StateMachine
 from uring.node.members.member import MemberRecord, decode_member, encode_member

@@ -22,7 +22,7 @@ from tests.long.partitions.worker import Options
 from tests.long.partitions.workers import Workers
 from tests.support.waiting import TimedOut
 from uring.client import Client
-from uring.client.partitions import steering
+from uring.client.partitions import operator_actions
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import UringError
 
@@ -70,7 +70,7 @@ class Faults:
         """Drain workers and pause partitions for a while, one after the other."""
         while True:
             with suppress(UringError):
-                found = await steering.look(client, "jobs")
+                found = await operator_actions.look(client, "jobs")
                 worker = self.random.choice([each["name"] for each in found["workers"]] or [""])
                 part = self.random.randrange(PARTITIONS)
                 do, undo, body = self.random.choice(
@@ -79,9 +79,9 @@ class Faults:
                         ("pause", "resume", {"partitions": [part]}),
                     ]
                 )
-                await steering.act(client, "jobs", do, body)
+                await operator_actions.act(client, "jobs", do, body)
                 await self.workers.sleep(self.random.uniform(0, 3))
-                await steering.act(client, "jobs", undo, body)
+                await operator_actions.act(client, "jobs", undo, body)
             await self.workers.sleep(self.random.uniform(0, 3))
 
     async def inject(self, number: int, rate: float) -> None:
@@ -158,7 +158,9 @@ async def run(workers: Workers, number: int, seed: int, rate: float) -> Any:
             each.addErrback(lambda failure: failure.trap(CancelledError)).cancel()
         await workers.sleep(max(*PAUSE_SECONDS, *CUT_SECONDS))
         try:
-            await steering.act(client, "jobs", "resume", {"partitions": [*range(PARTITIONS)]})
+            await operator_actions.act(
+                client, "jobs", "resume", {"partitions": [*range(PARTITIONS)]}
+            )
             await workers.until_served()
         except (TimedOut, UringError) as error:
             wrong.append(str(error))

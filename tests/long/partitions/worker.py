@@ -25,7 +25,7 @@ from tests.long.partitions.journal import JournalWriter, now
 from tests.long.partitions.store import Store
 from uring.client import Client, LockLost, Partition, sync
 from uring.client import asyncio as for_asyncio
-from uring.client.partitions import loads, reports
+from uring.client.partitions import load_meter, load_reports
 from uring.errors import UringError
 
 JOB_SECONDS, PAUSE_SECONDS = 0.005, 0.25
@@ -56,7 +56,7 @@ class Options:
     kind: str = ""
     """The class of the client, one of KINDS; by default, it depends on the name."""
     balance: str = "count"
-    sample_seconds: float = loads.SAMPLE_SECONDS
+    sample_seconds: float = load_meter.SAMPLE_SECONDS
     """The time between two samples of the load; three of them make a report."""
     skew: float = 0.0
     """If not 0, the partitions have loads by Zipf's law with this exponent."""
@@ -228,7 +228,7 @@ def main(options: Options) -> None:
     sys.orig_argv.append(options.argument)
     kind = options.kind or list(KINDS)[zlib.crc32(options.name.encode()) % len(KINDS)]
     logging.basicConfig(level=logging.ERROR)  # warnings about lost leases are expected
-    loads.SAMPLE_SECONDS = reports.SAMPLE_SECONDS = options.sample_seconds
+    load_meter.SAMPLE_SECONDS = load_reports.SAMPLE_SECONDS = options.sample_seconds
     KINDS[kind](options)
 
 

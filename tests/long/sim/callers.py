@@ -24,7 +24,7 @@ from tests.long.sim.sockets import Program
 from tests.long.sim.tokens import ADMIN, PREFIXED, text_of
 from uring.auth import tokens
 from uring.client import put_op
-from uring.client.partitions import steering
+from uring.client.partitions import operator_actions
 from uring.errors import UringError
 from uring.keyspace.changes import Change
 from uring.keyspace.keys import AUTH
@@ -130,4 +130,6 @@ class Caller(Actor):
         if await client.get(key := f"partitions/{PARTITIONS}/count") is None:
             await client.put(key, "2")
         for action in self.random.choices(("pause", "resume"), k=2):  # some change nothing
-            await self._call(action, steering.act(client, PARTITIONS, action, {"partitions": [0]}))
+            await self._call(
+                action, operator_actions.act(client, PARTITIONS, action, {"partitions": [0]})
+            )

@@ -9,23 +9,23 @@ from types import ModuleType
 from unittest.mock import patch
 
 from tests.long.sim import stores
-from uring.api.schema import events
+from uring.api.schema import watch_events
+from uring.keyspace import batch_deduplication, idempotency, state_machine
 from uring.keyspace import history as records
-from uring.keyspace import idempotency, sessions, state_machine
-from uring.keyspace.metering import Budget
-from uring.node import applier, outbox, snapshot_transfer
+from uring.keyspace.work_budget import Budget
+from uring.node import applier, outgoing_messages, snapshot_transfer
+from uring.node.maintenance import lease_expiry
+from uring.node.maintenance import log_compaction as compaction
 from uring.node.requests import command_batches as proposals
 from uring.node.requests import queries
-from uring.node.upkeep import lease_expiry
-from uring.node.upkeep import log_compaction as compaction
 from uring.ring import handoffs
 from uring.store import database, state, value_log
-from uring.watch import history, hub, parts
+from uring.watch import hub, large_batches, recent_changes
 
 SHARE = 0.3
 """The share of clusters in which one limit is small."""
 LIMITS: tuple[tuple[str, tuple[ModuleType, ...], tuple[object, ...]], ...] = (
-    ("WINDOW", (sessions, proposals), (1, 2, 5)),
+    ("WINDOW", (batch_deduplication, proposals), (1, 2, 5)),
     ("BATCH_COMMANDS_MAX", (proposals,), (1, 2)),
     ("CHUNK_BYTES", (snapshot_transfer,), (1, 300)),
     ("READ_EACH_TICK", (lease_expiry,), (1, 2)),
@@ -37,14 +37,18 @@ LIMITS: tuple[tuple[str, tuple[ModuleType, ...], tuple[object, ...]], ...] = (
     ("FILE_BYTES", (value_log,), (1, 1000)),
     ("UNFLUSHED_BYTES", (value_log,), (1000, 20_000)),
     ("WINDOW_BYTES", (stores,), (1, 2000)),
-    ("TAIL_BYTES", (history,), (1, 1000)),
+    ("TAIL_BYTES", (recent_changes,), (1, 1000)),
     ("RECORD_BYTES", (records,), (1,)),
-    ("PIECE_BYTES", (history, hub), (1, 500)),
-    ("PAGE_BYTES", (events,), (1, 500)),
-    ("PAGE_MAX", (events,), (1, 2)),
+    ("PIECE_BYTES", (recent_changes, hub), (1, 500)),
+    ("PAGE_BYTES", (watch_events,), (1, 500)),
+    ("PAGE_MAX", (watch_events,), (1, 2)),
     ("MOVED_MAX", (handoffs,), (0, 3)),
     ("WRITE_BYTES", (value_log,), (1, 500)),
-    ("BATCH_SECONDS", (outbox,), (0.2,)),  # the simulated clients are slow, so this is larger
+    (
+        "BATCH_SECONDS",
+        (outgoing_messages,),
+        (0.2,),
+    ),  # the simulated clients are slow, so this is larger
     ("REPLAY_STEPS", (compaction,), (50, 500)),
     ("RESTED_STEPS", (compaction,), (30, 300)),
     ("VISITED_EACH_TICK", (lease_expiry,), (2,)),
@@ -79,5 +83,5 @@ def small_limits(random: Random, remembered_calls: int) -> Iterator[None]:
             stack.enter_context(patch.multiple(state_machine, **sizes))
         if random.random() < SHARE:
             sizes = {"LARGE_BYTES": 0, "PART_BYTES": random.choice((1, 4000))}
-            stack.enter_context(patch.multiple(parts, **sizes))
+            stack.enter_context(patch.multiple(large_batches, **sizes))
         yield

@@ -34,8 +34,8 @@ from uring.client.transactions import delete_op
 from uring.errors import UringError
 from uring.keyspace import history, keys, leases
 from uring.keyspace.commands import Put, RaiseCounters
-from uring.keyspace.counters import EPOCH, clock_revision
 from uring.keyspace.records import CLIENT, KeyValue
+from uring.keyspace.successor_revision import EPOCH, clock_revision
 from uring.node.backup.backup_file import BackupReader
 from uring.server import new_cluster, recover, restore
 

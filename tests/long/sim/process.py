@@ -18,8 +18,8 @@ from tests.long.sim.properties import Violation
 from tests.long.sim.replicas import WatchedNode, WatchedStateMachine
 from tests.long.sim.stores import Crashed, Files, open_files
 from uring.node.context import Context
+from uring.node.fail_stop import ProgramTooOld
 from uring.node.members.cluster_version import VERSION
-from uring.node.runner import ProgramTooOld
 from uring.node.settings import NodeSettings
 from uring.partitions.keeper import Keeper
 from uring.raft.rawnode import RawNode

@@ -24,7 +24,7 @@ from tests.long.sim.stores import Crashed, Files, open_files, simulated_files
 from tests.selection import slow
 from tests.store.base import entry, merge, sync, write
 from uring.raft.types import Entry, HardState
-from uring.store import value_log, writer
+from uring.store import state_writer, value_log
 from uring.store.directory import DataDirectory
 from uring.store.failures import DirectoryError, StoreDamaged
 from uring.store.journal import PAGE, JournalFull
@@ -184,7 +184,7 @@ class PowerMachine(RuleBasedStateMachine):
             flush(db)
 
         def act() -> None:
-            with patch.object(writer, "flush", flush_later):
+            with patch.object(state_writer, "flush", flush_later):
                 sync(self.directory.state)
             self.synced = applied
 

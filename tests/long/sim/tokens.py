@@ -19,7 +19,7 @@ from uring.engine.interface import Engine
 from uring.engine.requests import read, update
 from uring.errors import UringError
 from uring.keyspace.commands import Put, PutResult
-from uring.keyspace.encoding import Proposal, encode
+from uring.keyspace.entry_encoding import Proposal, encode
 from uring.keyspace.keys import AUTH
 from uring.peers.messages import Forward
 

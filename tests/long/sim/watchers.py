@@ -13,7 +13,7 @@ from attrs import define, field
 
 from tests.long.sim.clients import KEYS
 from tests.long.sim.ring import PREFIX
-from uring.api.schema.events import read_keys, read_ring
+from uring.api.schema.watch_events import read_keys, read_ring
 from uring.errors import UringError
 from uring.keyspace import history
 from uring.keyspace.changes import Change

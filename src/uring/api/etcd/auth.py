@@ -14,7 +14,7 @@ from attrs import define
 from uring.api.authentication import Authenticator, certificate_name
 from uring.api.authorization import Guard
 from uring.api.etcd import errors
-from uring.api.etcd.headers import header
+from uring.api.etcd.response_header import header
 from uring.engine.interface import Engine
 from uring.errors import Unauthorized
 from uring.etcd_protocol import messages as m

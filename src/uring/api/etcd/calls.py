@@ -10,7 +10,7 @@ from twisted.internet.defer import CancelledError
 
 from uring.api.etcd.auth import Login
 from uring.api.etcd.errors import NO_LEADER, translate
-from uring.api.etcd.methods import Method
+from uring.api.etcd.method_table import Method
 from uring.api.etcd.ranges import LargeRange
 from uring.api.etcd.streams import Receiver, Stream
 from uring.engine.interface import Engine

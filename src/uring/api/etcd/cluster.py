@@ -10,7 +10,7 @@ from itertools import count, filterfalse
 from urllib.parse import urlsplit
 
 from uring.api.etcd import errors
-from uring.api.etcd.headers import header
+from uring.api.etcd.response_header import header
 from uring.api.schema.decode import check_address
 from uring.auth.permissions import ADMIN
 from uring.engine.interface import Engine

@@ -29,7 +29,7 @@ from uring.api.etcd.grpc_messages import (
 from uring.api.etcd.http2_stream import Connection, Stream
 from uring.api.etcd.kv import SingleCommand, bounds, encode_found
 from uring.api.etcd.large_responses import encode_in_pieces, is_large
-from uring.api.etcd.methods import BY_NAME, unsupported
+from uring.api.etcd.method_table import BY_NAME, unsupported
 from uring.api.etcd.ranges import LargeRange
 from uring.api.etcd.streams import LOST_ELECTIONS, Receiver
 from uring.engine.interface import Engine

@@ -20,7 +20,7 @@ from uring.api.etcd.errors import HTTP_STATUS, EtcdError, translate
 from uring.api.etcd.health import TEXT, probe
 from uring.api.etcd.large_responses import encode_in_pieces, is_large
 from uring.api.etcd.maintenance import CLUSTER_VERSION, VERSION
-from uring.api.etcd.methods import BY_PATH, Method, unsupported
+from uring.api.etcd.method_table import BY_PATH, Method, unsupported
 from uring.api.etcd.ranges import LargeRange
 from uring.api.etcd.streams import Receiver
 from uring.api.http.large_bodies import send_pieces

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 
 from uring.api.etcd import errors
 from uring.api.etcd.errors import EtcdError
-from uring.api.etcd.headers import encoded_header, header
 from uring.api.etcd.key_encoding import ClientKeys, encode_key
+from uring.api.etcd.response_header import encoded_header, header
 from uring.auth.permissions import ADMIN
 from uring.engine.interface import Engine
 from uring.engine.requests import read, write
@@ -20,7 +20,7 @@ from uring.errors import BadRequest, Conflict, TooLarge
 from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.encoding import LongList
 from uring.etcd_protocol.messages import Code, signed, unsigned
-from uring.keyspace import commands, validation
+from uring.keyspace import commands, txn_validation
 from uring.keyspace.commands import IMPORT, KEEP_LEASE, Command, GetLease, Op, OpResult
 from uring.keyspace.keys import after
 from uring.keyspace.limits import (
@@ -78,9 +78,9 @@ class SingleCommand:
 
 async def transact(engine: Engine, request: m.TxnRequest) -> m.TxnResponse:
     txn = _to_txn(request)
-    if validation.count_parts(txn) > TXN_PARTS_MAX:
+    if txn_validation.count_parts(txn) > TXN_PARTS_MAX:
         raise errors.TOO_MANY_OPERATIONS
-    if validation.only_reads(txn):
+    if txn_validation.only_reads(txn):
         result = await _read_txn(engine, txn)
     elif any(each.revision for each in _ranges(request)):
         why = "only transactions without changes can read old revisions"
@@ -143,7 +143,9 @@ async def change(
     except Conflict as error:
         raise await _reason(engine, command, error) from None
     except BadRequest as error:
-        raise (errors.DUPLICATE_KEY if str(error) == validation.DUPLICATE_KEY else error) from None
+        raise (
+            errors.DUPLICATE_KEY if str(error) == txn_validation.DUPLICATE_KEY else error
+        ) from None
 
 
 async def _import(

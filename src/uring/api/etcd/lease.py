@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from uring.api.etcd import errors
-from uring.api.etcd.headers import header
+from uring.api.etcd.response_header import header
 from uring.engine.interface import Engine
 from uring.engine.requests import read, write
 from uring.errors import Conflict

@@ -16,8 +16,8 @@ from twisted.internet.defer import CancelledError, Deferred
 
 from uring.api.etcd import errors
 from uring.api.etcd.errors import EtcdError, translate
-from uring.api.etcd.headers import header
 from uring.api.etcd.kv import bounds, change, check_size, to_kv, to_put
+from uring.api.etcd.response_header import header
 from uring.api.etcd.streams import Stream
 from uring.engine.interface import Engine
 from uring.engine.requests import read, until_served, write

@@ -11,8 +11,8 @@ from twisted.internet.defer import Deferred
 
 from uring.api.etcd.cluster import is_inherited
 from uring.api.etcd.errors import BAD_TRANSFEREE, EtcdError, translate
-from uring.api.etcd.headers import header
 from uring.api.etcd.kv import ALL_KEYS_END
+from uring.api.etcd.response_header import header
 from uring.api.etcd.streams import Stream
 from uring.engine.interface import BackupSource, Engine
 from uring.engine.requests import read, write
@@ -20,9 +20,9 @@ from uring.errors import NotFound, Unavailable, UringError
 from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.messages import Code
 from uring.keyspace.commands import RAISE_COUNTERS_VERSION, DeleteRange, Put, RaiseCounters, Range
-from uring.keyspace.counters import clock_revision
 from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT, SYSTEM
+from uring.keyspace.successor_revision import clock_revision
 
 _ALARMS = SYSTEM + b"etcd-alarm/"
 """The prefix of the keys with the alarms of clients; the member and the type follow."""

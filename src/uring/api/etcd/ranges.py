@@ -16,8 +16,8 @@ from msgspec.structs import replace
 from twisted.internet.defer import CancelledError, DeferredLock
 
 from uring.api.etcd.errors import EtcdError
-from uring.api.etcd.headers import header
 from uring.api.etcd.kv import check_size, range_response, to_kvs, to_range
+from uring.api.etcd.response_header import header
 from uring.auth.permissions import ADMIN
 from uring.engine.interface import Engine
 from uring.engine.requests import read

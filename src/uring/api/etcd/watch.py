@@ -9,8 +9,8 @@ from typing import Any
 from attrs import define, field
 
 from uring.api.etcd.errors import EtcdError, translate
-from uring.api.etcd.headers import header
 from uring.api.etcd.kv import bounds
+from uring.api.etcd.response_header import header
 from uring.api.etcd.streams import LOST_ELECTIONS, Stream
 from uring.api.etcd.watch_events import (
     Responses,

@@ -7,9 +7,9 @@ from itertools import groupby
 from operator import attrgetter
 from typing import NamedTuple, TypeAlias
 
-from uring.api.etcd.headers import header
 from uring.api.etcd.key_encoding import encode_key, varint
 from uring.api.etcd.kv import to_kv
+from uring.api.etcd.response_header import header
 from uring.engine.interface import Engine
 from uring.etcd_protocol.encoding import encode, to_json
 from uring.etcd_protocol.messages import Event, KeyValue, Response, WatchResponse

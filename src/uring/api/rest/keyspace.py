@@ -9,12 +9,12 @@ from twisted.internet.task import deferLater
 from twisted.web.http import Request
 
 from uring.api.http.large_bodies import send_pieces
-from uring.api.rest.conditional import parse_conditions
+from uring.api.rest.conditional_requests import parse_conditions
 from uring.api.rest.parameters import parse_id, parse_query
 from uring.api.rest.routes import Routes, as_json, body, is_stale, respond, sized
-from uring.api.schema import calls, kv, replies
+from uring.api.schema import idempotent_tasks, kv, replies
 from uring.api.schema.conditions import repeatable
-from uring.api.schema.holders import BreakLock, ListLeases, ListLocks
+from uring.api.schema.lock_holders import BreakLock, ListLeases, ListLocks
 from uring.api.websocket.session import run_commands
 from uring.engine.requests import write
 from uring.errors import BadRequest
@@ -57,7 +57,7 @@ class KeyspaceRoutes(Routes):
 
     @app.route("/stamp", methods=["GET"])
     async def stamp(self, request: Request) -> bytes:
-        _, stamp, _ = await self.outcome(request, calls.Stamp())
+        _, stamp, _ = await self.outcome(request, idempotent_tasks.Stamp())
         return as_json(request, 200, {"stamp": stamp})
 
     @app.route("/lease", methods=["POST"])

@@ -18,19 +18,18 @@ from werkzeug import exceptions
 from uring.api.dashboard import Dashboard, page, wants_page
 from uring.api.rest.assignments import AssignmentRoutes
 from uring.api.rest.cluster import ClusterRoutes
+from uring.api.rest.jobs import ScheduleRoutes
 from uring.api.rest.keyspace import KeyspaceRoutes
 from uring.api.rest.metrics import CONTENT_TYPE, JobCollector, make_registry
 from uring.api.rest.parameters import parse_query
 from uring.api.rest.partitions import PartitionRoutes
 from uring.api.rest.ring import RingRoutes
 from uring.api.rest.routes import as_json, refuse, sized
-from uring.api.rest.schedules import ScheduleRoutes
 from uring.api.rest.server_sent_events import serve_events
 from uring.api.schema import replies
 from uring.api.schema.arguments import ReadingTask
 from uring.api.schema.asyncapi import asyncapi
-from uring.api.schema.schedules import GetSchedules
-from uring.api.schema.status import (
+from uring.api.schema.node_status import (
     Checks,
     GetCluster,
     GetFindings,
@@ -40,7 +39,8 @@ from uring.api.schema.status import (
     ready,
     report,
 )
-from uring.api.schema.timers import GetAllTimers
+from uring.api.schema.schedules import GetSchedules
+from uring.api.schema.timer_counts import GetAllTimers
 from uring.errors import MethodNotAllowed, NotFound, UringError
 
 _log = Logger(namespace="uring.rest")

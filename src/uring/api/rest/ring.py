@@ -8,7 +8,7 @@ from werkzeug.exceptions import MethodNotAllowed
 
 from uring.api.rest.parameters import parse_id, parse_query, text_after
 from uring.api.rest.routes import Routes, as_json, body, refuse
-from uring.api.schema import ring, transfers
+from uring.api.schema import ring, ring_transfers
 from uring.api.schema.decode import convert
 from uring.errors import NotFound
 
@@ -50,17 +50,17 @@ class RingRoutes(Routes):
 
     @app.route("/mring/vnode/<vnode>", methods=["GET"])
     async def ring_vnode(self, request: Request, vnode: str) -> bytes:
-        view = convert({"vnode": parse_id(vnode, 0)}, transfers.GetVnode)
+        view = convert({"vnode": parse_id(vnode, 0)}, ring_transfers.GetVnode)
         return await self.run(request, view)
 
     @app.route("/mring/handoff", methods=["GET"])
     async def ring_handoffs(self, request: Request) -> bytes:
-        view = parse_query(request.uri, transfers.GetHandoffs)
+        view = parse_query(request.uri, ring_transfers.GetHandoffs)
         return await self.run(request, view)
 
     @app.route("/mring/handoff/limits", methods=["POST"])
     async def limit_handoffs(self, request: Request) -> bytes:
-        return await self.run(request, body(request, transfers.Limit))
+        return await self.run(request, body(request, ring_transfers.Limit))
 
     @app.route("/mring/plan", methods=["POST"])
     async def plan_ring(self, request: Request) -> bytes:

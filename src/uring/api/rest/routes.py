@@ -10,13 +10,13 @@ from twisted.internet.defer import Deferred
 from twisted.web.http import Request
 
 from uring.api.client_limits import Limits
-from uring.api.rest.conditional import parse_call
+from uring.api.rest.conditional_requests import parse_call
 from uring.api.rest.parameters import ReadParameters, parse_query
 from uring.api.rest.route_table import RouteTable
 from uring.api.schema import replies
 from uring.api.schema.arguments import ChangingTask, Outcome, Read, ReadingTask, Task, Write
-from uring.api.schema.calls import run_once
 from uring.api.schema.decode import decode
+from uring.api.schema.idempotent_tasks import run_once
 from uring.api.schema.kv import Repeatable
 from uring.api.schema.values import dumps
 from uring.engine.interface import Engine

@@ -13,9 +13,9 @@ from zope.interface import implementer
 
 from uring.api.rest.parameters import parse_query
 from uring.api.schema import replies
-from uring.api.schema.events import event_texts, last_of_revisions
-from uring.api.schema.messages import WatchArguments
 from uring.api.schema.values import dumps
+from uring.api.schema.watch_events import event_texts, last_of_revisions
+from uring.api.schema.websocket_messages import WatchArguments
 from uring.api.websocket.subscriptions import make_watch
 from uring.engine.interface import Engine
 from uring.errors import BadRequest, UringError

@@ -108,4 +108,4 @@ class ReadingTask(Task, frozen=True):
 
 
 class ChangingTask(Task, frozen=True):
-    """A task that changes something.  :func:`uring.api.schema.calls.run_once` runs it."""
+    """A task that changes something.  ``idempotent_tasks.run_once`` runs it."""

@@ -6,8 +6,8 @@ from contextlib import suppress
 from typing import Any
 
 from uring.api.schema.arguments import Outcome, ReadingTask
+from uring.api.schema.named_sets import prefix_range, set_names
 from uring.api.schema.partitions import GetPartitions
-from uring.api.schema.sets import prefix_range, set_names
 from uring.engine.interface import Engine
 from uring.engine.requests import read
 from uring.errors import NotFound

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 import uring
-from uring.api.schema.messages import CONTROL, PROTOCOLS
+from uring.api.schema.websocket_messages import CONTROL, PROTOCOLS
 
 _CHANNEL = {"$ref": "#/channels/uring"}
 _OBJECT = {"type": "object"}

@@ -15,7 +15,7 @@ from uring.engine.requests import read, write
 from uring.errors import Conflict, NotFound
 from uring.keyspace.commands import Range, Txn
 from uring.keyspace.keys import after
-from uring.partitions import actions, model, views
+from uring.partitions import model, operator_actions, views
 from uring.partitions.model import PREFIX, Partitions, load, partitions_range
 from uring.recipes.partitions import COUNT_MAX
 
@@ -50,15 +50,15 @@ class Steer(ChangingTask, frozen=True):
     def txn(self, found: Partitions) -> Txn:
         match self.action:
             case "drain":
-                return actions.drain(found, self.worker)
+                return operator_actions.drain(found, self.worker)
             case "undrain":
-                return actions.undrain(found, self.worker, time.time())
+                return operator_actions.undrain(found, self.worker, time.time())
             case "pause":
-                return actions.pause(found, self.partitions)
+                return operator_actions.pause(found, self.partitions)
             case "resume":
-                return actions.resume(found, self.partitions, time.time())
+                return operator_actions.resume(found, self.partitions, time.time())
             case "end-wait":
-                return actions.end_wait(found, self.worker)
+                return operator_actions.end_wait(found, self.worker)
 
     async def run(self, engine: Engine) -> Outcome:
         keys = partitions_range(self.name)

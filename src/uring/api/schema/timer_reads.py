@@ -10,8 +10,8 @@ from attrs import frozen
 from msgspec import Meta
 
 from uring.api.schema.arguments import Arguments, Outcome, ReadingTask
-from uring.api.schema.sets import prefix_range
-from uring.api.schema.timers import is_held, is_late
+from uring.api.schema.named_sets import prefix_range
+from uring.api.schema.timer_counts import is_held, is_late
 from uring.engine.interface import Engine
 from uring.engine.requests import read
 from uring.errors import NotFound

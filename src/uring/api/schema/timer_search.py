@@ -16,9 +16,9 @@ from msgspec import Meta
 from msgspec.structs import replace
 
 from uring.api.schema.arguments import PAGE_BYTES, Arguments, Outcome, ReadingTask
-from uring.api.schema.sets import prefix_range
+from uring.api.schema.named_sets import prefix_range
+from uring.api.schema.timer_counts import FEW_KEYS
 from uring.api.schema.timer_reads import final_state, read_timers, summary
-from uring.api.schema.timers import FEW_KEYS
 from uring.engine.interface import Engine
 from uring.engine.requests import compute, read
 from uring.keyspace.commands import Range, RangeResult

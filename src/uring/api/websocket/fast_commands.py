@@ -1,7 +1,7 @@
 """A fast decoder and encoder for the most common commands: Put and Get of text, without conditions.
 
-All other messages, including invalid ones, are left to :mod:`uring.api.schema.messages`.  The
-requests and the replies are the same as those of :mod:`uring.api.schema.kv`.
+All other messages, including invalid ones, are left to :mod:`uring.api.schema.websocket_messages`.
+The requests and the replies are the same as those of :mod:`uring.api.schema.kv`.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ import msgspec
 from msgspec import Meta, Struct
 
 from uring.api.schema.arguments import IdempotencyKey, Number, Stamp, Value
-from uring.api.schema.messages import PROTOCOLS
 from uring.api.schema.replies import refusal, reply, to_error
 from uring.api.schema.values import text_or_base64
+from uring.api.schema.websocket_messages import PROTOCOLS
 from uring.engine.callbacks import Forgotten
 from uring.keyspace.commands import Once, Put, PutResult, Range, RangeResult, Stamped
 from uring.keyspace.limits import KEY_BYTES_MAX

@@ -16,8 +16,8 @@ from twisted.logger import Logger
 from uring.api.schema import replies
 from uring.api.schema.kv import value_bytes
 from uring.api.schema.locks import Lock
-from uring.api.websocket.followed_queue import FollowedQueue, first_page, follow
-from uring.api.websocket.order import CommandOrder
+from uring.api.websocket.lock_queue_cache import FollowedQueue, first_page, follow
+from uring.api.websocket.write_order import CommandOrder
 from uring.auth.permissions import Permission
 from uring.engine.interface import Engine
 from uring.engine.requests import read

@@ -15,19 +15,19 @@ from twisted.python.failure import Failure
 
 from uring.api.authorization import Guard
 from uring.api.client_limits import Limits
-from uring.api.schema import kv, messages, replies
+from uring.api.schema import kv, replies, websocket_messages
 from uring.api.schema.arguments import ChangingTask, Consistency, Read, Task, Write
-from uring.api.schema.calls import run_once
 from uring.api.schema.conditions import call_of
 from uring.api.schema.decode import decode_list
+from uring.api.schema.idempotent_tasks import run_once
 from uring.api.schema.locks import Lock, Unlock
-from uring.api.schema.messages import Commands
 from uring.api.schema.values import dumps
+from uring.api.schema.websocket_messages import Commands
 from uring.api.websocket import fast_commands
 from uring.api.websocket.backpressure import PacedReads
 from uring.api.websocket.locks import Contender
-from uring.api.websocket.order import CommandOrder
 from uring.api.websocket.subscriptions import Send, Subscriptions
+from uring.api.websocket.write_order import CommandOrder
 from uring.auth.permissions import Permission
 from uring.engine.callbacks import Done
 from uring.engine.interface import Engine
@@ -43,7 +43,7 @@ READS_MAX = 16
 WRITES_MAX = 64
 """The same for writes, whose results have the old values.  A transaction is answered alone."""
 
-_KV = messages.PROTOCOLS["KV"]
+_KV = websocket_messages.PROTOCOLS["KV"]
 _log = Logger(namespace="uring.websocket")
 
 
@@ -85,7 +85,7 @@ class Session:
     subscriptions: Subscriptions = field(init=False)
     in_flight: int = field(default=0, init=False)
     """Commands that wait for their replies."""
-    _commands: Commands = field(default=messages.CONTROL, init=False)
+    _commands: Commands = field(default=websocket_messages.CONTROL, init=False)
     """The commands of the selected protocol."""
     _queued: list[tuple[Write | Read, Any, Any]] = field(factory=list, init=False)
     """Arguments of the same type, their requests and, in a list, their slots."""
@@ -150,9 +150,9 @@ class Session:
     def _run(self, text: bytes | Raw, commands: Commands, slot: Slot | None = None) -> None:
         """Run one command, which has a ``slot`` if it is in a list."""
         try:
-            self._carry_out(messages.decode_message(text, commands), slot)
+            self._carry_out(websocket_messages.decode_message(text, commands), slot)
         except Exception as problem:
-            self._refuse(messages.find_rid(text), problem, slot)
+            self._refuse(websocket_messages.find_rid(text), problem, slot)
 
     def _carry_out(self, arguments: Any, slot: Slot | None = None) -> None:
         if isinstance(arguments, (Write, Read)):
@@ -161,13 +161,13 @@ class Session:
         rid: Any = getattr(arguments, "rid", None)
         reply = self._send_one if slot is None else partial(slot[0].put, slot[1])
         self._submit()  # commands are carried out in their order
-        if isinstance(arguments, messages.As):
-            self._run(arguments.cmd, messages.check_as(arguments), slot)
+        if isinstance(arguments, websocket_messages.As):
+            self._run(arguments.cmd, websocket_messages.check_as(arguments), slot)
         elif isinstance(arguments, Unlock):
             self._unlock(arguments, reply)
         elif isinstance(arguments, Task):
             self._run_task(arguments, reply)
-        elif isinstance(arguments, messages.Version):
+        elif isinstance(arguments, websocket_messages.Version):
             (self.send if slot is None else reply)(replies.reply(rid, 200, self.version))
         elif slot is not None:
             raise BadRequest("this command cannot be in a list; send it alone")
@@ -186,16 +186,16 @@ class Session:
         """Run a command that changes the state of the connection."""
         if isinstance(arguments, Lock):
             self._lock(arguments)
-        elif isinstance(arguments, messages.Watch):
+        elif isinstance(arguments, websocket_messages.Watch):
             self.subscriptions.watch(arguments)
-        elif isinstance(arguments, messages.Cancel):
+        elif isinstance(arguments, websocket_messages.Cancel):
             self.subscriptions.cancel(rid)
-        elif isinstance(arguments, messages.Subscribe):
+        elif isinstance(arguments, websocket_messages.Subscribe):
             self.subscriptions.subscribe(arguments)
-        elif isinstance(arguments, messages.Unsubscribe):
+        elif isinstance(arguments, websocket_messages.Unsubscribe):
             self.subscriptions.unsubscribe(arguments)
-        elif isinstance(arguments, messages.Select):
-            self._commands = messages.PROTOCOLS[arguments.protocol]
+        elif isinstance(arguments, websocket_messages.Select):
+            self._commands = websocket_messages.PROTOCOLS[arguments.protocol]
             selected = {"rid": rid, "protocol": arguments.protocol}
             self.send(dumps({"Selected": selected}))
         else:

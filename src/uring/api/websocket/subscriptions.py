@@ -9,10 +9,16 @@ from typing import Any, Protocol, TypeAlias
 from attrs import define, evolve, field
 
 from uring.api.client_limits import Limits
-from uring.api.schema import messages, replies
-from uring.api.schema.events import CHANNELS, event_messages, message_tails, read_keys, read_ring
-from uring.api.schema.messages import Subscribe, Unsubscribe, WatchArguments
+from uring.api.schema import replies, websocket_messages
 from uring.api.schema.values import dumps
+from uring.api.schema.watch_events import (
+    CHANNELS,
+    event_messages,
+    message_tails,
+    read_keys,
+    read_ring,
+)
+from uring.api.schema.websocket_messages import Subscribe, Unsubscribe, WatchArguments
 from uring.engine.interface import Engine
 from uring.errors import BadRequest, NotFound, Unavailable, UringError
 from uring.watch import Notification, Subscription, Watch
@@ -123,7 +129,7 @@ class Subscriptions:
     _streams: dict[int, Stream] = field(factory=dict, init=False)
     _is_closed: bool = field(default=False, init=False)
 
-    def watch(self, arguments: messages.Watch) -> None:
+    def watch(self, arguments: websocket_messages.Watch) -> None:
         """Start a watch.  Raises UringError."""
         rid, watch = arguments.rid, make_watch(arguments)
         self.check_room(rid)

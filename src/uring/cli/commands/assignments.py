@@ -12,11 +12,11 @@ from attrs import asdict
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.output import one_line, show, show_json, show_list, show_table
-from uring.cli.parameters import JSON_DATA, KEY_PREFIX
+from uring.cli.parameter_types import JSON_DATA, KEY_PREFIX
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client import AssignmentInfo
-from uring.client.partitions import steering
+from uring.client.partitions import operator_actions
 from uring.client.sync import Client
 from uring.errors import NotFound
 from uring.recipes.assignments import Keys, placement
@@ -118,7 +118,7 @@ def _with_owners(
 ) -> list[dict[str, Any]]:
     partitions = None
     with suppress(NotFound):  # no worker has started yet
-        partitions = threaded.run(steering.look(client._core, Keys(set_name).partitions))
+        partitions = threaded.run(operator_actions.look(client._core, Keys(set_name).partitions))
     return [asdict(each, recurse=False) | placement(partitions, each.name) for each in items]
 
 

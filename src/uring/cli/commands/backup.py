@@ -11,9 +11,9 @@ import click
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
+from uring.cli.node_probe import probe_all
 from uring.cli.output import show
-from uring.cli.parameters import UserPath
-from uring.cli.probe import probe_all
+from uring.cli.parameter_types import UserPath
 from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_settings

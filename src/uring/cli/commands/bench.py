@@ -13,11 +13,11 @@ import click
 from uring.cli import exit_codes
 from uring.cli.commands.del_ import remove_all
 from uring.cli.exit_codes import Stop
-from uring.cli.load.connection import Connection, Request
-from uring.cli.load.generator import PERCENTILES, PROGRESS_STEPS, Connect, Load
-from uring.cli.load.websocket import WebSocketConnection
+from uring.cli.load_generator.connection import Connection, Request
+from uring.cli.load_generator.generator import PERCENTILES, PROGRESS_STEPS, Connect, Load
+from uring.cli.load_generator.websocket import WebSocketConnection
 from uring.cli.output import show_json, show_table
-from uring.cli.parameters import Duration, Size
+from uring.cli.parameter_types import Duration, Size
 from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client

@@ -13,7 +13,7 @@ from uring.cli import exit_codes
 from uring.cli.etcd_client import PAGE_KEYS, EtcdClient
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show
-from uring.cli.parameters import KEY_PREFIX
+from uring.cli.parameter_types import KEY_PREFIX
 from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
 from uring.cli.with_client import errors_as_exits
@@ -21,7 +21,7 @@ from uring.errors import BadRequest, Forbidden
 from uring.etcd_engine.address import Login
 from uring.etcd_protocol.messages import KeyValue
 from uring.inputs.files import SECRET_BYTES_MAX, InputError, decode, read_limited, read_secret
-from uring.recipes.running_keys import is_keeper_key, is_worker_key
+from uring.recipes.ephemeral_keys import is_keeper_key, is_worker_key
 
 FOLLOW_SECONDS = 1.0
 RAISE_SECONDS = 10.0

@@ -15,7 +15,7 @@ from uring.cli.commands.lock import NAME, TTL
 from uring.cli.commands.run import reaping_orphans, require_executable
 from uring.cli.exit_codes import BY_SIGNAL
 from uring.cli.output_tail import OutputTail
-from uring.cli.parameters import Duration
+from uring.cli.parameter_types import Duration
 from uring.cli.settings import Settings
 from uring.cli.with_client import on_signals, with_client
 from uring.client.sync import Client, Run

@@ -8,7 +8,7 @@ from uring.cli import exit_codes
 from uring.cli.commands.put import if_revision_option
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show, show_json, show_text
-from uring.cli.parameters import literal_prefix
+from uring.cli.parameter_types import literal_prefix
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.base import BaseClient

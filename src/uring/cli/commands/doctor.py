@@ -10,8 +10,8 @@ from uring.cli import exit_codes
 from uring.cli.doctor.local_node import LocalNode, endpoints, listener_of, parse_command
 from uring.cli.doctor.report import show_diagnosis
 from uring.cli.exit_codes import Stop
-from uring.cli.parameters import UserPath
-from uring.cli.probe import probe_again, probe_all
+from uring.cli.node_probe import probe_again, probe_all
+from uring.cli.parameter_types import UserPath
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_settings
 from uring.diagnosis.cluster_view import ClusterView

@@ -14,14 +14,14 @@ from attrs import define, evolve, field
 from uring.cli.import_export.bulk_leases import BulkLeases
 from uring.cli.import_export.file_format import Record
 from uring.cli.output import show_json
-from uring.cli.parameters import KEY_PREFIX
+from uring.cli.parameter_types import KEY_PREFIX
 from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.base import BaseClient
 from uring.client.sync import Client
 from uring.client.values import key_bytes
-from uring.recipes import running_keys
+from uring.recipes import ephemeral_keys
 
 PAGE_KEYS = 1000
 LEFT_OUT = "{count} keys of running locks, elections and workers were left out"
@@ -46,7 +46,7 @@ class Export:
             page = await self._client.page(prefix, cursor, PAGE_KEYS)
             ttls = await leases.ttls(item.lease for item in page.items)
             for item in page.items:
-                is_running = running_keys.is_running(key_bytes(item.key), item.lease)
+                is_running = ephemeral_keys.is_running(key_bytes(item.key), item.lease)
                 if is_running and not self._includes_running:
                     self.left_out += 1
                 elif not item.lease or item.lease in ttls:  # otherwise, the key has just expired

@@ -19,7 +19,7 @@ from uring.cli.commands.export import (
 from uring.cli.import_export.file_format import read_records
 from uring.cli.import_export.importer import Import
 from uring.cli.output import show
-from uring.cli.parameters import UserFile, name_of
+from uring.cli.parameter_types import UserFile, name_of
 from uring.cli.progress import progress_bar, warn
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client

@@ -14,7 +14,7 @@ from uring.cli.exit_codes import Stop
 from uring.cli.incident.formats import page, text
 from uring.cli.incident.report import make_report
 from uring.cli.output import show_json, show_text
-from uring.cli.parameters import Duration, UserPath
+from uring.cli.parameter_types import Duration, UserPath
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_settings
 

@@ -19,7 +19,7 @@ from uring.cli.init.certificates import NODE_LIFETIME
 from uring.cli.init.compose import ComposeFolder
 from uring.cli.init.folders import ClusterFolder
 from uring.cli.init.kubernetes import KubernetesFolder
-from uring.cli.parameters import Duration, Parsed, UserPath
+from uring.cli.parameter_types import Duration, Parsed, UserPath
 from uring.cli.progress import warn
 from uring.cli.settings_file import default_path
 

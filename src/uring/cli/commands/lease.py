@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from uring.cli.output import age, key_text, show, show_list
-from uring.cli.parameters import Duration
+from uring.cli.parameter_types import Duration
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.sync import Client

@@ -6,7 +6,7 @@ import click
 
 from uring.cli.commands.get import item_json, revision_option
 from uring.cli.output import show_json, show_table, show_text
-from uring.cli.parameters import KEY_PREFIX
+from uring.cli.parameter_types import KEY_PREFIX
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.sync import Client

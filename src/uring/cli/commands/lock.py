@@ -13,7 +13,7 @@ from uring.cli.child_process import GRACE_SECONDS, run_command
 from uring.cli.commands.run import reaping_orphans, require_executable
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show
-from uring.cli.parameters import Duration, Parsed
+from uring.cli.parameter_types import Duration, Parsed
 from uring.cli.settings import Settings
 from uring.cli.with_client import on_signals, with_client
 from uring.client import LockLost

@@ -10,7 +10,7 @@ import click
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.output import age, key_text, one_line, show_json, show_list
-from uring.cli.parameters import KEY_PREFIX
+from uring.cli.parameter_types import KEY_PREFIX
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.sync import Client

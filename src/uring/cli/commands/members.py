@@ -6,8 +6,8 @@ import click
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
+from uring.cli.node_probe import probe_all
 from uring.cli.output import show, show_json, show_table
-from uring.cli.probe import probe_all
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client, with_settings
 from uring.client.sync import Client

@@ -12,12 +12,12 @@ import click
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.output import local_time, one_line, show, show_json, show_list, show_table
-from uring.cli.parameters import Duration, Parsed
+from uring.cli.parameter_types import Duration, Parsed
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
-from uring.client.partitions import counting, steering
+from uring.client.partitions import operator_actions, partition_count
 from uring.client.sync import Client
-from uring.diagnosis.unserved_work import as_text, describe_aside, describe_heavy
+from uring.diagnosis.partitions_and_rings import as_text, describe_aside, describe_heavy
 from uring.recipes.partitions import COUNT_MAX, count_in
 from uring.runtime import threaded
 
@@ -68,7 +68,7 @@ def list_(client: Client, settings: Settings) -> None:
 @with_client
 def show_(client: Client, settings: Settings, name: str) -> None:
     """Show the workers of the set NAME, with their processes and partitions."""
-    found = threaded.run(steering.look(client._core, name))
+    found = threaded.run(operator_actions.look(client._core, name))
     if settings.json:
         show_json(found)
         return
@@ -116,7 +116,7 @@ def _remarks(found: Mapping[str, Any]) -> Iterator[str]:
 @with_client
 def moves(client: Client, settings: Settings, name: str) -> None:
     """List recent moves in the set NAME and their reasons, newest first."""
-    found = threaded.run(steering.look(client._core, name)).get("moves", [])
+    found = threaded.run(operator_actions.look(client._core, name)).get("moves", [])
     rows = (
         (
             local_time(each["at"]),
@@ -136,7 +136,7 @@ def moves(client: Client, settings: Settings, name: str) -> None:
 @with_client
 def resize(client: Client, settings: Settings, name: str, count: int) -> None:
     """Resize the set NAME to COUNT partitions, a multiple of the current number."""
-    threaded.run(counting.resize(client._core, name, count))
+    threaded.run(partition_count.resize(client._core, name, count))
     show(settings, {"name": name, "count": count}, count)
 
 
@@ -159,7 +159,7 @@ def drain(client: Client, settings: Settings, name: str, worker: str, wait: floa
     deadline = time.monotonic() + (wait or 0)
     while (left := _owned_by(found, worker)) and time.monotonic() < deadline:
         time.sleep(POLL_SECONDS)
-        found = threaded.run(steering.look(client._core, name))
+        found = threaded.run(operator_actions.look(client._core, name))
     text = f"{worker} is handing {left} partitions over" if left else f"{worker} is drained"
     if left and not any(each["state"] == "active" for each in found["workers"]):
         text = f"{worker} keeps {left} partitions until another worker can take them"
@@ -205,7 +205,7 @@ def resume(client: Client, settings: Settings, name: str, numbers: Sequence[list
 
 
 def _steer(client: Client, name: str, action: str, **body: Any) -> dict[str, Any]:
-    return threaded.run(steering.act(client._core, name, action, body))
+    return threaded.run(operator_actions.act(client._core, name, action, body))
 
 
 def _show_paused(settings: Settings, found: Mapping[str, Any]) -> None:

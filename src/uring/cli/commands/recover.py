@@ -8,7 +8,7 @@ import click
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
-from uring.cli.parameters import UserPath
+from uring.cli.parameter_types import UserPath
 from uring.server import admin_token
 from uring.server.options import NODE_ID_MAX
 from uring.server.recover import recover_node, warning

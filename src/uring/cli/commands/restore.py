@@ -9,7 +9,7 @@ import click
 
 from uring.cli.commands.backup import file_errors
 from uring.cli.output import fields, local_time, show, show_text
-from uring.cli.parameters import UserPath
+from uring.cli.parameter_types import UserPath
 from uring.cli.progress import progress_bar, warn
 from uring.cli.settings import Settings
 from uring.inputs.addresses import without_scheme

@@ -14,12 +14,12 @@ from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.json_input import read_document
 from uring.cli.output import show, show_json, show_list, show_table, show_text
-from uring.cli.parameters import Parsed, UserFile, name_of
+from uring.cli.parameter_types import Parsed, UserFile, name_of
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client import RingNode
 from uring.client.sync import Client
-from uring.diagnosis.unserved_work import as_text
+from uring.diagnosis.partitions_and_rings import as_text
 from uring.errors import NotFound
 from uring.inputs.files import InputError
 from uring.recipes.partitions import count_in, ranges

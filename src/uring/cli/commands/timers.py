@@ -24,7 +24,7 @@ from uring.cli.output import (
     show_table,
     timetable_text,
 )
-from uring.cli.parameters import (
+from uring.cli.parameter_types import (
     JSON_DATA,
     KEY_PREFIX,
     Duration,
@@ -37,7 +37,7 @@ from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client import Timer
 from uring.client.jobs.backoff import DELAY_SECONDS_MAX
-from uring.client.jobs.timetable import check_zone
+from uring.client.jobs.due_time_options import check_zone
 from uring.client.sync import Client
 from uring.inputs.files import InputError
 from uring.inputs.units import format_duration, parse_duration

@@ -11,7 +11,7 @@ from uring.cli.commands.get import item_json
 from uring.cli.exit_codes import Stop
 from uring.cli.json_input import read_document
 from uring.cli.output import show_json
-from uring.cli.parameters import UserFile, name_of
+from uring.cli.parameter_types import UserFile, name_of
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.sync import Client

@@ -20,15 +20,15 @@ from twisted.internet.task import deferLater, react
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.init.addresses import Address
+from uring.cli.init.atomic_writes import keep_out_of_git
 from uring.cli.init.certificates import NODE_LIFETIME
 from uring.cli.init.folders import ClusterFolder
-from uring.cli.init.writing import keep_out_of_git
-from uring.cli.local.cluster import Cluster, Node, PortTaken, SecureCluster, require_free
-from uring.cli.local.server import NodeStopped, UringServer
-from uring.cli.parameters import UserPath
+from uring.cli.local_cluster.cluster import Cluster, Node, PortTaken, SecureCluster, require_free
+from uring.cli.local_cluster.server import NodeStopped, UringServer
+from uring.cli.parameter_types import UserPath
 from uring.cli.settings import Settings
 from uring.cli.with_client import errors_as_exits
-from uring.client.discovery import Access, announced, lock_ports, running
+from uring.client.local_cluster import Access, announced, lock_ports, running
 from uring.errors import UringError
 from uring.inputs.files import read_text
 from uring.runtime.endpoints import SECURE

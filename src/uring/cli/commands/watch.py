@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from uring.cli.output import one_line, show
-from uring.cli.parameters import KEY_PREFIX
+from uring.cli.parameter_types import KEY_PREFIX
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client import Change

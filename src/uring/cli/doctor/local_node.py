@@ -15,8 +15,8 @@ from statistics import median
 from attrs import define, evolve
 from twisted.python.usage import UsageError
 
-from uring.cli.local.cluster import PortTaken, require_free
-from uring.cli.probe import is_address
+from uring.cli.local_cluster.cluster import PortTaken, require_free
+from uring.cli.node_probe import is_address
 from uring.diagnosis.cluster_view import SECURE, Cluster, ClusterView, MemberView, Outcome, plain
 from uring.diagnosis.findings import (
     Finding,

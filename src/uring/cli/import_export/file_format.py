@@ -9,13 +9,13 @@ from typing import IO, Any
 from attrs import field, frozen
 
 from uring.cli.json_input import Place, read_objects
-from uring.client.arguments import TTL_SECONDS_MAX, TTL_SECONDS_MIN
+from uring.client.argument_checks import TTL_SECONDS_MAX, TTL_SECONDS_MIN
 from uring.client.values import Value, key_bytes, key_to_json, to_json
 from uring.inputs.files import InputError
 from uring.inputs.misspellings import quoted, suggestion
 from uring.inputs.units import format_duration, format_size, parse_duration
 from uring.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
-from uring.recipes import locks, running_keys
+from uring.recipes import ephemeral_keys, locks
 
 FIELDS = frozenset({"key", "value", "ttl", "running"})
 _WARNINGS_MAX = 10
@@ -38,7 +38,7 @@ class Record:
         if self.running is not None:
             return self.running
         is_lock = self.ttl is not None and locks.resembles_lock_key(key, bool(self.value))
-        return is_lock or running_keys.is_running(key, 0)
+        return is_lock or ephemeral_keys.is_running(key, 0)
 
     def json(self) -> dict[str, Any]:
         found = {"key": key_to_json(self.key), "value": to_json(self.value)}

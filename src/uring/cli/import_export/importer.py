@@ -18,7 +18,7 @@ from uring.client.values import key_bytes, key_to_json
 from uring.errors import BadRequest, Conflict, Forbidden, NotFound, UringError
 from uring.inputs.files import InputError
 from uring.keyspace.limits import TXN_OPERATIONS_MAX
-from uring.recipes import partitions, running_keys
+from uring.recipes import ephemeral_keys, partitions
 from uring.recipes.schedules import state as schedule_state
 from uring.recipes.schedules.keys import CRASHES
 
@@ -174,7 +174,7 @@ class Import:
                 self._count(True, len(batch))
                 return
         present = await self._present_leases(timed)
-        locks = {key for key in present if running_keys.is_running(key_bytes(key), present[key])}
+        locks = {key for key in present if ephemeral_keys.is_running(key_bytes(key), present[key])}
         # A process may be renewing the lease of a key.  With a new one, it would lose the key.
         ttls = await self._leases.ttls(present.values()) if keeps_leases else {}
         kept = {

@@ -8,8 +8,8 @@ from typing import Any
 
 from attrs import define, field, frozen
 
+from uring.cli.node_probe import gather, probe_client
 from uring.cli.output import fields
-from uring.cli.probe import gather, probe_client
 from uring.cli.settings import Settings
 from uring.diagnosis.cluster_view import ClusterView, ProbeResult
 from uring.diagnosis.findings import Finding

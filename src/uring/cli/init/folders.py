@@ -30,8 +30,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from uring.auth.tokens import digest, new_id_and_secret
 from uring.cli.init import templates
 from uring.cli.init.addresses import Address
-from uring.cli.init.certificates import KeyPair, issue, new_authority, renewed
-from uring.cli.init.writing import (
+from uring.cli.init.atomic_writes import (
     keep_out_of_git,
     new_folder,
     replace_file,
@@ -39,6 +38,7 @@ from uring.cli.init.writing import (
     write_files,
     write_folder,
 )
+from uring.cli.init.certificates import KeyPair, issue, new_authority, renewed
 from uring.inputs.files import InputError, read_pem
 from uring.inputs.toml_file import FOLDER, TomlFile
 from uring.peers.certificate_names import host_names, node_name

@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from uring.cli.init.writing import keep_out_of_git, replace_file, set_options, write_files
+from uring.cli.init.atomic_writes import keep_out_of_git, replace_file, set_options, write_files
 from uring.inputs.addresses import split_list
 from uring.inputs.files import read_pem
 from uring.inputs.toml_file import FOLDER, TomlFile

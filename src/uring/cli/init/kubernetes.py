@@ -15,8 +15,8 @@ from attrs import frozen
 
 from uring.cli.init import templates
 from uring.cli.init.addresses import DEFAULT_PORT, Address
+from uring.cli.init.atomic_writes import replace_file, write_files, write_folder
 from uring.cli.init.folders import ClusterFolder
-from uring.cli.init.writing import replace_file, write_files, write_folder
 from uring.inputs.files import read_text
 
 _NODE_IDS = (1, 2, 3)

@@ -9,14 +9,20 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 from attrs import evolve, frozen
 
-from uring.client.arguments import check_flag, check_name, check_number, check_text, encode_data
+from uring.client.argument_checks import (
+    check_flag,
+    check_name,
+    check_number,
+    check_text,
+    encode_data,
+)
 from uring.client.assignments.assignment import Assignment
 from uring.client.assignments.follower import Follower
 from uring.client.assignments.runner import TASKS_MAX, THREADS_MAX, Work
 from uring.client.errors import InvalidValue
-from uring.client.partitions.options import Worker
-from uring.client.partitions.owners import Owner
+from uring.client.partitions.owner_lookup import Owner
 from uring.client.partitions.partitions import Partitions
+from uring.client.partitions.worker_options import Worker
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
 from uring.client.transport import json_text

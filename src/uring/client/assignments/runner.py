@@ -11,7 +11,7 @@ from attrs import define, field
 from uring.client.assignments.assignment import Assignment
 from uring.client.errors import InvalidValue
 from uring.client.fencing import LockLost
-from uring.client.jobs.errors import describe_error
+from uring.client.jobs.error_text import describe_error
 from uring.client.partitions.partition import Partition
 from uring.client.partitions.partitions import PAUSE_SECONDS, PAUSE_SECONDS_MAX
 from uring.client.results import Item

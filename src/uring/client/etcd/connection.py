@@ -10,10 +10,10 @@ import msgspec
 
 import uring
 from uring.api.client_limits import Limits
-from uring.api.schema import messages
+from uring.api.schema import websocket_messages
 from uring.api.schema.values import dumps
-from uring.api.websocket.order import CommandOrder
 from uring.api.websocket.session import Session
+from uring.api.websocket.write_order import CommandOrder
 from uring.client.etcd.engine import EngineHost
 from uring.client.transport.json_text import encode
 from uring.client.transport.multiplexer import Multiplexer
@@ -39,11 +39,11 @@ class _DirectSession(Session):
 
 
 def _arguments(name: str, fields: dict[str, Any]) -> Any:
-    shapes = messages.PROTOCOLS["KV"]
+    shapes = websocket_messages.PROTOCOLS["KV"]
     try:
         return msgspec.convert(fields, shapes[name])
     except msgspec.ValidationError:  # the decoder of a node accepts 5.0 for 5, and words the error
-        return messages.decode_message(encode({name: fields}), shapes)
+        return websocket_messages.decode_message(encode({name: fields}), shapes)
 
 
 class DirectConnection(Multiplexer):

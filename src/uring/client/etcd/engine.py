@@ -7,7 +7,7 @@ from typing import Any
 from uring.api.authentication import Authenticator
 from uring.api.authorization import Guard
 from uring.api.client_limits import Limits
-from uring.api.rest.keys import Keys
+from uring.api.rest.single_key import Keys
 from uring.client.configuration import Configuration
 from uring.client.transport.requests import authorization
 from uring.client.witness.launcher import WatchedLease, Witness

@@ -6,18 +6,27 @@ from typing import Any
 
 import uring
 from uring.api.client_limits import Limits
-from uring.api.schema import holders, members, partitions, replies, ring, status, tokens, transfers
+from uring.api.schema import (
+    lock_holders,
+    members,
+    node_status,
+    partitions,
+    replies,
+    ring,
+    ring_transfers,
+    tokens,
+)
 from uring.api.schema.arguments import Outcome, ReadingTask, Task
 from uring.api.schema.assignments import GetAllAssignments
 from uring.api.schema.decode import convert, decode
 from uring.api.schema.schedules import GetSchedules
-from uring.api.schema.timers import GetAllTimers
+from uring.api.schema.timer_counts import GetAllTimers
 from uring.api.schema.values import dumps
 from uring.api.websocket.session import run_commands
 from uring.client.etcd.engine import RunningEngine
 from uring.client.transport import json_text
-from uring.client.transport.operations import Operation
 from uring.client.transport.requests import Answer
+from uring.client.transport.rest_operations import Operation
 from uring.engine.interface import Engine
 from uring.errors import Unavailable, UringError
 
@@ -27,8 +36,8 @@ def _by_name(*tasks: type[Task]) -> dict[str, type[Task]]:
 
 
 _ABOUT_THE_ENGINE = {"GetMember": members.GetNode} | _by_name(
-    *(members.Status, status.GetCluster, status.GetFindings, status.ProbeDisk),
-    *(status.GetTimeline, status.GetWarnings),
+    *(members.Status, node_status.GetCluster, node_status.GetFindings, node_status.ProbeDisk),
+    *(node_status.GetTimeline, node_status.GetWarnings),
 )
 """These have an answer even if etcd has no leader."""
 _PUBLIC = ("Version", "GetChecks")
@@ -38,8 +47,14 @@ TASKS = (
     | _by_name(
         *(members.TransferLeader, tokens.GetTokens, tokens.AddToken, tokens.RemoveToken),
         *(ring.GetSize, ring.SetSize, ring.GetNodes, ring.AddNode, ring.RemoveNode, ring.Plan),
-        *(ring.Commit, ring.Abandon, transfers.GetVnode, transfers.GetHandoffs),
-        *(holders.ListLocks, holders.BreakLock, holders.ListLeases, GetSchedules, GetAllTimers),
+        *(ring.Commit, ring.Abandon, ring_transfers.GetVnode, ring_transfers.GetHandoffs),
+        *(
+            lock_holders.ListLocks,
+            lock_holders.BreakLock,
+            lock_holders.ListLeases,
+            GetSchedules,
+            GetAllTimers,
+        ),
         *(partitions.GetAllPartitions, partitions.GetPartitions, partitions.Steer),
         GetAllAssignments,
     )
@@ -77,7 +92,7 @@ async def _outcome(engine: Engine, operation: Operation) -> Outcome:
         case "Version":
             return 200, uring.__version__, None
         case "GetChecks":
-            return await status.GetChecks(verbose=True).run(engine)
+            return await node_status.GetChecks(verbose=True).run(engine)
         case "Batch":  # its limits are sizes of JSON
             return (
                 200,

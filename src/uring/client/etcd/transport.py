@@ -13,9 +13,9 @@ from uring.client.etcd.connection import Conversation, DirectConnection
 from uring.client.etcd.engine import EngineHost
 from uring.client.transport import failover
 from uring.client.transport.commands import Command
-from uring.client.transport.nodes import COMMAND_BYTES_MAX
-from uring.client.transport.operations import Operation
+from uring.client.transport.node_transport import COMMAND_BYTES_MAX
 from uring.client.transport.requests import Answer, Call
+from uring.client.transport.rest_operations import Operation
 from uring.client.values import from_json, value_bytes
 from uring.errors import TooLarge, Unavailable, UringError
 from uring.etcd_engine.address import EtcdAddress, parse

@@ -13,7 +13,7 @@ from attrs import define
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.jobs.batching import Outcome, Writer
 from uring.client.jobs.clock import JobClock
-from uring.client.leases import HeldLease
+from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item
 from uring.client.session import Session
 from uring.client.transactions import compare, delete_op, put_op

@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
 from uring.client.jobs import time_travel
-from uring.client.jobs.errors import describe_error
-from uring.client.jobs.job import STUCK_MAX, Job
+from uring.client.jobs.error_text import describe_error
+from uring.client.jobs.execution import STUCK_MAX, Job
 from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import Run
 from uring.client.key_calls import KeyCalls

@@ -12,10 +12,10 @@ from attrs import define, field
 from uring.client.fencing import FencedKey
 from uring.client.jobs.log_filter import log_fields
 from uring.client.key_calls import KeyCalls
-from uring.client.leases import HeldLease
+from uring.client.lease_renewal import HeldLease
 from uring.client.results import TxnResult
 from uring.runtime.base import Condition, Runtime
-from uring.runtime.threads import InThread, ReusedThreads
+from uring.runtime.thread_pool import InThread, ReusedThreads
 
 if TYPE_CHECKING:
     from uring.client.context import Context

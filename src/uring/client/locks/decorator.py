@@ -9,7 +9,7 @@ from functools import wraps
 from string import Formatter
 from typing import Any
 
-from uring.client.arguments import check_text
+from uring.client.argument_checks import check_text
 from uring.client.errors import InvalidType, InvalidValue
 
 

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING, Any
 
 from attrs import define, field, frozen
 
-from uring.client.arguments import check_ttl
+from uring.client.argument_checks import check_ttl
 from uring.client.context import process_name
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.fencing import FencedKey, LockLost
-from uring.client.locks.followed_queue import FollowedQueue
 from uring.client.locks.lock import Lock
 from uring.client.locks.queue import check_name, read_queue
+from uring.client.locks.queue_watch import FollowedQueue
 from uring.client.results import Item
 from uring.client.transactions import put_op
 from uring.client.values import Value, check_value

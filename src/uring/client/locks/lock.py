@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any, Self
 
 from attrs import define, field, setters
 
-from uring.client.arguments import check_timeout, check_ttl
+from uring.client.argument_checks import check_timeout, check_ttl
 from uring.client.context_managers import InLoop, end_block
 from uring.client.fencing import FencedKey, LockLost
-from uring.client.leases import HeldLease
+from uring.client.lease_renewal import HeldLease
+from uring.client.locks.deadlock_detection import Block, begin_block, enclosing_locks
 from uring.client.locks.errors import LockTimeout, LockUnavailable, SelfDeadlock, Unanswered
 from uring.client.locks.holders import Holders, describe, read_holders
-from uring.client.locks.nesting import Block, begin_block, enclosing_locks
 from uring.client.locks.queue import Place, check_name
 from uring.client.locks.semaphores import SharedPlace
 from uring.client.values import Value, check_value

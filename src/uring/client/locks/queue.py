@@ -14,10 +14,10 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from uring.client.arguments import check_length, check_text
+from uring.client.argument_checks import check_length, check_text
 from uring.client.errors import InvalidValue, parsing
 from uring.client.key_calls import KeyCalls
-from uring.client.leases import HeldLease
+from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.client.transport.commands import Command

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from uring.client.leases import HeldLease
+from uring.client.lease_renewal import HeldLease
 from uring.client.locks.holders import limit_of
 from uring.client.locks.queue import Place, read_queue
 from uring.client.transport.failover import PAUSE_SECONDS

@@ -12,7 +12,7 @@ from attrs import define, field
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.fencing import FencedKey
 from uring.client.key_calls import KeyCalls
-from uring.client.partitions.loads import LoadMeter
+from uring.client.partitions.load_meter import LoadMeter
 from uring.client.transactions import put_op
 from uring.runtime.base import Condition, Runtime
 

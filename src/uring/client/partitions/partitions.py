@@ -10,16 +10,16 @@ from typing import TYPE_CHECKING, Any, Self
 from attrs import define, field
 
 from uring.client.abandoned_leases import LeaseCalls
-from uring.client.arguments import check_length, check_seconds, check_text, check_timeout
+from uring.client.argument_checks import check_length, check_seconds, check_text, check_timeout
 from uring.client.context_managers import InLoop, end_block
 from uring.client.errors import InvalidValue
 from uring.client.fencing import LockLost
-from uring.client.partitions import counting
-from uring.client.partitions.counting import check_count
-from uring.client.partitions.membership import RETRY_SECONDS, Membership
-from uring.client.partitions.options import Worker
-from uring.client.partitions.owners import Owner, OwnerMap
+from uring.client.partitions import partition_count
+from uring.client.partitions.owner_lookup import Owner, OwnerMap
 from uring.client.partitions.partition import Partition
+from uring.client.partitions.partition_count import check_count
+from uring.client.partitions.worker import RETRY_SECONDS, Membership
+from uring.client.partitions.worker_options import Worker
 from uring.errors import NotFound, UringError
 from uring.recipes.partitions import COUNT_MAX, Keys, partition_number
 from uring.runtime.base import Cancellable, Condition, Runtime, Task
@@ -128,7 +128,7 @@ class Partitions:
         try:
             self._count = await self._shared_map("count").count()
         except NotFound:
-            self._count = await counting.create(self._calls, self.name, self._wanted)
+            self._count = await partition_count.create(self._calls, self.name, self._wanted)
         return self._count
 
     def _loading(self) -> Awaitable[object] | None:
@@ -158,7 +158,7 @@ class Partitions:
         With N partitions, partition p splits into p, p + N, p + 2N and so on, once its owner has
         stopped working on it.
         """
-        await counting.resize(self._calls, self.name, count)
+        await partition_count.resize(self._calls, self.name, count)
         if self._followed is not None:  # whose watch may be a moment behind
             self._followed.last_count = count
 
@@ -327,7 +327,7 @@ class Partitions:
 
     async def _create(self) -> None:
         """Read the number of partitions, which the first worker stores."""
-        self._count = await counting.create(self._calls, self.name, self._wanted)
+        self._count = await partition_count.create(self._calls, self.name, self._wanted)
         if self._wanted not in (None, self._count):
             self._runtime.log.warn(
                 "{name} has {count} partitions, not {wanted}; to change this: "
@@ -362,7 +362,7 @@ class Partitions:
             while self._membership is ended:
                 try:
                     # The number may be gone, too: it was deleted, or an older backup was restored.
-                    self._count = await counting.create(self._calls, self.name, self.count)
+                    self._count = await partition_count.create(self._calls, self.name, self.count)
                     await self._join()
                 except UringError as error:
                     self._runtime.log.info(

@@ -7,7 +7,7 @@ from contextlib import suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
-from uring.client.arguments import (
+from uring.client.argument_checks import (
     check_length,
     check_number,
     check_seconds,

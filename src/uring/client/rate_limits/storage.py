@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
 from attrs import define
 from msgspec.structs import replace
 
-from uring.client.arguments import TTL_SECONDS_MAX
+from uring.client.argument_checks import TTL_SECONDS_MAX
 from uring.client.cluster_time import read_origin, trusts_own_clock
 from uring.client.errors import parsing
 from uring.client.key_calls import KeyCalls

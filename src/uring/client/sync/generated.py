@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, BinaryIO, Literal, Self, overload
 
-from uring.client.arguments import CONCURRENCY, TTL_SECONDS
+from uring.client.argument_checks import CONCURRENCY, TTL_SECONDS
 from uring.client.sync.facade import Facade, JobResult
 from uring.client.values import Decoded
 
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from uring.client.locks.elections import Leader
     from uring.client.locks.elections import Leadership as CoreLeadership
     from uring.client.locks.lock import Lock as CoreLock
-    from uring.client.partitions.owners import Owner
+    from uring.client.partitions.owner_lookup import Owner
     from uring.client.partitions.partition import Partition as CorePartition
     from uring.client.partitions.partitions import Partitions as CorePartitions
     from uring.client.rate_limits.rate_limit import RateLimit as CoreRateLimit

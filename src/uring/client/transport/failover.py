@@ -23,7 +23,7 @@ from uring.errors import (
 from uring.runtime import endpoints as addresses
 from uring.runtime.base import Runtime
 from uring.runtime.errors import most_informative, none_reachable
-from uring.runtime.race import DELAY_SECONDS
+from uring.runtime.happy_eyeballs import DELAY_SECONDS
 
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 0.5
 """The pause after the first round of all nodes, which doubles with each round."""

@@ -6,15 +6,15 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from uring.client.transport.connection import STAMPED, UNSTAMPED, Connection
-from uring.client.transport.liveness import Liveness
+from uring.client.transport.keepalive import Liveness
 from uring.client.transport.rest import RestConnections
-from uring.client.transport.websocket import NoWebSocket
+from uring.client.transport.websocket_connection import STAMPED, UNSTAMPED, Connection
+from uring.client.transport.websocket_frames import NoWebSocket
 from uring.errors import TooManyFailures, Unauthorized, Unavailable, UringError
 from uring.runtime.base import Runtime
 from uring.runtime.errors import most_informative, unreachable
+from uring.runtime.happy_eyeballs import hedge, race
 from uring.runtime.network import CONNECT_SECONDS, Network, Route
-from uring.runtime.race import hedge, race
 
 _REFUSALS = (Unauthorized.status, TooManyFailures.status, Unavailable.status)
 """Answers of a node to the handshake that it would give to any request."""

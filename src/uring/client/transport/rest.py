@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from uring.client.transport.liveness import LATE_SECONDS, QUIET_SECONDS, Liveness
+from uring.client.transport.keepalive import LATE_SECONDS, QUIET_SECONDS, Liveness
 from uring.client.transport.requests import Answer, Request
 from uring.errors import Unavailable
 from uring.runtime.base import Cancellable, Runtime, Task

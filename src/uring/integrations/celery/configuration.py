@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from celery import Celery
 from celery.exceptions import ImproperlyConfigured
 
-from uring.client.arguments import TTL_SECONDS, check_text, check_ttl
+from uring.client.argument_checks import TTL_SECONDS, check_text, check_ttl
 from uring.client.sync import Client
 from uring.integrations.celery.django_project import django_settings
 

@@ -12,13 +12,13 @@ from typing import Any
 
 from celery import Celery
 
-from uring.client.jobs.errors import describe_error
+from uring.client.jobs.error_text import describe_error
 from uring.client.sync import Run, Timers
 from uring.integrations.celery.broker import connect_once
 from uring.integrations.celery.configuration import Configuration, can_use_django_client
-from uring.integrations.celery.delayed import decode
+from uring.integrations.celery.delayed_tasks import decode
 from uring.integrations.celery.django_project import close_old_connections
-from uring.integrations.celery.ticker import STOP_SECONDS
+from uring.integrations.celery.scheduler_thread import STOP_SECONDS
 from uring.recipes.celery_names import delayed_tasks
 
 CONCURRENCY = 4

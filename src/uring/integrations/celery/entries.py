@@ -9,7 +9,7 @@ from celery import schedules
 from celery.beat import ScheduleEntry
 from celery.utils.time import maybe_make_aware
 
-from uring.client.jobs.schedules.ranking import digest
+from uring.client.jobs.schedules.claim_order import digest
 from uring.recipes.locks import is_valid_name
 from uring.recipes.schedules.state import State
 from uring.recipes.timetable import Timetable

@@ -13,10 +13,10 @@ from typing import Any
 from celery import Celery, beat
 
 from uring.client.jobs.schedules.external import ExternalSchedules
-from uring.integrations.celery.base import BaseScheduler
+from uring.integrations.celery.base_scheduler import BaseScheduler
 from uring.integrations.celery.django_project import close_old_connections, warn_of_database_entries
+from uring.integrations.celery.scheduler_thread import Ticker
 from uring.integrations.celery.sender import Sender
-from uring.integrations.celery.ticker import Ticker
 from uring.runtime.threaded import process_loop, run
 
 log = logging.getLogger("celery.beat")

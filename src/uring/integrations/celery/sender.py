@@ -11,7 +11,7 @@ from attrs import evolve
 from celery.beat import DEFAULT_MAX_INTERVAL, ScheduleEntry, Scheduler  # type: ignore[attr-defined]
 
 from uring.client.context import process_name
-from uring.client.jobs.errors import describe_error
+from uring.client.jobs.error_text import describe_error
 from uring.client.jobs.schedules.external import ExternalSchedules, Stored
 from uring.integrations.celery import entries
 from uring.integrations.celery.broker import is_refusal

@@ -9,7 +9,7 @@ from typing import Any
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 
-from uring.client.arguments import check_number
+from uring.client.argument_checks import check_number
 from uring.client.configuration import Configuration, configure
 from uring.integrations.sql.backend import KEEP_DAYS
 

@@ -13,7 +13,7 @@ from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
-from uring.integrations.django.commits import Hook, waiting_hooks
+from uring.integrations.django.commit_hooks import Hook, waiting_hooks
 from uring.integrations.django.lazy_client import context
 from uring.integrations.django.registry import Job, add_job_hooks, jobs
 

@@ -19,7 +19,7 @@ from uring.client.sync import Client
 from uring.client.sync.facade import Facade, present
 from uring.client.transport.failover import Limits
 from uring.integrations.django.configuration import client_configuration
-from uring.integrations.django.job_threads import DjangoRuntime
+from uring.integrations.django.job_connections import DjangoRuntime
 
 _UNREAD = Configuration((), None, TIMEOUT_SECONDS, Limits(0, None, True, True), None, None)
 

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 
 from django.db import DEFAULT_DB_ALIAS
 
-from uring.client.arguments import TTL_SECONDS
+from uring.client.argument_checks import TTL_SECONDS
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_database
 from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.lazy_client import client
-from uring.integrations.sql.locks import fenced_lock
+from uring.integrations.sql.atomic_lock import fenced_lock
 
 if TYPE_CHECKING:
     from uring.client.sync import Lock

@@ -15,7 +15,11 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import TransactionManagementError
 
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_alias, log
-from uring.integrations.django.commits import change_on_commit, open_transactions, relay_on_commit
+from uring.integrations.django.commit_hooks import (
+    change_on_commit,
+    open_transactions,
+    relay_on_commit,
+)
 from uring.integrations.sql.backend import VENDORS
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import Backlog, Row

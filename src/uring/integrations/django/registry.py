@@ -14,13 +14,13 @@ from django.db import transaction
 from django.db.transaction import TransactionManagementError
 from django.utils.module_loading import import_string
 
-from uring.client.arguments import check_flag
-from uring.client.jobs.errors import describe_error
+from uring.client.argument_checks import check_flag
+from uring.client.jobs.error_text import describe_error
 from uring.client.jobs.retry_options import GiveUp
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_database
 from uring.integrations.django.configuration import read_setting
+from uring.integrations.django.conversions import aware_times_in_queries
 from uring.integrations.django.lazy_client import client
-from uring.integrations.django.values import aware_times_in_queries
 from uring.integrations.sql.atomic_jobs import AtomicJob
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from django.db import DEFAULT_DB_ALIAS
 from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.lazy_client import client
 from uring.integrations.django.registry import Job, jobs
-from uring.integrations.sql.options import ScheduleOptions, check_timetable, dotted_path
+from uring.integrations.sql.job_options import ScheduleOptions, check_timetable, dotted_path
 
 if TYPE_CHECKING:
     from uring.client.sync import Run, Schedule

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any
 from unittest import TestCase, TestResult
 
 from uring.errors import NotFound
+from uring.integrations.django.conversions import as_aware, as_json
 from uring.integrations.django.inline_worker import apply_timer_changes
 from uring.integrations.django.registry import jobs
 from uring.integrations.django.schedules import ScheduledJob
 from uring.integrations.django.timer_sets import Handler
-from uring.integrations.django.values import as_aware, as_json
 
 if TYPE_CHECKING:
     from uring.client.sync import Run

@@ -11,15 +11,15 @@ from attrs import frozen
 from django.conf import settings
 from django.db import DEFAULT_DB_ALIAS
 
-from uring.client.arguments import TTL_SECONDS
+from uring.client.argument_checks import TTL_SECONDS
 from uring.client.jobs.timers.records import TimerArguments
 from uring.integrations.django.configuration import prefixed
+from uring.integrations.django.conversions import as_aware, as_json
 from uring.integrations.django.lazy_client import client
 from uring.integrations.django.outbox import change_timers
 from uring.integrations.django.registry import Job, jobs
-from uring.integrations.django.values import as_aware, as_json
-from uring.integrations.sql.changes import rows_to_cancel, rows_to_set, rows_to_set_many
-from uring.integrations.sql.options import HandlerOptions, check_handler_options
+from uring.integrations.sql.job_options import HandlerOptions, check_handler_options
+from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, rows_to_set_many
 
 if TYPE_CHECKING:
     from uring.client.sync import PastRun, Run, Timer, Timers

@@ -2,6 +2,7 @@
 
 They are written once, as blocking code.  Django and SQLAlchemy each supply a ``Backend``.
 
-Start with ``backend.py``.  ``fences.py`` has the rules by which the database commits a run once
-and refuses stale holders, and ``relay.py`` those by which committed timers reach the cluster.
+Start with ``backend.py``.  ``fence_table.py`` has the rules by which the database commits a run
+once and refuses stale holders, and ``outbox_relay.py`` those by which committed timers reach the
+cluster.
 """

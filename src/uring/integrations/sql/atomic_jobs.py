@@ -16,11 +16,11 @@ from attrs import frozen
 
 from uring.client.jobs.retry_options import GiveUp
 from uring.integrations.sql.backend import Backend, Connection
-from uring.integrations.sql.fences import HOOKS, RUN, Fences, Holder, confirm, require_held
+from uring.integrations.sql.fence_table import HOOKS, RUN, Fences, Holder, confirm, require_held
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import has_table, timer_digest
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
-from uring.integrations.sql.running_timer import RunningTimer, Superseded, running_timer
+from uring.integrations.sql.timer_cancellation import RunningTimer, Superseded, running_timer
 from uring.recipes.schedules.keys import STATE
 from uring.recipes.timers import Keys
 

@@ -7,12 +7,14 @@ from typing import TypeVar
 
 from attrs import frozen
 
-from uring.client import redirection
+from uring.client import endpoint_override
 from uring.client.errors import is_transient
-from uring.client.jobs.timetable import now_ms
+from uring.client.jobs.due_time_options import now_ms
 from uring.client.key_calls import KeyCalls
 from uring.errors import Unavailable, UringError
 from uring.integrations.sql.backend import Backend, Connection
+from uring.integrations.sql.outbox_relay import Relay, by_set, refuse_older_relays
+from uring.integrations.sql.outbox_sweeper import Sweeper
 from uring.integrations.sql.outbox_table import (
     Backlog,
     OutboxTable,
@@ -20,10 +22,8 @@ from uring.integrations.sql.outbox_table import (
     in_batches,
     write_rows,
 )
-from uring.integrations.sql.relay import Relay, by_set, refuse_older_relays
 from uring.integrations.sql.row_locks import RowBusy
-from uring.integrations.sql.running_timer import running_timer
-from uring.integrations.sql.sweeper import Sweeper
+from uring.integrations.sql.timer_cancellation import running_timer
 from uring.recipes.timers import Keys
 from uring.runtime.base import monotonic
 
@@ -63,7 +63,7 @@ class Outbox:
 
     def _relay_quickly(self, sweeper: Sweeper, digests: list[str]) -> bool:
         """Return whether the rows are gone."""
-        patience = self.backend.context.timeout if redirection.is_active() else ANSWER_SECONDS
+        patience = self.backend.context.timeout if endpoint_override.is_active() else ANSWER_SECONDS
         table, now = OutboxTable(self.backend, BUSY_SECONDS), self._now_ms()
         relay, is_done = Relay(table, self._ask_briefly, patience), True
         for batch in in_batches(digests):
@@ -86,7 +86,7 @@ class Outbox:
         async def ask() -> T:
             transport = context.transport
             calls = KeyCalls(transport, transport.limits._replace(wait_for_ready=False))
-            if redirection.is_active():  # a test must not depend on the speed of its machine
+            if endpoint_override.is_active():  # a test must not depend on the speed of its machine
                 return await request(calls)
             return await context.runtime.timeout(ANSWER_SECONDS, request(calls))
 

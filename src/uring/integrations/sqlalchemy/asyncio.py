@@ -12,14 +12,14 @@ from sqlalchemy import MetaData
 from sqlalchemy.util import greenlet_spawn
 
 from uring.client import PastRun
-from uring.client.arguments import TTL_SECONDS
+from uring.client.argument_checks import TTL_SECONDS
 from uring.client.asyncio import Client
 from uring.client.jobs.run import Run
 from uring.client.jobs.timers.records import Timer, TimerArguments
 from uring.client.jobs.timers.timers import Timers
 from uring.client.locks.lock import Lock
 from uring.integrations.sql.backend import KEEP_DAYS
-from uring.integrations.sql.options import HandlerOptions, ScheduleOptions
+from uring.integrations.sql.job_options import HandlerOptions, ScheduleOptions
 from uring.integrations.sql.outbox_table import Backlog
 from uring.integrations.sqlalchemy.backend import AsyncSessionBackend
 from uring.integrations.sqlalchemy.core import Core

@@ -14,7 +14,7 @@ from sqlalchemy.orm import Session
 from sqlalchemy.util import await_only, greenlet_spawn
 
 from uring.integrations.sql.backend import VENDORS, Backend, Connection
-from uring.integrations.sqlalchemy.commits import CommitHooks, log
+from uring.integrations.sqlalchemy.commit_hooks import CommitHooks, log
 from uring.integrations.sqlalchemy.tables import FENCE, OUTBOX
 
 if TYPE_CHECKING:

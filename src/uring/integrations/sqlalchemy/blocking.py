@@ -12,11 +12,11 @@ from sqlalchemy import MetaData
 from sqlalchemy.orm import Session
 
 from uring.client import PastRun
-from uring.client.arguments import TTL_SECONDS
+from uring.client.argument_checks import TTL_SECONDS
 from uring.client.jobs.timers.records import Timer, TimerArguments
 from uring.client.sync import Client, Lock, Run, Timers
 from uring.integrations.sql.backend import KEEP_DAYS
-from uring.integrations.sql.options import HandlerOptions, ScheduleOptions
+from uring.integrations.sql.job_options import HandlerOptions, ScheduleOptions
 from uring.integrations.sql.outbox_table import Backlog
 from uring.integrations.sqlalchemy.backend import SessionBackend
 from uring.integrations.sqlalchemy.core import Core

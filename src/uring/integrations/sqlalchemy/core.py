@@ -11,14 +11,14 @@ from attrs import define, field
 from sqlalchemy import MetaData
 from sqlalchemy.exc import InvalidRequestError
 
-from uring.client.arguments import check_number, check_text
+from uring.client.argument_checks import check_number, check_text
+from uring.integrations.sql.atomic_lock import fenced_lock
 from uring.integrations.sql.backend import core_of
-from uring.integrations.sql.changes import rows_to_cancel, rows_to_set, rows_to_set_many
-from uring.integrations.sql.locks import fenced_lock
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import Row, has_table
+from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, rows_to_set_many
 from uring.integrations.sqlalchemy.backend import SessionBackend, SessionConnection
-from uring.integrations.sqlalchemy.commits import CommitHooks
+from uring.integrations.sqlalchemy.commit_hooks import CommitHooks
 from uring.integrations.sqlalchemy.tables import add_tables
 
 

@@ -17,7 +17,7 @@ from sqlalchemy.orm import Session
 from uring.errors import NotFound
 from uring.integrations.sql.atomic_jobs import AtomicJob
 from uring.integrations.sql.backend import core_of
-from uring.integrations.sql.options import (
+from uring.integrations.sql.job_options import (
     HandlerOptions,
     ScheduleOptions,
     check_handler_options,

@@ -20,7 +20,7 @@ from twisted.python.failure import Failure
 
 from uring.engine.metrics import BackupStatus, OtherCluster
 from uring.errors import UringError
-from uring.keyspace.counters import clock_revision
+from uring.keyspace.successor_revision import clock_revision
 from uring.node.backup.directory import Archive, ArchiveError, Kept
 from uring.node.backup.streaming import PATIENCE_SECONDS, Backup
 from uring.node.context import Context

@@ -19,10 +19,10 @@ from uring.errors import BadRequest
 from uring.keyspace.commands import Command, Grant, Put, Txn, unwrapped
 from uring.keyspace.keys import value_bytes_max
 from uring.keyspace.leases import EARLIER_ID_END, LARGER_IDS_VERSION
-from uring.keyspace.validation import largest_value
+from uring.keyspace.txn_validation import largest_value
 from uring.node.context import Context
+from uring.node.fail_stop import ProgramTooOld
 from uring.node.members.member import encode_member
-from uring.node.runner import ProgramTooOld
 from uring.peers.hello import Hello, HelloRefused
 from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle, ProposalDropped
 from uring.store.transaction import StateTransaction

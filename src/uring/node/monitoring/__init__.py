@@ -1,4 +1,4 @@
 """A node's observations of itself and its cluster, for operators.
 
-Start with ``health.py``, which has the report that every node sends to the others.
+Start with ``health_reports.py``, which has the report that every node sends to the others.
 """

@@ -23,7 +23,7 @@ from uring.errors import NoLeader, NotMember, Unavailable
 from uring.node.context import Context
 from uring.node.members.admission import Admission
 from uring.node.requests.command_batches import Proposals
-from uring.node.requests.reads import LinearizableReads
+from uring.node.requests.linearizable_reads import LinearizableReads
 from uring.peers.messages import AdminReply, AdminRequest, Forward, ForwardRefused, RenewalRequest
 from uring.raft.messages import ReadIndex
 from uring.raft.types import Role

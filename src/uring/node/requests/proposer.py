@@ -9,7 +9,7 @@ from attrs import define, field
 
 from uring.errors import NotLeader, NotMember, Overloaded
 from uring.node.context import Context
-from uring.node.outbox import Outbox
+from uring.node.outgoing_messages import Outbox
 from uring.node.requests.availability import ServingStatus
 from uring.node.requests.command_batches import Proposals
 from uring.peers.messages import Forward, ForwardRefused

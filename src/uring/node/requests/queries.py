@@ -27,15 +27,15 @@ from twisted.python.failure import Failure
 
 from uring.engine.callbacks import Check, Done, call_back
 from uring.errors import OutcomeUnknown, Overloaded, Unavailable
-from uring.keyspace.answers import answer, answer_within
 from uring.keyspace.commands import Op, Query, Range, RangeResult, Txn, TxnResult
-from uring.keyspace.metering import Budget, OverBudget
 from uring.keyspace.omitted_values import complete, is_incomplete
 from uring.keyspace.paging import Cursors
-from uring.keyspace.validation import count_parts
+from uring.keyspace.queries import answer, answer_within
+from uring.keyspace.txn_validation import count_parts
+from uring.keyspace.work_budget import Budget, OverBudget
 from uring.node.context import Context
 from uring.node.interfaces import Thread
-from uring.node.requests.reads import WaitingRead
+from uring.node.requests.linearizable_reads import WaitingRead
 from uring.store.failures import StoreFailed
 from uring.store.view import StateView
 

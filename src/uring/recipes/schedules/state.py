@@ -10,9 +10,9 @@ import msgspec
 from attrs import evolve, frozen
 
 from uring.recipes.errors import InvalidValue
-from uring.recipes.retries import crash_pause, retry_pause
+from uring.recipes.retry_rules import crash_pause, retry_pause
 from uring.recipes.schedules.keys import HISTORY, HISTORY_LENGTH, STATE
-from uring.recipes.stored import HasValue, decode
+from uring.recipes.stored_json import HasValue, decode
 from uring.recipes.timetable import Timetable, latest_due
 
 FORMER_MAX = 20

@@ -9,7 +9,7 @@ from django.test import override_settings
 from tests.integrations.celery.support import World
 from tests.integrations.django.project.support import ThreadsTestCase
 from tests.support.waiting import wait_until
-from uring.integrations.celery import Scheduler, cancel_later, delayed, send_later
+from uring.integrations.celery import Scheduler, cancel_later, delayed_tasks, send_later
 from uring.integrations.django import backlog, client
 
 
@@ -44,7 +44,7 @@ class DelayedTests(ThreadsTestCase):
             self.assertEqual(self.change_in_transactions(app), 2)
 
     def test_changes_for_another_cluster_wait_for_the_commit_and_warn(self):
-        delayed._warn_of_own_client.cache_clear()
+        delayed_tasks._warn_of_own_client.cache_clear()
         app = World().app({}, uring_endpoints=os.environ["URING_ENDPOINTS"])
         with self.assertLogs("uring.celery"):
             self.assertEqual(self.change_in_transactions(app), 0)

@@ -14,7 +14,7 @@ from uring.client.sync import Lock, LockLost, LockTimeout
 from uring.integrations.django import atomic_lock, client
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection
 from uring.integrations.django.models import Fence
-from uring.integrations.sql import fences
+from uring.integrations.sql import fence_table
 from uring.testbed.node import fresh_node
 
 IS_SQLITE = connection.vendor == "sqlite"
@@ -171,7 +171,9 @@ class TokenTests(ThreadsTestCase):
             transaction.atomic(),
         ):
             self.assertEqual(stale.token, token)
-            fences.Fences(DjangoBackend("default"), DjangoConnection("default")).check_token(stale)
+            fence_table.Fences(DjangoBackend("default"), DjangoConnection("default")).check_token(
+                stale
+            )
         self.assertEqual(list(Fence.objects.values()), before)
 
     def test_stale_holder_is_refused(self):
@@ -197,7 +199,7 @@ class TokenTests(ThreadsTestCase):
             write("", name)
         age_rows()
         write("", "a")
-        with mock.patch.object(fences, "DELETED_AT_ONCE", 1):
+        with mock.patch.object(fence_table, "DELETED_AT_ONCE", 1):
             write("", "d")
             self.assertEqual(Fence.objects.count(), 3)
             write("", "e")

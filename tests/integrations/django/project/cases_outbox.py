@@ -24,7 +24,7 @@ from uring.integrations.django.backend import DjangoBackend
 from uring.integrations.django.models import Outbox as Rows
 from uring.integrations.django.outbox import _warn_once
 from uring.integrations.django.registry import jobs
-from uring.integrations.sql import outbox, running_timer
+from uring.integrations.sql import outbox, timer_cancellation
 from uring.integrations.sql.outbox_table import OutboxTable
 
 IS_POSTGRESQL = connection.vendor == "postgresql"
@@ -266,7 +266,7 @@ class AtomicJobTests(OutboxTestCase):
 
         reminders.set("a", after=0)
         with (
-            mock.patch.object(running_timer, "read_rows", read_after_relay),
+            mock.patch.object(timer_cancellation, "read_rows", read_after_relay),
             self.assertLogs("uring.django", "INFO") as logs,
         ):
             start(remind)

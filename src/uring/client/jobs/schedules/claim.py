@@ -8,7 +8,7 @@ from collections.abc import Callable
 from attrs import define, field
 
 from uring.client.jobs.claim import Claim, JobSession, Operations, Records
-from uring.client.leases import HeldLease
+from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
 from uring.recipes.schedules.keys import RUN, STATE, history_key

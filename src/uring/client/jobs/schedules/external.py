@@ -15,12 +15,12 @@ from attrs import evolve
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.jobs.claim import Claim, Operations
 from uring.client.jobs.schedules.claim import ScheduleClaim, is_unchanged, put_history, put_state
-from uring.client.jobs.schedules.ranking import digest
-from uring.client.jobs.schedules.worker import ScheduleSession
+from uring.client.jobs.schedules.claim_order import digest
+from uring.client.jobs.schedules.session import ScheduleSession
 from uring.client.results import Item
 from uring.client.transactions import delete_op, put_op
 from uring.errors import UringError
-from uring.recipes.retries import INTERRUPTED
+from uring.recipes.retry_rules import INTERRUPTED
 from uring.recipes.schedules.keys import (
     REMOVED,
     RUN,

@@ -8,16 +8,16 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, get_args
 from zoneinfo import ZoneInfo
 
-from uring.client.arguments import check_length, check_number, check_text, check_ttl
+from uring.client.argument_checks import check_length, check_number, check_text, check_ttl
 from uring.client.errors import RETRY_SECONDS, InvalidValue
-from uring.client.jobs.job import Job
+from uring.client.jobs.due_time_options import check_time, make_timetable, now_ms
+from uring.client.jobs.execution import Job
 from uring.client.jobs.lifecycle import Service, Waiter
 from uring.client.jobs.past_run import PastRun
 from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import Run
 from uring.client.jobs.schedules import control
 from uring.client.jobs.schedules.runner import Runner
-from uring.client.jobs.timetable import check_time, make_timetable, now_ms
 from uring.client.key_calls import KeyCalls
 from uring.client.locks.queue import check_name
 from uring.client.transactions import get_op

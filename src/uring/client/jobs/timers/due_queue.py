@@ -13,7 +13,7 @@ from uring.client.results import Page
 from uring.client.values import Value, from_json, key_from_json
 from uring.client.watches.watch import Change, watch
 from uring.errors import UringError
-from uring.recipes.retries import SUSPECT_CRASHES
+from uring.recipes.retry_rules import SUSPECT_CRASHES
 from uring.recipes.timers import Entry, Keys
 from uring.recipes.timetable import is_known_zone
 from uring.runtime.base import Condition

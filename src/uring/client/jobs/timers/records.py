@@ -11,9 +11,9 @@ from zoneinfo import ZoneInfo
 import msgspec
 from attrs import frozen
 
-from uring.client.arguments import check_seconds, encode_data
+from uring.client.argument_checks import check_seconds, encode_data
 from uring.client.errors import InvalidValue
-from uring.client.jobs.timetable import check_time, check_zone, make_timetable
+from uring.client.jobs.due_time_options import check_time, check_zone, make_timetable
 from uring.recipes.timers import Record
 from uring.recipes.timetable import TIME_MAX, Timetable
 

@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 from zoneinfo import ZoneInfo
 
-from uring.client.arguments import (
+from uring.client.argument_checks import (
     CONCURRENCY,
     check_flag,
     check_name,
@@ -19,7 +19,8 @@ from uring.client.arguments import (
 )
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.jobs.backoff import Backoff, check_delay
-from uring.client.jobs.job import Job
+from uring.client.jobs.due_time_options import now_ms
+from uring.client.jobs.execution import Job
 from uring.client.jobs.lifecycle import Service, Waiter
 from uring.client.jobs.past_run import PastRun
 from uring.client.jobs.retry_options import Options
@@ -40,7 +41,6 @@ from uring.client.jobs.timers.records import (
     make_record,
 )
 from uring.client.jobs.timers.worker import TimerWorker
-from uring.client.jobs.timetable import now_ms
 from uring.client.key_calls import KeyCalls
 from uring.recipes.timers import NAME_BYTES_MAX, SET_NAME_BYTES_MAX, Keys, Record
 

@@ -12,25 +12,25 @@ from msgspec.structs import replace
 from uring.client.context import process_name
 from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
 from uring.client.jobs.claim import Claim, JobSession, Operations, Records
-from uring.client.jobs.errors import describe_error
-from uring.client.jobs.job import STUCK_MAX, Job, Progress, Result
+from uring.client.jobs.error_text import describe_error
+from uring.client.jobs.execution import STUCK_MAX, Job, Progress, Result
 from uring.client.jobs.lifecycle import LOOK_SECONDS
 from uring.client.jobs.log_filter import log_fields
 from uring.client.jobs.run import Run
 from uring.client.jobs.timers.changes import as_operations
 from uring.client.jobs.timers.due_queue import Due, DueQueue
 from uring.client.jobs.timers.history import delete_expired, store_keep
-from uring.client.leases import HeldLease
+from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import UringError
-from uring.recipes.retries import GIVEN_UP, INTERRUPTED, outcome_of
+from uring.recipes.retry_rules import GIVEN_UP, INTERRUPTED, outcome_of
 from uring.recipes.timer_history import Event, add_event, keep_of
 from uring.recipes.timers import ClaimInfo, Entry, Keys, Record, WorkerInfo
 from uring.recipes.timetable import is_known_zone
 from uring.runtime.base import Cancellable, Condition
-from uring.runtime.threads import ReusedThreads
+from uring.runtime.thread_pool import ReusedThreads
 
 if TYPE_CHECKING:
     from uring.client.context import Context

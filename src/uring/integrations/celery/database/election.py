@@ -12,11 +12,11 @@ from threading import Event, Thread
 
 from uring.client.errors import is_transient
 from uring.client.jobs.clock import JobClock
-from uring.client.jobs.errors import describe_error
+from uring.client.jobs.error_text import describe_error
 from uring.client.sync import Leadership
 from uring.errors import UringError
 from uring.integrations.celery.configuration import Configuration
-from uring.integrations.celery.ticker import STOP_SECONDS
+from uring.integrations.celery.scheduler_thread import STOP_SECONDS
 from uring.recipes.celery_names import ACTIVE_BEAT, ELECTION
 from uring.runtime.threaded import process_loop, run
 

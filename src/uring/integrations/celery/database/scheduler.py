@@ -19,12 +19,12 @@ from django import db
 from django_celery_beat import schedulers
 
 from uring.errors import UringError
-from uring.integrations.celery.base import BaseScheduler
+from uring.integrations.celery.base_scheduler import BaseScheduler
 from uring.integrations.celery.broker import is_refusal
 from uring.integrations.celery.database.election import RETRY_SECONDS, Candidate, Term
 from uring.integrations.celery.database.rows import RowEntry, install
 from uring.recipes.celery_names import ACTIVE_BEAT, SENT
-from uring.recipes.stored import decode
+from uring.recipes.stored_json import decode
 
 CONNECTION_SECONDS = 5.0
 """How long a database connection is kept at least, because connecting delays a task."""

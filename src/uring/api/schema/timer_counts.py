@@ -1,0 +1,176 @@
+"""The tasks that count the timers of each set, and name those with problems.
+
+The counts come from the indexes of a set, so that the timers and their data are not read.  The
+node updates its last count of a range from the history (keyspace/paging.py) if the range has the
+same start, so no counted range may start at the current time.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from msgspec.structs import replace
+
+from uring.api.schema.arguments import Outcome, ReadingTask
+from uring.api.schema.named_sets import prefix_range, set_names
+from uring.engine.interface import Engine
+from uring.engine.requests import compute, read
+from uring.errors import NotFound
+from uring.keyspace.commands import Range, RangeResult
+from uring.keyspace.records import CLIENT, KeyValue
+from uring.recipes.retry_rules import INTERRUPTED, SUSPECT_CRASHES, TIMED_OUT
+from uring.recipes.schedules.views import OVERDUE_SECONDS
+from uring.recipes.timer_history import History
+from uring.recipes.timers import PREFIX, ClaimInfo, Failure, Keys, Record, WorkerInfo
+
+EXAMINED_MAX = 10_000
+"""The number of failures and of claims that are read for each set.  Further ones are counted."""
+EXAMPLES_MAX = 5
+FEW_KEYS = 100
+"""More keys are decoded in a thread."""
+
+
+class GetAllTimers(ReadingTask, frozen=True):
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        views = []
+        for name in await set_names(engine, PREFIX, is_stale):
+            with suppress(NotFound):  # programs may keep other keys there
+                views.append(await _view(engine, name, is_stale))
+        return 200, views, None
+
+
+class GetTimers(ReadingTask, frozen=True):
+    name: str
+
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        return 200, await _view(engine, self.name, is_stale), None
+
+
+async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
+    """Raises NotFound if the set has no timers, no workers and no history."""
+    keys, now = Keys(name), int(time.time() * 1000)
+    late_end = CLIENT + keys.due_before(now - OVERDUE_SECONDS * 1000).encode()
+    due = prefix_range(keys.due, count_only=True)
+    past, first, late, indexed, workers, runs, failed, all_failed = await read(
+        engine,
+        prefix_range(keys.history, limit=1),
+        prefix_range(keys.due, limit=EXAMPLES_MAX, keys_only=True),
+        replace(due, end=late_end),
+        due,
+        prefix_range(keys.worker),
+        prefix_range(keys.run, limit=EXAMINED_MAX, count_all=True),
+        prefix_range(keys.failed, limit=EXAMINED_MAX),
+        prefix_range(keys.failed, count_only=True),
+        stale=is_stale,
+    )
+    is_large = len(runs.items) + len(failed.items) > FEW_KEYS
+    running, interrupted = await compute(engine, partial(_claims, keys, runs, workers), is_large)
+    problems, harmless = await compute(engine, partial(_failures, keys, failed), is_large)
+    waiting = sorted([*_due_times(keys, first), *interrupted])
+    is_used = any(it.lease for it in workers.items) or any(map(History.of, past.items))
+    if not (waiting or running or any(problems.values()) or is_used):
+        raise NotFound(f"there are no timers {name!r}, and no workers for them")
+    problems["hanging"] |= await _blocking(engine, keys, running[:EXAMPLES_MAX], now, is_stale)
+    problems["late"] = {
+        timer: f"due {(now - start) // 1000} s ago"
+        for start, timer in waiting
+        if is_late(start, now)
+    }
+    return {
+        "name": name,
+        "workers": workers.count,
+        "waiting": indexed.count + len(interrupted),
+        "next": waiting[0][0] / 1000 if waiting else None,
+        "late": late.count + sum(is_late(start, now) for start, _ in interrupted),
+        "overdue": (now - waiting[0][0]) // 1000 if problems["late"] else 0,
+        "running": runs.count - len(interrupted),
+        "longest_run": max(0, now - running[0][0].started) // 1000 if running else 0,
+        "failed": all_failed.count - harmless,
+        "crashing": len(problems["crashing"]),
+        "hanging": len(problems["hanging"]),
+        "clocks_ahead": _clocks_ahead(workers),
+        "examples": {
+            kind: [{"timer": timer, "detail": found[timer]} for timer in [*found][:EXAMPLES_MAX]]
+            for kind, found in problems.items()
+        },
+    }
+
+
+def _clocks_ahead(workers: RangeResult) -> dict[str, int]:
+    decoded = (WorkerInfo.decode(item.value) for item in workers.items)
+    return {each.process: each.clock_ahead for each in decoded if each and each.clock_ahead}
+
+
+def is_late(start: int, now: int) -> bool:
+    return start < now - OVERDUE_SECONDS * 1000
+
+
+def _name(item: KeyValue, prefix: str) -> str:
+    return item.key.decode(errors="replace").removeprefix(prefix)
+
+
+def _due_times(keys: Keys, index: RangeResult) -> Iterator[tuple[int, str]]:
+    for item in index.items:
+        with suppress(ValueError):  # somebody has stored something else
+            yield keys.parse_due(item.key.decode())
+
+
+def is_held(keys: Keys, item: KeyValue, claim: ClaimInfo, since: dict[bytes, int]) -> bool:
+    """Return whether a claim's worker is alive, given the create revisions of the workers' keys."""
+    # After a copy to another cluster, a newer worker can have the same lease ID.
+    return 0 < since.get(keys.worker_key(claim.lease).encode(), 0) <= item.create_revision
+
+
+def _claims(
+    keys: Keys, runs: RangeResult, workers: RangeResult
+) -> tuple[list[tuple[ClaimInfo, str]], list[tuple[int, str]]]:
+    """Return the timers that run, the oldest claim first, and the starts of interrupted ones."""
+    since = {item.key: item.create_revision for item in workers.items}
+    running, interrupted = [], []
+    for item in runs.items:
+        if (claim := ClaimInfo.decode(item.value)) is None:
+            continue
+        if is_held(keys, item, claim, since):
+            running.append((claim, _name(item, keys.run)))
+        else:
+            interrupted.append((claim.started, _name(item, keys.run)))
+    return sorted(running, key=lambda each: each[0].started), interrupted
+
+
+def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]], int]:
+    """Return the details by problem and timer, and the number of keys that are no problem."""
+    problems: dict[str, dict[str, str]] = {"crashing": {}, "hanging": {}, "failed": {}}
+    for item in failed.items:
+        failure, name = Failure.decode(item.value), _name(item, keys.failed)
+        if failure is None:
+            continue
+        if failure.error.startswith(TIMED_OUT):
+            problems["hanging"][name] = failure.error
+        elif failure.crashes >= SUSPECT_CRASHES and not failure.failed:
+            problems["crashing"][name] = f"its process has ended {failure.crashes} times in a row"
+        elif failure.error != INTERRUPTED:  # one interruption is normal when a worker is lost
+            problems["failed"][name] = failure.error
+    return problems, len(failed.items) - sum(map(len, problems.values()))
+
+
+async def _blocking(
+    engine: Engine, keys: Keys, running: Sequence[tuple[ClaimInfo, str]], now: int, is_stale: bool
+) -> dict[str, str]:
+    """Return the details of the recurring timers whose runs make their next ones late."""
+    blocking = {}
+    for claim, name in running:
+        if not is_late(claim.started, now):
+            break
+        (found,) = await read(engine, Range(CLIENT + (keys.timer + name).encode()), stale=is_stale)
+        record = Record.decode(found.items[0].value) if found.items else None
+        if record is None or not record.is_recurring:
+            continue
+        with suppress(ValueError):  # this machine does not know its zone
+            if is_late(record.timetable.after(claim.started), now):
+                seconds = (now - claim.started) // 1000
+                blocking[name] = f"it has been running for {seconds} s in {claim.process}"
+    return blocking

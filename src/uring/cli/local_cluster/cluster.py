@@ -1,0 +1,232 @@
+"""A cluster of several nodes on this machine."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
+from typing import Any
+
+from attrs import frozen
+from twisted.internet.defer import Deferred, DeferredList, FirstError
+from twisted.internet.task import deferLater
+
+from uring.cli.init.folders import ClusterFolder
+from uring.cli.local_cluster.server import NodeStopped, UringServer, default_reactor
+from uring.client import Client
+from uring.errors import UringError
+from uring.inputs.files import read_secret
+
+POLL_SECONDS = 0.05
+START_SECONDS = 60.0
+"""A node needs one second to start, and much longer on a busy machine."""
+
+
+class PortTaken(Exception):
+    """A port of a new node is in use."""
+
+
+@frozen
+class Node:
+    """The settings in which the nodes of a cluster differ."""
+
+    port: int
+    node_id: int
+    bootstrap: bool
+
+
+def require_free(host: str, ports: Iterable[int]) -> None:
+    """Raise PortTaken, naming the first port that cannot be listened on."""
+    for port in ports:
+        with socket.socket() as probe:
+            # As the nodes' own listeners do: a port that only waits for old packets is free.
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            try:
+                probe.bind((host, port))
+            except OSError as error:
+                raise PortTaken(
+                    f"port {port} on {host} cannot be used ({error.strerror}): "
+                    "stop what listens there, for example another cluster, and start again"
+                ) from error
+
+
+async def wait_for(
+    reactor: Any, client: Any, accept: Callable[[dict[str, Any]], bool], timeout: float
+) -> dict[str, Any]:
+    """Poll the status of a node until ``accept`` returns true for it, and return it.
+
+    Raises TimeoutError with the last status or the last failure after ``timeout`` seconds.
+    """
+    end = reactor.seconds() + timeout
+    while True:
+        last: Any
+        try:
+            last = await client.status()
+            if accept(last):
+                return last  # type: ignore[no-any-return]
+        except UringError as error:
+            last = error
+        if reactor.seconds() >= end:
+            raise TimeoutError(f"{client.address} after {timeout:g} s: {last}")
+        await deferLater(reactor, POLL_SECONDS)
+
+
+class Cluster:
+    """A cluster on this machine.  Its data is in ``directory``/raft-leveldb-ID."""
+
+    scheme = ""
+    """The text before the address of a node in an endpoint."""
+    ca: str | None = None
+    token_file: str | None = None
+
+    def __init__(
+        self,
+        nodes: Sequence[Node],
+        directory: Path | str = ".",
+        *,
+        options: Sequence[str] = (),
+        host: str = "127.0.0.1",
+        reactor: Any = None,
+    ) -> None:
+        """Describe a cluster; ``options`` are added to every node's command line."""
+        self._reactor = reactor or default_reactor()
+        self.host = host
+        self.directory = Path(directory).absolute()
+        self.servers: list[UringServer] = [
+            UringServer(
+                node.node_id,
+                node.port,
+                # Each node tries the next one first, so that they do not all ask the same one.
+                peers=[f"{host}:{other.port}" for other in (*nodes[place + 1 :], *nodes[:place])],
+                bootstrap=node.bootstrap,
+                host=host,
+                data_dir=self.directory / f"raft-leveldb-{node.node_id}",
+                log_file=self.directory / f"node-{node.node_id}.log",
+                options=options,
+                reactor=self._reactor,
+            )
+            for place, node in enumerate(nodes)
+        ]
+        self.clients: list[Any] = [self.client_of(server) for server in self.servers]
+
+    def client_of(self, server: UringServer) -> Any:
+        return Client(server.address, reactor=self._reactor, retry=False)
+
+    def reset(self) -> None:
+        """Delete the data of every node of this cluster, and nothing else."""
+        for server in self.servers:
+            server.reset()
+
+    async def start(self, timeout: float = START_SECONDS) -> None:
+        """Start every node; return once each answers /status.
+
+        Raises PortTaken before anything is started, NodeStopped if a node ends meanwhile,
+        TimeoutError if one does not answer.
+        """
+        require_free(self.host, [server.port for server in self.servers])
+        self.directory.mkdir(parents=True, exist_ok=True)
+        for server in self.servers:
+            server.start()
+        await self._while_running(Deferred.fromCoroutine(self._wait(lambda status: True, timeout)))
+
+    async def join(self, timeout: float = START_SECONDS) -> None:
+        """Add all nodes as members, and return once every node knows all members and a leader.
+
+        After a restart the nodes are members already, and nothing changes.
+        """
+        await self._while_running(Deferred.fromCoroutine(self._join(timeout)))
+
+    async def _wait(self, accept: Callable[[dict[str, Any]], bool], timeout: float) -> None:
+        for client in self.clients:
+            await wait_for(self._reactor, client, accept, timeout)
+
+    async def _add_members(self, timeout: float) -> None:
+        end = self._reactor.seconds() + timeout
+        founder = self.clients[[server.bootstrap for server in self.servers].index(True)]
+        await wait_for(self._reactor, founder, lambda status: bool(status.get("leader")), timeout)
+        for server in self.servers:
+            if not server.bootstrap:
+                await self._add(founder, server.node_id, server.advertise or server.address, end)
+
+    async def _join(self, timeout: float) -> None:
+        end = self._reactor.seconds() + timeout
+        await self._add_members(timeout)
+        await self._wait(
+            lambda status: (
+                bool(status.get("leader")) and len(status["members"]) >= len(self.servers)
+            ),
+            max(0.1, end - self._reactor.seconds()),
+        )
+
+    async def _add(self, founder: Any, node_id: int, address: str, end: float) -> None:
+        """Add one member; again while there is no leader, or another change is under way.
+
+        Adding twice does no harm, so an unknown outcome is tried again, too.
+        """
+        while True:
+            try:
+                return await founder.register(node_id, address)
+            except UringError:
+                if self._reactor.seconds() >= end:
+                    raise
+            await deferLater(self._reactor, POLL_SECONDS)
+
+    async def _while_running(self, work: Deferred[None]) -> None:
+        """Wait for ``work``.  Raises NodeStopped if a node ends first."""
+        waiting: list[Deferred[Any]] = [work, *(server.ended() for server in self.servers)]
+        first = DeferredList(
+            waiting, fireOnOneCallback=True, fireOnOneErrback=True, consumeErrors=True
+        )
+        try:
+            code, place = await first
+        except FirstError as error:
+            error.subFailure.raiseException()
+        finally:
+            for each in waiting:
+                each.cancel()
+        if place:
+            server = self.servers[place - 1]
+            text = f"node {server.node_id} stopped with exit code {code}:\n{server.output()}"
+            raise NodeStopped(text)
+
+    async def stop(self, timeout: float = 5.0) -> None:
+        """Stop every node, and close every client."""
+        for client in self.clients:
+            await client.close()
+        stopping = [Deferred.fromCoroutine(server.stop(timeout)) for server in self.servers]
+        await DeferredList(stopping, consumeErrors=True)
+
+
+class _ConfiguredServer(UringServer):
+    def arguments(self) -> list[str]:
+        return ["--config", str(self.data_dir.parent / "uring.toml")]
+
+
+class SecureCluster(Cluster):
+    """Runs from the files of ``uring init``, with TLS and tokens.  Raises ValueError."""
+
+    scheme = "https://"
+
+    def __init__(self, folder: ClusterFolder, reactor: Any) -> None:
+        super().__init__((), folder.path, reactor=reactor)
+        self.ca, self.token_file = str(folder.admin / "ca.pem"), str(folder.admin / "token")
+        self._token = read_secret(self.token_file, self.token_file)
+        self.servers = [
+            _ConfiguredServer(
+                node_id,
+                address.port,
+                host=address.host,
+                data_dir=folder.node(node_id) / "data",
+                log_file=self.directory / f"node-{node_id}.log",
+                reactor=reactor,
+            )
+            for node_id, address in folder.addresses().items()
+        ]
+        self.clients = [self.client_of(server) for server in self.servers]
+
+    def client_of(self, server: UringServer) -> Any:
+        endpoint = self.scheme + server.address
+        return Client(endpoint, reactor=self._reactor, retry=False, ca=self.ca, token=self._token)
+
+    async def _add_members(self, timeout: float) -> None:
+        """The nodes do this by themselves."""

@@ -1,0 +1,169 @@
+"""The session that the schedules of a client share, with its offers and its watch."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Iterable
+from typing import TYPE_CHECKING, Protocol
+
+from uring.client.context import process_name
+from uring.client.jobs.claim import JobSession
+from uring.client.jobs.schedules.claim_order import Order, Ranking
+from uring.client.watches.followed_keys import FollowedKeys
+from uring.recipes.schedules.keys import LIVE, RUN, WORKER
+from uring.recipes.schedules.state import Offer, WorkerInfo, encode
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+SLICE = 50
+"""The number of schedules that are looked at without a break, in which the lease is renewed."""
+
+
+class Participant(Protocol):
+    name: str
+    _offer: Offer
+    _order: Order | None
+    """The order by which it has planned its wait."""
+
+    def _wake(self) -> None:
+        """Look at the keys again."""
+
+    def _check_run(self) -> None:
+        """Notice whether the current run is lost."""
+
+
+class ScheduleSession(JobSession):
+    """Tells the other processes which schedules this one offers to run, and follows theirs."""
+
+    def __init__(self, context: Context, ttl: float, silent_for: float | None) -> None:
+        super().__init__(context, WORKER, ttl, silent_for)
+        self.ranking = Ranking()
+        self._have_offers_changed = False
+
+    def open(self, *tasks: Awaitable[None]) -> None:
+        if not self._tasks:
+            super().open(self._follow(FollowedKeys(self._context, LIVE)), self._react_to_offers())
+
+    def order(self, name: str) -> Order | None:
+        """Return the order of the processes of a schedule; None until this one is among them."""
+        return self.ranking.order(name, self.key)
+
+    def _offers(self) -> dict[str, Offer]:
+        raise NotImplementedError
+
+    async def _on_offers(self) -> None:
+        """Called after the offers of any process have changed."""
+        raise NotImplementedError
+
+    def _value(self) -> str:
+        offers = self._offers()
+        for each in offers.values() if self.clock.ahead else ():
+            each.since = min(each.since, self.clock.now_ms())  # or it would always be the newest
+        return encode(WorkerInfo(process_name(), offers, self.clock.ahead))
+
+    def _on_keys(self, changed: Iterable[str]) -> None:
+        for key in changed:
+            if key.startswith(WORKER):
+                self.ranking.read(key, self.keys.get(key))
+                self._have_offers_changed = True
+
+    async def _react_to_offers(self) -> None:
+        while True:
+            await self._changed.until(lambda: self._have_offers_changed)
+            self._have_offers_changed = False
+            await self._on_offers()
+
+
+class ScheduleWorker(ScheduleSession):
+    """Runs from :meth:`add` of the first schedule to :meth:`remove` of the last one."""
+
+    def __init__(self, context: Context, ttl: float, silent_for: float | None) -> None:
+        super().__init__(context, ttl, silent_for)
+        self._kind = ttl, silent_for
+        self._participants: dict[str, dict[Participant, bool]] = {}
+        """By name, each with whether it offers to run."""
+
+    @classmethod
+    def shared(cls, context: Context, ttl: float, silent_for: float | None) -> ScheduleWorker:
+        """Return the worker of a client for leases of this kind."""
+        workers = context.state.shared(ScheduleWorker)
+        if (ttl, silent_for) not in workers:
+            workers[ttl, silent_for] = cls(context, ttl, silent_for)
+        return workers[ttl, silent_for]
+
+    # -- schedules -------------------------------------------------------------------------------
+
+    def add(self, participant: Participant) -> None:
+        self._participants.setdefault(participant.name, {})[participant] = True
+        self.publish_soon()
+        self.open()
+
+    @property
+    def count(self) -> int:
+        """The number of schedules."""
+        return len(self._participants)
+
+    def offer(self, participant: Participant, is_offered: bool) -> None:
+        """Say whether this process wants the next runs of a schedule."""
+        named = self._participants.get(participant.name, {})
+        if named.get(participant, is_offered) != is_offered:
+            named[participant] = is_offered
+            self.publish_soon()
+
+    async def remove(self, participant: Participant) -> None:
+        self.offer(participant, False)
+        del self._participants[participant.name][participant]
+        if not self._participants[participant.name]:
+            del self._participants[participant.name]
+        if not self._participants:
+            await self.close()
+
+    def is_needed(self, name: str) -> bool:
+        """Return whether this process can run a schedule that no other one offers to run."""
+        return self.key in self.keys and not self.ranking.is_offered_by_others(name, self.key)
+
+    def _all(self) -> list[Participant]:
+        return [each for named in self._participants.values() for each in named]
+
+    # -- the session -----------------------------------------------------------------------------
+
+    def _offers(self) -> dict[str, Offer]:
+        return {
+            name: each._offer
+            for name, named in self._participants.items()
+            for each, is_offered in named.items()
+            if is_offered
+        }
+
+    async def _on_offers(self) -> None:
+        """Wake the schedules whose turn has come closer."""
+        runtime, began = self.runtime, self.runtime.seconds()
+        for count, each in enumerate(self._all(), 1):
+            order = self.order(each.name)
+            if order is None or order.is_more_urgent(each._order):
+                each._wake()
+            if count % SLICE == 0:
+                await runtime.sleep(0)
+        # Processes often start or stop together, and this must not take all the time.
+        await runtime.sleep(runtime.seconds() - began)
+
+    def _on_keys(self, changed: Iterable[str]) -> None:
+        super()._on_keys(changed)
+        of_schedules = (key.removeprefix(LIVE) for key in changed if not key.startswith(WORKER))
+        for name in dict.fromkeys(key.partition("/")[2] for key in of_schedules):
+            for each in list(self._participants.get(name, ())):
+                each._check_run()
+                if RUN + name not in self.keys:
+                    each._wake()
+
+    def _on_lease_lost(self) -> None:
+        for each in self._all():
+            each._order = None
+            each._check_run()
+
+    def _on_closed(self) -> None:
+        super()._on_closed()
+        if self._state.shared(ScheduleWorker).get(self._kind) is self:
+            del self._state.shared(ScheduleWorker)[self._kind]
+        for each in self._all():
+            each._wake()

@@ -1,0 +1,122 @@
+"""The report of a worker: the loads of its partitions, and those that it does not work on."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from itertools import count
+from typing import Any
+
+import msgspec
+from attrs import define, field
+
+from uring.client.key_calls import KeyCalls
+from uring.client.partitions.load_meter import SAMPLE_SECONDS, LoadMeter
+from uring.client.transactions import put_op
+from uring.errors import UringError
+from uring.runtime.base import Cancellable, Runtime
+
+DELAY_SECONDS = 1.0
+"""Changes within this time are stored together, after the work on new partitions has begun."""
+FAILING_MAX = 100
+"""The most partitions that a report names."""
+REPORT_SAMPLES = 3
+"""A report with loads is stored after so many samples at the earliest, which is 12 seconds."""
+NOTICEABLE, NOTICEABLE_SUM = 0.06, 0.02
+"""The changes of the single loads, and the change of their sum, that are reported."""
+_GOLDEN = 0x9E3779B97F4A7C15
+"""2**64 divided by the golden ratio; its multiples are spread evenly, however many there are."""
+
+
+@define(eq=False)
+class Report:
+    """The key ``reports/ID`` of one worker, which is attached to its lease."""
+
+    _calls: KeyCalls
+    _runtime: Runtime
+    _key: str
+    _lease: int
+    meters: dict[int, LoadMeter] = field(factory=dict, init=False)
+    """The load of each partition."""
+    _seen: int = field(default=0, init=False)
+    """The token of the newest partition that the worker has received."""
+    _failing: set[int] = field(factory=set, init=False)
+    """The partitions whose work fails again and again."""
+    _loads: dict[int, float] = field(factory=dict, init=False)
+    _storing: Cancellable | None = field(default=None, init=False)
+    _is_closed: bool = field(default=False, init=False)
+
+    def put_op(self) -> dict[str, Any]:
+        """Return the operation that stores the report."""
+        value = {"seen": self._seen, "failing": sorted(self._failing)[:FAILING_MAX]}
+        text = msgspec.json.encode({**value, "loads": self._loads} if self._loads else value)
+        return put_op(self._key, text.decode(), self._lease)
+
+    def received(self, token: int) -> None:
+        if token > self._seen:
+            self._seen = token
+            self._store_soon()
+
+    def set_failing(self, number: int, is_failing: bool) -> None:
+        if is_failing != (number in self._failing):
+            self._failing ^= {number}
+            self._store_soon()
+
+    def report_loads(self) -> None:
+        """Report the loads from now on.  Other changes then wait for these reports."""
+        self._storing = self._runtime.spawn(self._store_regularly())
+
+    def close(self) -> None:
+        self._is_closed = True
+        if self._storing is not None:
+            self._storing.cancel()
+
+    def _store_soon(self) -> None:
+        if self._storing is None and not self._is_closed:
+            self._storing = self._runtime.spawn(self._store())
+
+    async def _store(self) -> None:
+        stored = None
+        while stored != self.put_op():
+            await self._runtime.sleep(DELAY_SECONDS)
+            put = self.put_op()
+            if await self._try(put):
+                stored = put
+        self._storing = None
+
+    async def _store_regularly(self) -> None:
+        runtime, stored = self._runtime, self.put_op()
+        # Workers that start together must not report together.
+        period = REPORT_SAMPLES * SAMPLE_SECONDS
+        phase = self._lease * _GOLDEN % 2**64 / 2**64 * period
+        samples_before, wait = divmod((phase - runtime.wall_time()) % period, SAMPLE_SECONDS)
+        due = runtime.seconds() + wait
+        for number in count(-int(samples_before)):
+            await runtime.sleep(due - runtime.seconds())
+            now = runtime.seconds()
+            due += SAMPLE_SECONDS * max(1, 1 + (now - due) // SAMPLE_SECONDS)
+            for meter in self.meters.values():
+                meter.sample(now)
+            if number % REPORT_SAMPLES:
+                continue
+            loads = {n: it for n, meter in self.meters.items() if (it := meter.load()) is not None}
+            if _has_changed(self._loads, loads) or stored != self.put_op():
+                self._loads = loads
+                put = self.put_op()
+                if await self._try(put):
+                    stored = put
+
+    async def _try(self, put: dict[str, Any]) -> bool:
+        try:
+            await self._calls.txn(then=[put], repeatable=True)
+        except UringError as error:
+            self._runtime.log.info("the report of a worker is not stored: {error}", error=error)
+            return False
+        return True
+
+
+def _has_changed(old: Mapping[int, float], new: Mapping[int, float]) -> bool:
+    """Tell whether loads have changed noticeably."""
+    if old.keys() != new.keys():
+        return True
+    changes, total = [new[number] - old[number] for number in new], sum(old.values())
+    return sum(map(abs, changes)) > NOTICEABLE * total or abs(sum(changes)) > NOTICEABLE_SUM * total

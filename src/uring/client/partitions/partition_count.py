@@ -1,0 +1,45 @@
+"""The number of partitions."""
+
+from __future__ import annotations
+
+from uring.client.argument_checks import check_number
+from uring.client.key_calls import KeyCalls
+from uring.client.transactions import compare, get_op, put_op
+from uring.errors import BadRequest, Conflict, NotFound
+from uring.recipes import assignments
+from uring.recipes.partitions import COUNT_MAX, Keys
+
+
+def check_count(count: int | None) -> int | None:
+    """Return ``count``.  Raises ValueError if it is not an allowed number of partitions."""
+    return None if count is None else check_number("the number of partitions", count, 1, COUNT_MAX)
+
+
+async def create(calls: KeyCalls, name: str, wanted: int | None) -> int:
+    """Return the stored number of partitions; store ``wanted`` first if there is none yet."""
+    key = Keys(name).count
+    then = [] if wanted is None else [put_op(key, str(wanted))]
+    done = await calls.txn([compare(key, "created", 0)], then, [get_op(key)], repeatable=True)
+    found = None if done.succeeded else done.results[0]
+    if found is not None:
+        return int(found.value)
+    if wanted is None:
+        raise NotFound(
+            f"there are no partitions {name!r}; specify their number: "
+            f"client.partitions({name!r}, count=...)"
+        )
+    return wanted
+
+
+async def resize(calls: KeyCalls, name: str, count: int) -> None:
+    """Change the number of partitions to a multiple of the present one."""
+    key = Keys(name).count
+    present = await calls.get(key, detail=True)
+    if present is None:
+        raise NotFound(f"there are no partitions {name!r}; the first worker creates them")
+    most = assignments.COUNT_MAX if name.startswith(assignments.PARTITIONS_PREFIX) else COUNT_MAX
+    if not 1 <= count <= most or count % int(present.value):
+        raise BadRequest(f"the number must be a multiple of {int(present.value)}, up to {most}")
+    done = await calls.txn([compare(key, "value", present.value)], [put_op(key, str(count))])
+    if not done.succeeded:
+        raise Conflict("another client has just changed the number of partitions; try again")

@@ -1,0 +1,89 @@
+"""The description of a worker: its options, and its process, by which operators can find it."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import socket
+import sys
+import time
+from functools import cache
+from pathlib import Path
+from typing import Any, Literal, TypeAlias
+
+import msgspec
+from attrs import frozen
+
+from uring.client.argument_checks import check_number, check_text, check_timeout, check_ttl
+from uring.client.errors import InvalidValue
+from uring.recipes.partitions import WEIGHT_MAX
+from uring.runtime.base import monotonic
+
+NAME_LENGTH_MAX = 200
+State: TypeAlias = Literal["active", "drained", "leaving"]
+
+
+@frozen
+class Worker:
+    """See :meth:`uring.client.Client.partitions`.  Raises ValueError or TypeError."""
+
+    name: str
+    weight: int
+    zone: str
+    value: str
+    ttl: float
+    silent_for: float | None
+    on_stuck: Literal["kill"] | None
+    balance: Literal["count", "load"] = "count"
+
+    def __attrs_post_init__(self) -> None:
+        name = check_text("the name of a worker", self.name)
+        if len(name) > NAME_LENGTH_MAX or any(each < " " or each == "\x7f" for each in name):
+            raise InvalidValue(
+                f"{name!r}: the name of a worker has at most {NAME_LENGTH_MAX} characters, and no "
+                "control characters"
+            )
+        check_number("weight", self.weight, 1, WEIGHT_MAX)
+        check_text("zone", self.zone)
+        check_text("value", self.value)
+        check_ttl(self.ttl)
+        check_timeout("silent_for", self.silent_for)
+        if self.on_stuck not in (None, "kill"):
+            raise InvalidValue(f'on_stuck must be "kill" or None, not {self.on_stuck!r}')
+        if self.balance not in ("count", "load"):
+            raise InvalidValue(f'balance must be "count" or "load", not {self.balance!r}')
+
+    def text(self, state: State) -> str:
+        """Return the value of the worker's key."""
+        about = {
+            "name": self.name,
+            "weight": self.weight if state == "active" else 0,
+            "drained": self.weight if state == "drained" else 0,
+            "zone": self.zone,
+            "value": self.value,
+            "balance": self.balance,
+        }
+        return msgspec.json.encode(about | describe_process()).decode()
+
+
+def describe_process() -> dict[str, Any]:
+    """Return the fields of a worker's key that are about its process.
+
+    The keeper recognises a restarted worker by its host and its command.  The command is stored
+    only as a hash, because its arguments may be secrets.
+    """
+    command = hashlib.sha256(repr(sys.orig_argv).encode()).hexdigest()[:8]
+    pid = os.getpid()
+    host = socket.gethostname().encode(errors="replace").decode()
+    return {"host": host, "pid": pid, "started_at": _started_at(pid), "command": command}
+
+
+@cache
+def _started_at(pid: int) -> int:
+    """Return the wall-clock time when this process started, or else when it first asked."""
+    try:
+        fields = Path("/proc/self/stat").read_bytes().rpartition(b") ")[2].split()
+        age = monotonic() - int(fields[19]) / os.sysconf("SC_CLK_TCK")
+    except (OSError, ValueError, IndexError):  # this is not Linux
+        age = 0.0
+    return round(time.time() - max(0.0, age))

@@ -1,0 +1,278 @@
+"""The transport to nodes: one WebSocket for all commands, and REST for the other calls.
+
+A node whose connection is silent is left only when another connection has been opened.  So the
+client stays if its own link is slow, or if the only node is busy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from copy import copy
+from functools import partial
+from typing import NamedTuple
+
+from uring.client.transport import rest
+from uring.client.transport.commands import Command
+from uring.client.transport.failover import Limits, Transport
+from uring.client.transport.json_text import encode
+from uring.client.transport.node_search import Finder, Node, Plan
+from uring.client.transport.requests import Answer, Call, Request
+from uring.client.transport.rest_operations import Operation
+from uring.client.transport.websocket_connection import STAMPED, Connection
+from uring.client.transport.websocket_frames import WebSocket
+from uring.errors import NotSupported, Unavailable, UringError
+from uring.runtime.base import Runtime, Task
+from uring.runtime.errors import most_informative
+from uring.runtime.happy_eyeballs import race
+from uring.runtime.network import Http, Network
+
+COMMAND_BYTES_MAX = 2 * 2**20 - 64
+"""Nodes before 0.3.0 close the WebSocket after a larger message."""
+
+
+class _Search(NamedTuple):
+    task: Task[None]
+    failures: dict[str, UringError]
+
+
+class NodeTransport(Transport):
+    """Sends commands over a connection to the present node, and other requests by HTTP.
+
+    If ``http`` is given, it sends everything.  Its connections are out of reach, so that only the
+    time of an attempt shows that a node is silent.
+    """
+
+    def __init__(
+        self,
+        runtime: Runtime,
+        network: Network,
+        endpoints: Sequence[str],
+        limits: Limits,
+        token: str | None = None,
+        http: Http | None = None,
+    ) -> None:
+        super().__init__(runtime, endpoints, limits, token)
+        self._network, self._http = network, http
+        self._finder = Finder(runtime, network, self._authorization, self._liveness_changed)
+        self._node: Node | None = None
+        self._searches: dict[bool, _Search] = {}
+        """By whether they need a WebSocket, which a node without a leader refuses."""
+        self._new_spare = partial(NodeTransport, runtime, network, endpoints, limits, token)
+        self._spare: NodeTransport | None = None
+        """Sends the renewals that are late here."""
+        self._closes_when_idle = False
+
+    def move_on(self) -> None:
+        super().move_on()
+        if not self._current:
+            self._network.rotate()  # all names were tried: another address may have another node
+        self._replace(None)
+
+    def move_on_after(self, moves: int) -> None:
+        if self._node is None or not self._node.is_silent:  # otherwise, a search decides
+            super().move_on_after(moves)
+
+    async def close(self) -> None:
+        self._closes_when_idle = True
+        for search in list(self._searches.values()):
+            search.task.cancel()
+            await search.task.wait()
+        node, self._node = self._node, None
+        if node is not None:
+            await node.rest.close()
+            node.retire()
+        for connection in list(self._finder.connections):
+            if not connection.socket.is_open:
+                await connection.socket.until_closed()
+        if self._spare is not None:
+            await self._spare.close()
+
+    async def fetch(
+        self, path: str, write: Callable[[bytes], object], limit: float | None = None
+    ) -> None:
+        await self._require_node(False, self.limits.timeout)
+        limit = limit or self.attempt_seconds
+        (await self._send(Request("GET", path), self.endpoint, limit, write)).expect(200)
+
+    async def open_websocket(
+        self, on_text: Callable[[bytes], None], on_close: Callable[[str], None], timeout: float
+    ) -> WebSocket:
+        node = await self._require_node(False, timeout)
+        socket = WebSocket(self._runtime, on_text, on_close)
+        route = self._network if node is None else node.route
+        await socket.open(route, self.endpoint, self._authorization, timeout)
+        return socket
+
+    async def connection(self) -> Connection | None:
+        node = await self._require_node(True, self.limits.timeout)
+        return None if node is None else node.connection
+
+    @property
+    def has_websocket(self) -> bool:
+        fallback = self._finder.fallbacks.get(self.endpoint)
+        return fallback is None or fallback.has_websocket
+
+    # -- calls -----------------------------------------------------------------------------------
+
+    def lease_limits(self, ttl: float) -> Limits:
+        """Pings and late renewals protect the lease, so that a slow attempt need not end early."""
+        limits = super().lease_limits(ttl)
+        if self._http is not None:
+            return limits
+        return limits._replace(attempt_timeout=self.attempt_seconds)
+
+    def renew(self, command: Call, limits: Limits) -> Awaitable[Answer]:
+        """A late renewal is also sent to the other nodes: it may be behind a large transfer."""
+        if self._http is not None or not command.repeatable:
+            return self.ask(command, limits)
+        attempts = [partial(each, command, limits) for each in (self.ask, self._ask_spare)]
+        return race(self._runtime, attempts, limits.delay)
+
+    def _ask_spare(self, command: Call, limits: Limits) -> Awaitable[Answer]:
+        spare = self._spare = self._spare or self._new_spare()
+        spare._closes_when_idle = True
+        if spare.endpoint == self.endpoint and not spare._serves(True):
+            spare.move_on()
+        return spare.ask(command, limits._replace(attempt_timeout=self._short_attempt(limits.ttl)))
+
+    def _deliver(self, request: Call, endpoint: str, limit: float) -> Awaitable[Answer]:
+        connection = None if self._node is None else self._node.connection
+        if connection and isinstance(request, Command) and type(request) is not Operation:
+            return self._command(connection, request, limit)
+        return self._send(request.for_http(), endpoint, limit)
+
+    async def _command(self, connection: Connection, command: Command, limit: float) -> Answer:
+        if not connection.socket.is_open:
+            raise Unavailable(f"the connection to {connection.endpoint} was closed")
+        has_stamps = connection.socket.subprotocol == STAMPED
+        if command.name == "Stamp" and not has_stamps:
+            return Answer(0, 200, None)
+        text = command.text
+        if has_stamps and command.stamp:
+            text = b"%b,%b" % (text[:-1], encode(command.stamp)[1:])
+        if len(text) > COMMAND_BYTES_MAX:
+            return await self._send(command.for_http(), connection.endpoint, limit)
+        connection.closes_when_idle |= self._closes_when_idle
+        return await connection.call(command, text, limit)
+
+    async def _send(
+        self, request: Request | None, endpoint: str, limit: float, write: rest.Write | None = None
+    ) -> Answer:
+        if self._http is None and self._node is None:
+            raise Unavailable(f"the connection to {endpoint} was closed")
+        if request is None:
+            return Answer(0, NotSupported.status, None)
+        if self._http is not None:
+            return await rest.send(self._http, endpoint, request, self._authorization, limit, write)
+        assert self._node is not None
+        self._node.rest.closes_when_idle |= self._closes_when_idle
+        return await self._node.rest.send(request, self._authorization, limit, write)
+
+    # -- the choice of the node ------------------------------------------------------------------
+
+    def _has_node(self, request: Call) -> bool:
+        return self._serves(_needs_websocket(request))
+
+    def _serves(self, needs_websocket: bool) -> bool:
+        """Tell whether a call can be sent now."""
+        node = self._node
+        if node is None:
+            return self._http is not None
+        connection = node.connection
+        if node.rest.liveness.is_silent:
+            return False
+        if connection is None:
+            return not needs_websocket or self._finder.needs_rest(node.endpoint)
+        is_open = connection.socket.is_open
+        return (is_open or not needs_websocket) and not connection.liveness.is_silent
+
+    async def _find_node(self, request: Call, limits: Limits) -> Mapping[str, UringError]:
+        return await self._wait_for_search(_needs_websocket(request), limits)
+
+    async def _require_node(self, needs_websocket: bool, timeout: float) -> Node | None:
+        """Return the node to use, or None if ``http`` was given.  Raises UringError."""
+        if not self._serves(needs_websocket):
+            limits = self.limits._replace(timeout=timeout)
+            if failures := await self._wait_for_search(needs_websocket, limits):
+                raise most_informative(failures.values())
+            if not self._serves(needs_websocket):
+                raise Unavailable(f"the connection to {self.endpoint} was closed")
+        return self._node
+
+    async def _wait_for_search(
+        self, needs_websocket: bool, limits: Limits
+    ) -> Mapping[str, UringError]:
+        """See :meth:`_find_node`.  The search goes on for other calls if this one gives up."""
+        task, failures = self._search(needs_websocket, limits.delay)
+        if await task.wait(limits.timeout):
+            if task.error is None or task.is_cancelled:
+                return {}
+            if not isinstance(task.error, UringError):
+                raise task.error
+            if not isinstance(task.error, Unavailable):
+                return {self.endpoint: _copy(task.error)}
+        return {
+            each: _copy(failures.get(each) or self._finder.no_answer(each))
+            for each in self.in_order()
+        }
+
+    def _search(self, needs_websocket: bool, delay: float) -> _Search:
+        """Return the search that is running, or else a new one."""
+        search = self._searches.get(needs_websocket)
+        if search is not None and not search.task.is_done:
+            return search
+        endpoints, seconds = self.in_order(), self.attempt_seconds
+        is_replacement = self._node is not None and self._node.is_silent
+        if is_replacement:
+            endpoints.append(endpoints.pop(0))
+            self._network.rotate()
+        plan = Plan(endpoints, needs_websocket, is_replacement, min(delay, seconds), seconds)
+        failures: dict[str, UringError] = {}
+        finding = self._runtime.start(self._adopt_first(plan, failures))
+        search = self._searches[needs_websocket] = _Search(finding, failures)
+        return search
+
+    async def _adopt_first(self, plan: Plan, failures: dict[str, UringError]) -> None:
+        node = await self._finder.find(plan, failures)
+        if self._serves(plan.needs_websocket):
+            node.retire()
+            return
+        if plan.is_replacement or node.endpoint != self.endpoint:
+            self._current = self.endpoints.index(node.endpoint)
+            self.moves += 1
+        self._replace(node)
+
+    def _replace(self, node: Node | None) -> None:
+        former, self._node = self._node, node
+        if former is not None:
+            former.retire()
+            if former.is_silent:
+                self._runtime.log.info(
+                    "{endpoint} is silent, and is left", endpoint=former.endpoint
+                )
+                former.give_up()
+
+    def _liveness_changed(self, node: Node) -> None:
+        if node is not self._node:
+            if node.is_dead:
+                node.give_up()
+        elif node.is_silent:
+            if node.connection is not None and node.connection.liveness.is_dead:
+                node.connection.end_feeds()  # their consumers must know that they miss changes
+            if node is self._node:
+                self._search(node.connection is not None, self.limits.delay)
+        else:
+            for needs_websocket, search in list(self._searches.items()):
+                if self._serves(needs_websocket):
+                    search.task.cancel()
+
+
+def _needs_websocket(request: Call) -> bool:
+    return isinstance(request, Command) and type(request) is not Operation
+
+
+def _copy(error: UringError) -> UringError:
+    """Return an error for one more caller, which gets its own traceback."""
+    copied = copy(error)
+    copied.__cause__ = error.__cause__
+    return copied

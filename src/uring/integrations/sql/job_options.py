@@ -1,0 +1,56 @@
+"""The options of the decorators that declare jobs."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import Any, Literal, TypedDict
+from zoneinfo import ZoneInfo
+
+from uring.client.argument_checks import check_number
+from uring.client.jobs.backoff import Backoff
+from uring.client.jobs.retry_options import Options
+from uring.client.jobs.timers.timers import CONCURRENCY_MAX
+
+
+class _RetryOptions(TypedDict, total=False):
+    retries: int
+    backoff: Backoff
+    max_attempts: int | None
+    time_limit: float | None
+    on_stuck: Literal["kill"] | None
+
+
+class HandlerOptions(_RetryOptions, total=False):
+    """The arguments of :meth:`uring.client.Timers.start`."""
+
+    concurrency: int
+
+
+class ScheduleOptions(_RetryOptions, total=False):
+    """The other arguments of :meth:`uring.client.Client.schedule`."""
+
+    every: float | timedelta
+    zone: str | ZoneInfo
+    missed: Literal["all", "last", "none"]
+    ttl: float
+
+
+def check_handler_options(given: HandlerOptions) -> None:
+    """Raise the ValueError or TypeError that starting the handler would."""
+    if unknown := given.keys() - HandlerOptions.__annotations__.keys():
+        raise TypeError(f"handler() got an unexpected keyword argument {min(unknown)!r}")
+    check_number("concurrency", given.get("concurrency", 1), 1, CONCURRENCY_MAX)
+    limits = given.get("max_attempts"), given.get("time_limit"), given.get("on_stuck")
+    Options.check(given.get("retries", 0), *limits, given.get("backoff"))
+
+
+def check_timetable(cron: str | None, given: ScheduleOptions) -> None:
+    if cron is None and given.get("every") is None:
+        raise ValueError('it needs either cron, as in cron="0 3 * * *", or every=SECONDS')
+
+
+def dotted_path(function: Any) -> str:
+    """Return the default name of a schedule."""
+    if not hasattr(function, "__qualname__"):
+        raise TypeError(f"{function!r} has no name; pass name= to @schedule")
+    return f"{function.__module__}.{function.__qualname__}"

@@ -1,0 +1,419 @@
+"""Silent nodes are left, and slow ones are not.  The connections are in memory."""
+
+import json
+import re
+from base64 import b64encode
+from hashlib import sha1
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+from websockets.frames import Frame, Opcode
+from websockets.streams import StreamReader
+
+from uring.client import Client
+from uring.client.lease_renewal import HeldLease
+from uring.client.transport.websocket_connection import UNREAD_FROM
+from uring.errors import OutcomeUnknown
+
+GUID = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
+TICK = 0.05
+REPLIES = {"Put": 7, "Get": "v", "Stamp": 1, "KeepAlive": {"ttl": 1}}
+
+
+class Node:
+    """An address.  Its attributes say how it behaves."""
+
+    def __init__(self, clock):
+        self.clock, self.sockets, self.commands = clock, [], []
+        self.is_stopped = self.has_no_leader = False
+        self.silent_from_start = 0
+        """The number of further connections that never pass data."""
+        self.subprotocol = "uring.3"
+        """None for a proxy without WebSockets."""
+        self.commit_seconds, self.bytes_a_tick, self.pings = 0.0, 1 << 30, 0
+
+    async def connect(self, endpoint, receiver, timeout):
+        self.sockets.append(Socket(self, receiver))
+        if self.silent_from_start:
+            self.silent_from_start -= 1
+            self.sockets[-1].is_silent = True
+        return self.sockets[-1]
+
+
+class Socket:
+    def __init__(self, node, receiver):
+        self.node, self.receiver = node, receiver
+        self.is_open, self.is_silent = True, False
+        self.unread, self.text = b"", b""
+        self.reader = self.parser = None
+
+    def write(self, data):
+        self.unread += data
+
+    def close(self):
+        if self.is_open:
+            self.is_open = False
+            self.node.clock.callLater(0, self.receiver.connection_lost, None)
+
+    abort = close
+
+    def send(self, data):
+        if self.is_open and not self.is_silent and not self.node.is_stopped:
+            self.receiver.data_received(data)
+
+    def tick(self):
+        if self.is_silent or self.node.is_stopped or not self.unread:
+            return None
+        size = self.node.bytes_a_tick
+        data, self.unread = self.unread[:size], self.unread[size:]
+        if self.reader is None:
+            self.respond(data)
+            return None
+        self.reader.feed_data(data)
+        while True:
+            self.parser = self.parser or Frame.parse(self.reader.read_exact, mask=True)
+            try:
+                return next(self.parser)
+            except StopIteration as end:
+                self.parser = None
+                self.handle(end.value)
+
+    def respond(self, request):
+        key = re.search(rb"Sec-WebSocket-Key: (\S+)", request)
+        head = b"HTTP/1.1 %d Status\r\nContent-Length: %d\r\n\r\n%b"
+        if self.node.has_no_leader and b"/livez" not in request:
+            self.send(head % (503, 20, b'{"code":"no_leader"}'))
+        elif key and self.node.subprotocol:
+            self.reader = StreamReader()
+            accepted = b64encode(sha1(key[1] + GUID).digest()), self.node.subprotocol.encode()
+            lines = b"Sec-WebSocket-Accept: %b\r\nSec-WebSocket-Protocol: %b" % accepted
+            self.send(b"HTTP/1.1 101 Switching\r\n%b\r\n\r\n" % lines)
+        elif request.startswith(b"GET"):
+            self.send(head % (400 if key else 200, 13, b'{"value":"v"}'))
+        else:
+            self.node.commands.append("POST")
+            self.node.clock.callLater(self.node.commit_seconds, self.send, head % (201, 2, b"{}"))
+
+    def handle(self, frame):
+        if frame.opcode is Opcode.PING:
+            self.node.pings += 1
+            self.send(Frame(Opcode.PONG, b"").serialize(mask=False))
+        elif frame.opcode is not Opcode.CLOSE:
+            self.text += frame.data
+            if frame.fin:
+                ((name, fields),), self.text = json.loads(self.text).items(), b""
+                self.carry_out(name, fields["rid"])
+
+    def carry_out(self, name, rid):
+        self.node.commands.append(name)
+        if name in REPLIES:
+            delay = self.node.commit_seconds if name in ("Put", "KeepAlive") else 0
+            reply = {"rid": rid, "code": 200, "data": REPLIES[name]}
+            self.node.clock.callLater(delay, self.say, reply)
+        elif name in ("Watch", "Subscribe"):
+            self.say({"Subscribed": {"rid": rid, "revision": 1}})
+
+    def say(self, message):
+        self.send(Frame(Opcode.TEXT, json.dumps(message).encode()).serialize(mask=False))
+
+
+class LivenessTestCase(SynchronousTestCase):
+    """The network has the nodes a, b and c, the name of all of them, and a name that hangs."""
+
+    def setUp(self):
+        self.clock = Clock()
+        self.nodes = self.a, self.b, self.c = [Node(self.clock) for _ in range(3)]
+        self.rotations = 0
+
+    async def routes(self, endpoint, timeout):
+        if endpoint == "hung:1":
+            await Deferred()
+        first = self.rotations % 3
+        every = self.nodes[first:] + self.nodes[:first]
+        return every if endpoint == "all:1" else [getattr(self, endpoint[0])]
+
+    def rotate(self):
+        self.rotations += 1
+
+    def client(self, endpoints="a:1,b:1,c:1", **options):
+        client = Client(endpoints, reactor=self.clock, **options)
+        client._context.runtime.network = lambda *_: self
+        return client
+
+    def connected(self, *endpoints, **options):
+        client = self.client(*endpoints, **options)
+        self.within(0.3, client.put("k", "v"))
+        return client
+
+    def wait(self, seconds):
+        for _ in range(round(seconds / TICK)):
+            self.clock.advance(TICK)
+            for socket in [socket for node in self.nodes for socket in node.sockets]:
+                socket.tick()
+            self.clock.advance(0)
+
+    def within(self, seconds, call):
+        running = call if isinstance(call, Deferred) else Deferred.fromCoroutine(call)
+        self.wait(seconds)
+        return self.successResultOf(running)
+
+    def lease(self, client, ttl):
+        context = client._context
+        lease = HeldLease(context.lease_calls(ttl), context.runtime, ttl, lambda reason: None)
+        lease.id = 5
+        lease.keep(self.clock.seconds())
+        return lease
+
+    def watch(self, client):
+        watch = client.watch()
+        watch.start()
+        self.wait(0.3)
+        self.assertTrue(watch.is_connected)
+        return watch
+
+
+class SilenceTests(LivenessTestCase):
+    def test_everything_moves(self):
+        """A write finds the silence, also in the read of its stamp, and takes the watch along."""
+        for idle in (0.0, 2.5):
+            self.setUp()
+            client = self.connected()
+            self.watch(client)
+            self.wait(idle)
+            self.a.is_stopped = self.b.is_stopped = True
+            self.within(1.9, client.put("k", "v"))
+            self.assertEqual(client.address, "c:1")
+            self.assertIn("Watch", self.c.commands)
+            self.assertFalse(any(each.is_open for each in self.a.sockets + self.b.sockets))
+
+    def test_quiet_watch(self):
+        """A watch is pinged every few seconds, and moves when its node is silent."""
+        for subprotocol, command in (("uring.3", "Watch"), ("0.1", "Subscribe")):
+            self.setUp()
+            self.a.subprotocol = self.b.subprotocol = subprotocol
+            self.watch(self.client())
+            self.wait(35)
+            self.assertIn(self.a.pings, range(9, 12))
+            self.assertEqual(self.b.sockets, [])
+            self.a.is_stopped = True
+            self.wait(4.9)
+            self.assertIn(command, self.b.commands)
+
+    def test_idle(self):
+        """Nothing is pinged if nobody waits."""
+        self.connected()
+        self.wait(30)
+        self.assertEqual((self.a.pings, self.clock.getDelayedCalls()), (0, []))
+
+    def test_only_node(self):
+        """A silent connection is replaced by one to the same node."""
+        client = self.connected("a:1")
+        self.watch(client)
+        self.a.sockets[0].is_silent = True
+        self.within(1.5, client.put("k", "v"))
+        self.assertEqual(self.a.commands.count("Watch"), 2)
+
+    def test_balancer(self):
+        """The only address gives the new connection to a silent node as well."""
+        client = self.connected("a:1")
+        self.a.sockets[0].is_silent, self.a.silent_from_start = True, 1
+        self.within(2, client.put("k", "v"))
+        self.assertEqual([each.is_open for each in self.a.sockets], [False, False, True])
+
+    def test_lease_behind_a_balancer(self):
+        lease = self.lease(self.connected("a:1"), 10.0)
+        self.a.sockets[0].is_silent, self.a.silent_from_start = True, 3
+        self.wait(12)
+        self.assertFalse(lease.is_lost)
+
+    def test_no_other_node(self):
+        """A watch knows that it misses changes, and continues when the node is back."""
+        watch = self.watch(self.client("a:1"))
+        self.a.is_stopped = True
+        self.wait(4.9)
+        self.assertFalse(watch.is_connected)
+        self.a.is_stopped = False
+        self.wait(0.5)
+        self.assertTrue(watch.is_connected)
+
+    def test_callers_that_give_up(self):
+        """The silence is also found if each caller gives up before a ping is due."""
+        client = self.connected()
+        self.a.is_stopped = True
+        for _ in range(15):
+            getting = Deferred.fromCoroutine(client.get("k")).addErrback(lambda _: None)
+            self.wait(0.1)
+            getting.cancel()
+        self.assertEqual(client.address, "b:1")
+
+    def test_write_that_cannot_be_repeated(self):
+        """It keeps waiting for its node, while other calls move."""
+        for is_back in (True, False):
+            self.setUp()
+            client = self.connected(retry=False)
+            self.a.is_stopped = True
+            putting = Deferred.fromCoroutine(client.put("k", "v"))
+            self.within(4, client.get("k"))
+            self.assertNoResult(putting)
+            self.a.is_stopped = not is_back
+            self.wait(3)
+            self.successResultOf(putting) if is_back else self.failureResultOf(
+                putting, OutcomeUnknown
+            )
+            self.assertNotIn("Put", self.b.commands)
+
+    def test_late_renewal(self):
+        """The renewal of the shortest lease does not wait for the ping."""
+        client = self.connected()
+        self.a.is_stopped = self.b.is_stopped = True
+        self.within(0.3, client._context.lease_calls(1.0).keep_alive(5))
+
+    def test_renewal_that_nodes_keep(self):
+        """Nodes that answer pings, but are cut off from the others, do not cost a short lease."""
+        lease = self.lease(self.connected(), 2.0)
+        self.a.commit_seconds = self.b.commit_seconds = 100
+        self.wait(6)
+        self.assertFalse(lease.is_lost)
+
+    def test_rest(self):
+        """Behind proxies without WebSockets, a further request takes the place of the ping."""
+        for node in self.nodes:
+            node.subprotocol = None
+        client = self.connected()
+        self.a.is_stopped = self.b.is_stopped = True
+        self.within(1.9, client.put("k", "v"))
+        self.assertEqual(client.address, "c:1")
+
+    def test_forgotten_http_connection(self):
+        """A read is sent again if a connection that was kept is silent, but its node is not."""
+        client = self.client("a:1")
+        self.within(0.1, client.status())
+        self.a.sockets[0].is_silent = True
+        self.within(1.7, client.status())
+
+
+class SlownessTests(LivenessTestCase):
+    def assert_stayed(self, client, puts=2):
+        self.assertEqual((client._context.transport.moves, self.b.commands), (0, []))
+        self.assertEqual(self.a.commands.count("Put") + self.a.commands.count("POST"), puts)
+
+    def test_commit(self):
+        for subprotocol in ("uring.3", None):
+            self.setUp()
+            self.a.subprotocol = subprotocol
+            client = self.connected()
+            self.a.commit_seconds = 4.5
+            self.within(5, client.put("k", "v"))
+            self.assert_stayed(client)
+
+    def test_slow_renewals(self):
+        """A lease is kept although each renewal takes more than a third of its TTL."""
+        client = self.connected()
+        lease = self.lease(client, 2.0)
+        for node in self.nodes:
+            node.commit_seconds = 0.7
+        self.wait(10)
+        self.assertEqual((lease.is_lost, client._context.transport.moves), (False, 0))
+
+    def test_upload(self):
+        """A node of an earlier release answers the pings within a large message."""
+        self.a.subprotocol = "uring.2"
+        client = self.connected()
+        self.a.bytes_a_tick = 2500
+        self.within(5, client.put("k", "v" * 200_000))
+        self.assert_stayed(client)
+
+    def test_renewal_behind_an_upload(self):
+        self.a.subprotocol = "uring.2"
+        client = self.connected("a:1")
+        self.a.bytes_a_tick = 2500
+        putting = Deferred.fromCoroutine(client.put("k", "v" * 200_000))
+        self.within(0.5, client._context.lease_calls(2.0).keep_alive(5))
+        self.within(5, putting)
+        self.assert_stayed(client)
+        self.assertEqual([each.is_open for each in self.a.sockets], [True, False])
+
+    def test_renewal_while_connecting(self):
+        """The upload gets the new connection first."""
+        client = self.connected()
+        self.b.subprotocol, self.b.bytes_a_tick = "uring.2", 2500
+        client._context.transport.move_on()
+        Deferred.fromCoroutine(client.put("k", "v" * 200_000))
+        self.within(0.5, client._context.lease_calls(2.0).keep_alive(5))
+
+    def test_own_pause(self):
+        """After a pause, the timers may run before the answer is read."""
+        for before in (0.1, 0.5):
+            self.setUp()
+            client = self.connected()
+            self.a.is_stopped = True
+            putting = Deferred.fromCoroutine(client.put("k", "v"))
+            self.wait(before)
+            self.a.is_stopped = False
+            self.clock.advance(8)
+            self.within(0.1, putting)
+            self.assert_stayed(client)
+
+    def test_earlier_release_reads_nothing(self):
+        """Such a node does not answer pings while thousands of calls wait for their commit."""
+        self.a.subprotocol = "uring.2"
+        client = self.connected()
+        self.a.is_stopped = True
+        for _ in range(UNREAD_FROM):
+            Deferred.fromCoroutine(client.get("k"))
+        self.wait(4)
+        self.assert_stayed(client, puts=1)
+
+    def test_busy_only_node(self):
+        """The connection stays if its node answers before a new one is open."""
+        client = self.connected("a:1")
+        for _ in range(3):
+            self.a.is_stopped = True
+            putting = Deferred.fromCoroutine(client.put("k", "v"))
+            self.wait(3)
+            self.a.is_stopped = False
+            self.within(0.2, putting)
+        self.assert_stayed(client, puts=4)
+
+
+class ConnectingTests(LivenessTestCase):
+    def test_first_ones_hang(self):
+        """Lookups and handshakes that hang cost a quarter of a second each, also for REST."""
+        for endpoints in ("a:1,b:1,c:1", "hung:1,a:1,c:1", "all:1"):
+            for call in (lambda it: it.put("k", "v"), lambda it: it.status()):
+                self.setUp()
+                self.a.is_stopped = self.b.is_stopped = True
+                self.within(0.75, call(self.client(endpoints)))
+                self.assertFalse(any(each.is_open for each in self.a.sockets + self.b.sockets))
+
+    def test_first_is_slow(self):
+        """It is not given up because the others refuse, even if they may be asked only once."""
+        self.a.is_stopped = self.b.has_no_leader = self.c.has_no_leader = True
+        putting = Deferred.fromCoroutine(self.client(retry=False).put("k", "v"))
+        self.wait(2)
+        self.a.is_stopped = False
+        self.within(0.2, putting)
+
+    def test_outage_that_loses_handshakes(self):
+        """Connections from the time of an outage stay silent.  Few of them are open at once."""
+        for endpoints in ("a:1", "a:1,b:1,c:1"):
+            for outage in (0.7, 4, 9, 20):
+                self.setUp()
+                for node in self.nodes:
+                    node.silent_from_start = 100
+                putting = Deferred.fromCoroutine(self.client(endpoints, timeout=60).put("k", "v"))
+                self.wait(outage)
+                self.assertLessEqual(sum(each.is_open for each in self.a.sockets), 2)
+                self.assertLessEqual(len(self.a.sockets), 3 + outage / 2)
+                for node in self.nodes:
+                    node.silent_from_start = 0
+                self.within(2.3, putting)
+
+    def test_election(self):
+        """While the former leader hangs, the others are asked until they have a new one."""
+        self.a.is_stopped = self.b.has_no_leader = self.c.has_no_leader = True
+        putting = Deferred.fromCoroutine(self.client().put("k", "v"))
+        self.wait(2)
+        self.b.has_no_leader = False
+        self.within(0.5, putting)
