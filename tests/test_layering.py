@@ -17,6 +17,7 @@ PACKAGE = Path(uring.__file__).parent
 PLUGIN = PACKAGE.parent / "twisted" / "plugins" / "uring_plugin.py"
 
 PACKAGES: dict[str, str] = {
+    "batching": "",
     "errors": "",
     "inputs": "",
     "raft": "",
@@ -27,29 +28,29 @@ PACKAGES: dict[str, str] = {
     "diagnosis": "errors inputs.reloading recipes",
     "net": "",
     "runtime": "errors inputs",
-    "store": "errors raft",
+    "store": "batching errors raft",
     "peers": "errors inputs net raft runtime.twisted_hostnames",
     "watch": "errors keyspace",
     "auth": "errors keyspace",
     "engine": "auth errors keyspace watch",
-    "partitions": "engine errors keyspace placement recipes watch",
+    "partitions": "batching engine errors keyspace placement recipes watch",
     "ring": "auth engine errors keyspace placement watch",
-    "node": "auth engine errors keyspace peers raft recipes store watch",
+    "node": "auth batching engine errors keyspace peers raft recipes store watch",
     "format1": "auth keyspace node.backup node.members.member placement raft ring store",
-    "api": """auth diagnosis engine errors etcd_protocol keyspace net partitions placement recipes
-        ring watch""",
+    "api": """auth batching diagnosis engine errors etcd_protocol keyspace net partitions placement
+        recipes ring watch""",
     "etcd_engine": """api auth engine errors etcd_protocol inputs keyspace net partitions recipes
         ring runtime watch""",
-    "client": "errors inputs recipes runtime",
+    "client": "batching errors inputs recipes runtime",
     "server": """api auth diagnosis engine errors etcd_engine format1 inputs keyspace net node
         partitions peers raft recipes ring store""",
-    "cli": """auth.tokens client diagnosis errors etcd_engine.address etcd_engine.grpc etcd_protocol
-        inputs keyspace.limits node.backup node.monitoring.disk_probe peers.address
+    "cli": """auth.tokens batching client diagnosis errors etcd_engine.address etcd_engine.grpc
+        etcd_protocol inputs keyspace.limits node.backup node.monitoring.disk_probe peers.address
         peers.certificate_names recipes runtime server store""",
     "testing": "client engine errors server",
     "testbed": "client errors runtime testing",
     "pytest_plugin": "client testbed",
-    "integrations": "client errors inputs recipes runtime testbed testing",
+    "integrations": "batching client errors inputs recipes runtime testbed testing",
     "service": "server",
     "options": "server",
     "recover": "cli",

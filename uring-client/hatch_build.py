@@ -11,6 +11,7 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 FILES = (
     "uring/__init__.py",
     "uring/py.typed",
+    "uring/batching.py",
     "uring/errors.py",
     "uring/inputs",
     "uring/recipes",

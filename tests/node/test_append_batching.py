@@ -16,7 +16,7 @@ from tests.support.watching import Recorder
 from uring.keyspace.commands import DeleteRange
 from uring.keyspace.entry_encoding import Proposal, encode
 from uring.node import applier
-from uring.node.outgoing_messages import BATCH_BYTES, BATCH_SECONDS, Outbox
+from uring.node.outgoing_messages import BATCH_BYTES, BATCH_SECONDS, OutgoingMessages
 from uring.peers.messages import Forward, Report
 from uring.raft.messages import Append, Heartbeat, Message
 from uring.raft.types import Entry
@@ -42,14 +42,14 @@ class AppendBatchingTests(SynchronousTestCase):
         def send(to: int, messages: Sequence[Message]) -> None:
             self.sent += messages
 
-        self.outbox = Outbox(self.clock, send, lambda work: work())
-        self.addCleanup(self.outbox.stop)
+        self.outgoing = OutgoingMessages(self.clock, send, lambda work: work())
+        self.addCleanup(self.outgoing.stop)
         for _ in range(2):  # the leader is busy
-            self.outbox.committed([SLOW])
+            self.outgoing.committed([SLOW])
 
     def send(self, *messages: Message) -> None:
         for message in messages:
-            self.outbox.send([message])
+            self.outgoing.send([message])
 
     def test_joined(self) -> None:
         """The slow follower gets consecutive entries in one Append, with the highest commit."""
@@ -69,7 +69,7 @@ class AppendBatchingTests(SynchronousTestCase):
     def test_overtaken(self) -> None:
         """A follower gets its entries at once after a commit has waited for it."""
         self.send(append(5))
-        self.outbox.committed([2])
+        self.outgoing.committed([2])
         self.send(append(6))
         self.assertEqual(self.sent, [append(5, 6)])
 
@@ -77,15 +77,15 @@ class AppendBatchingTests(SynchronousTestCase):
         """An Append is not delayed if no other one is likely to follow soon."""
         self.clock.advance(BATCH_SECONDS)
         self.send(append(5))
-        self.outbox.committed([SLOW])
+        self.outgoing.committed([SLOW])
         self.send(append(6))
         self.assertEqual(self.sent, [append(5), append(6)])
 
     def test_clients(self) -> None:
         """Appends are delayed only after the follower has forwarded nothing between two reports."""
-        self.outbox.forwarded(SLOW)
+        self.outgoing.forwarded(SLOW)
         for index in (5, 6):
-            self.outbox.reported(SLOW, has_watches=False)
+            self.outgoing.reported(SLOW, has_watches=False)
             self.send(append(index))
         self.assertEqual(self.sent, [append(5)])
 
@@ -105,7 +105,7 @@ class AppendBatchingTests(SynchronousTestCase):
     def test_stopped(self) -> None:
         """A node that has stopped sends nothing."""
         self.send(append(5))
-        self.outbox.stop()
+        self.outgoing.stop()
         self.clock.advance(1)
         self.assertEqual(self.sent, [])
 

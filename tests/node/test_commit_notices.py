@@ -7,7 +7,7 @@ from collections.abc import Callable
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.node.outgoing_messages import NOTICE_SECONDS, Outbox
+from uring.node.outgoing_messages import NOTICE_SECONDS, OutgoingMessages
 from uring.raft.messages import Append, Heartbeat, Message
 from uring.raft.types import Entry
 
@@ -30,15 +30,15 @@ class CommitNoticesTests(SynchronousTestCase):
         def send(to: int, batch: list[Message]) -> None:
             self.late.append((to, batch))
 
-        self.outbox = Outbox(self.clock, send, guarded)
-        self.addCleanup(self.outbox.stop)
+        self.outgoing = OutgoingMessages(self.clock, send, guarded)
+        self.addCleanup(self.outgoing.stop)
         for _ in range(2):  # the leader is busy
             self.outgoing([append(4, Entry(term=1, index=10))])
 
     def outgoing(self, messages: list[Message]) -> dict[int, list[Message]]:
         """Return the messages that leave at once, by receiver."""
         earlier, self.late = self.late, []
-        self.outbox.send(messages)
+        self.outgoing.send(messages)
         at_once, self.late = dict(self.late), earlier
         return at_once
 
@@ -86,7 +86,7 @@ class CommitNoticesTests(SynchronousTestCase):
     def test_steady_load(self) -> None:
         """Entries always leave with their commit index, on which changes of the members rely."""
         for commit in range(5, 10):
-            self.outbox.committed([3])
+            self.outgoing.committed([3])
             entries = append(commit, Entry(term=1, index=10, data=b"x"))
             self.assertEqual(self.outgoing([append(commit)]), {})
             self.assertEqual(self.outgoing([entries]), {2: [entries]})
@@ -125,7 +125,7 @@ class CommitNoticesTests(SynchronousTestCase):
 
     def test_proposer_does_not_wait(self) -> None:
         """A follower learns at once of the commit of its own batch, but not of later ones."""
-        self.outbox.awaited(2, 7)
+        self.outgoing.awaited(2, 7)
         self.assertEqual(self.outgoing([append(6)]), {2: [append(6)]})
         self.assertEqual(self.outgoing([append(7)]), {2: [append(7)]})
         self.assertEqual(self.outgoing([append(8)]), {})
@@ -133,6 +133,6 @@ class CommitNoticesTests(SynchronousTestCase):
     def test_stopped(self) -> None:
         """Nothing leaves any more once it is stopped."""
         self.outgoing([append(5)])
-        self.outbox.stop()
+        self.outgoing.stop()
         self.clock.advance(1)
         self.assertEqual(self.late, [])

@@ -12,6 +12,7 @@ from functools import partial
 from attrs import frozen
 
 from uring.auth.permissions import needed
+from uring.batching import batched
 from uring.engine.interface import Engine
 from uring.engine.requests import compute, read, write
 from uring.errors import NotFound
@@ -108,8 +109,7 @@ async def _keys_of(engine: Engine, holder: LeaseHolder, stale: bool) -> list[byt
 async def read_queues(engine: Engine, names: Sequence[bytes], stale: bool = False) -> list[Queue]:
     """Return the queues of those locks among ``names`` that somebody holds."""
     queues: list[Queue] = []
-    for start in range(0, len(names), QUEUES_PER_READ):
-        batch = names[start : start + QUEUES_PER_READ]
+    for batch in batched(names, QUEUES_PER_READ):
         first_pages = await read(engine, *map(_page, batch), stale=stale)
         found = [
             await _read_rest(engine, name, page, stale)

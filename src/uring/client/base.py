@@ -363,9 +363,9 @@ class BaseClient(KeyCalls, ClusterCalls):
         an invalid argument.
         """
         from uring.client.assignments.assignments import Assignments
-        from uring.client.partitions.worker_options import Worker
+        from uring.client.partitions.worker_options import WorkerOptions
 
-        worker = Worker(name or "", weight, zone, value, ttl, silent_for, on_stuck)
+        worker = WorkerOptions(name or "", weight, zone, value, ttl, silent_for, on_stuck)
         return Assignments(self._context, assignments, count, worker, grace)
 
     def partitions(
@@ -397,9 +397,9 @@ class BaseClient(KeyCalls, ClusterCalls):
         TypeError for an invalid argument.
         """
         from uring.client.partitions.partitions import Partitions
-        from uring.client.partitions.worker_options import Worker
+        from uring.client.partitions.worker_options import WorkerOptions
 
-        worker = Worker(name or "", weight, zone, value, ttl, silent_for, on_stuck, balance)
+        worker = WorkerOptions(name or "", weight, zone, value, ttl, silent_for, on_stuck, balance)
         return Partitions(
             self._context, partitions, count, worker, grace, check_flag("keep_on", keep_on)
         )

@@ -13,8 +13,7 @@ from uring.client.locks.queue_watch import FollowedQueue
 from uring.client.session import Session
 from uring.client.values import Value, check_value
 from uring.client.watches.followed_keys import FollowedKeys
-from uring.recipes.groups import PREFIX
-from uring.recipes.locks import SUFFIX_LENGTH
+from uring.recipes.locks import GROUPS_PREFIX, SUFFIX_LENGTH
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -113,11 +112,11 @@ class Group:
 
     def __init__(self, context: Context, name: str, ttl: float, witness: bool) -> None:
         check_length(
-            "the name of a group", check_text("the name", name), len(PREFIX) + SUFFIX_LENGTH
+            "the name of a group", check_text("the name", name), len(GROUPS_PREFIX) + SUFFIX_LENGTH
         )
         self._context, self.name = context, check_name(name)
         self._ttl, self._uses_witness = check_ttl(ttl), check_flag("witness", witness)
-        self._folder = PREFIX + name
+        self._folder = GROUPS_PREFIX + name
 
     def join(self, value: Value) -> Member:
         """Return a context manager that makes this process a member and publishes ``value``.

@@ -22,7 +22,7 @@ from uring.node.members.cluster_version import ClusterVersion
 from uring.node.members.membership import MembershipChanges
 from uring.node.monitoring.health_reports import HealthReports
 from uring.node.monitoring.timeline import Timeline
-from uring.node.outgoing_messages import Outbox
+from uring.node.outgoing_messages import OutgoingMessages
 from uring.node.requests.availability import ServingStatus
 from uring.node.requests.budget_check import BudgetCheck
 from uring.node.requests.command_batches import Proposals
@@ -103,8 +103,8 @@ class Components:
             context, self.queries, self.proposals.add, self.health.least_spare_bytes
         )
         self.applier = Applier(context, self.cluster_version)
-        self.outbox = Outbox(clock, context.send, context.runner.guard)
-        self.proposer = Proposer(context, self.proposals, self.serving, self.outbox)
+        self.outgoing = OutgoingMessages(clock, context.send, context.runner.guard)
+        self.proposer = Proposer(context, self.proposals, self.serving, self.outgoing)
 
     def _open_view(self) -> StateView | None:
         """Return a view of the state; None while it is replaced, or once its store has failed."""

@@ -94,7 +94,7 @@ class Node(Components):
             self._tick_call.cancel()
         self.loop.stop()
         self.leadership.stop()
-        self.outbox.stop()
+        self.outgoing.stop()
         self.compaction.stop()
         self.renewals.propose_all()
         self.proposals.fail_all("the node is stopping")

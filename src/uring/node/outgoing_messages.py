@@ -55,7 +55,7 @@ class _Follower:
 
 
 @define(eq=False)
-class Outbox:
+class OutgoingMessages:
     _clock: IReactorTime
     _send: Callable[[int, Sequence[Message]], None]
     _guarded: Callable[[Callable[[], None]], None]

@@ -78,11 +78,11 @@ class PeerEvents:
             self.loop.run_soon()
 
     def _on_forward(self, message: Forward) -> None:
-        self.node.outbox.forwarded(message.from_)
+        self.node.outgoing.forwarded(message.from_)
         self.node.proposer.on_forward(message)
 
     def _on_report(self, message: Report) -> None:
-        self.node.outbox.reported(message.from_, message.has_watches)
+        self.node.outgoing.reported(message.from_, message.has_watches)
         self.node.health.on_report(message)
 
     def _join_cluster(self, peer: int) -> bool:

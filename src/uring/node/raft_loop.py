@@ -126,7 +126,7 @@ class RaftLoop:
             if ready.append is not None:
                 self._appends.append(ready.append)
                 if ready.append.hard_state is not None and raft.is_leader:
-                    self.node.outbox.committed(raft.lacking(raft.commit))
+                    self.node.outgoing.committed(raft.lacking(raft.commit))
             if ready.apply is not None:
                 self.node.applier.waiting.append(ready.apply)
 
@@ -144,12 +144,12 @@ class RaftLoop:
 
     def _send_notices(self) -> None:
         notices, self._notices = self._notices, []
-        self.node.outbox.send(notices)
+        self.node.outgoing.send(notices)
 
     def announce_commit(self) -> None:
         """Send the commit index now, although it could wait."""
         self._send_notices()
-        self.node.outbox.flush()
+        self.node.outgoing.flush()
 
     def _request_read_index(self) -> None:
         if self.node.reads.is_index_needed and self.context.raft.leader_id:
@@ -177,7 +177,7 @@ class RaftLoop:
                 self.node.transfers.send(message)
             else:
                 others.append(message)
-        self.node.outbox.send(others)
+        self.node.outgoing.send(others)
 
     def _deliver(self, responses: Iterable[Any], done: Callable[[], None] = lambda: None) -> None:
         """Send the messages that waited for the disk, then process those addressed to this node.

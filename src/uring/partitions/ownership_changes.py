@@ -18,6 +18,7 @@ import msgspec
 from attrs import define, evolve, field, frozen
 from msgspec.structs import replace
 
+from uring.batching import batched
 from uring.keyspace.commands import ASSIGNMENT, Compare, DeleteRange, Op, Put, Txn
 from uring.partitions.balancing import Targets, failed_on
 from uring.partitions.loads import Loads, Noted, next_sample, read_loads
@@ -267,5 +268,5 @@ class _Changes:
 
 def _grouped(ops: Sequence[Op]) -> Iterator[Txn]:
     """Yield nested transactions, because each level can have only so many operations."""
-    for start in range(0, len(ops), GROUP_MAX):
-        yield Txn((), tuple(ops[start : start + GROUP_MAX]))
+    for group in batched(ops, GROUP_MAX):
+        yield Txn((), tuple(group))

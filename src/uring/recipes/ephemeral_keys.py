@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import re
 
-from uring.recipes import groups, timers
-from uring.recipes.locks import is_lock_key
+from uring.recipes import timers
+from uring.recipes.locks import GROUPS_PREFIX, is_lock_key
 from uring.recipes.partitions import kind_of
 from uring.recipes.schedules.keys import LIVE, RUN
 
@@ -32,7 +32,7 @@ def purpose_of(key: bytes, lease: int) -> str | None:
         return "schedule"
     if _TIMER_WORKER.fullmatch(key):
         return "timer"
-    return "group" if key.startswith(groups.PREFIX.encode()) else "lock"
+    return "group" if key.startswith(GROUPS_PREFIX.encode()) else "lock"
 
 
 def is_worker_key(key: bytes) -> bool:

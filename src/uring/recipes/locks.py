@@ -19,6 +19,9 @@ from typing import AnyStr
 DIGITS = 16
 """The length of the lease in the keys that uring creates."""
 SUFFIX_LENGTH = len("/") + DIGITS
+GROUPS_PREFIX = "groups/"
+"""The members of the group NAME are the queue of the lock ``groups/NAME``, which nobody waits for.
+Export, copy and restore therefore know that each of these keys stands for a process."""
 NAME_RULE = "a name has printable characters, and does not end with /"
 
 _ID_END = 1 << 64

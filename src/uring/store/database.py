@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from attrs import define, field
 
+from uring.batching import batched
 from uring.store.failures import Health
 from uring.store.leveldb import MIB, Cursor, LevelDB, Readable, open_cursor, read, seek_all
 from uring.store.records import APPENDED_END, COVERED, DATA
@@ -122,7 +123,7 @@ class Database:
         Many calls of ``get`` make LevelDB merge its tables, again and again if keys are also
         written.  An iterator avoids this, but can take seconds to skip deleted keys.
         """
-        parts = (keys[start : start + PART_KEYS] for start in range(0, len(keys), PART_KEYS))
+        parts = batched(keys, PART_KEYS)
         return _limited(chain.from_iterable(self._read_part(each, for_update) for each in parts))
 
     def _read_part(self, keys: list[bytes], for_update: bool) -> Iterable[bytes | None]:

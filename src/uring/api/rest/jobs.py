@@ -18,7 +18,7 @@ from uring.api.schema.timer_search import ListTimers, Search
 
 
 @define(eq=False, slots=False)
-class ScheduleRoutes(Routes):
+class JobRoutes(Routes):
     app = Routes.app
 
     @app.route("/schedules", methods=["GET"])

@@ -18,9 +18,10 @@ from werkzeug import exceptions
 from uring.api.dashboard import Dashboard, page, wants_page
 from uring.api.rest.assignments import AssignmentRoutes
 from uring.api.rest.cluster import ClusterRoutes
-from uring.api.rest.jobs import ScheduleRoutes
-from uring.api.rest.keyspace import KeyspaceRoutes
+from uring.api.rest.jobs import JobRoutes
+from uring.api.rest.leases_and_locks import LeaseAndLockRoutes
 from uring.api.rest.metrics import CONTENT_TYPE, JobCollector, make_registry
+from uring.api.rest.multi_key import MultiKeyRoutes
 from uring.api.rest.parameters import parse_query
 from uring.api.rest.partitions import PartitionRoutes
 from uring.api.rest.ring import RingRoutes
@@ -53,11 +54,12 @@ def openapi() -> bytes:
 
 @define(eq=False, slots=False)
 class Rest(
-    KeyspaceRoutes,
+    MultiKeyRoutes,
+    LeaseAndLockRoutes,
     RingRoutes,
     PartitionRoutes,
     AssignmentRoutes,
-    ScheduleRoutes,
+    JobRoutes,
     ClusterRoutes,
     Dashboard,
 ):
@@ -68,7 +70,7 @@ class Rest(
     bounds: Mapping[str, float]
     """The limits for /metrics, by name."""
     _registry: Any = field(default=None, init=False)
-    app = KeyspaceRoutes.app
+    app = MultiKeyRoutes.app
 
     @app.route("/", methods=["GET"])
     def root(self, request: Request) -> bytes:

@@ -11,6 +11,7 @@ from uring.api.schema.arguments import Arguments, ChangingTask, Outcome
 from uring.api.schema.timer_reads import StoredTimer, read_timers
 from uring.api.schema.timer_search import PAGE_TIMERS_MAX, Cursor, NamePart, Search, find_names
 from uring.auth.permissions import Permission
+from uring.batching import batched
 from uring.engine.interface import Engine
 from uring.engine.requests import ATTEMPTS, write
 from uring.errors import Conflict, NotFound, Overloaded
@@ -85,8 +86,8 @@ class RetryFailed(ChangingTask, frozen=True):
         search = Search(self.chosen.prefix, "", "failed", self.chosen.cursor, PAGE_TIMERS_MAX)
         names, cursor = await find_names(engine, keys, search)
         count = 0
-        for start in range(0, len(names), NAMES_PER_TXN):
-            count += await _update(engine, keys, names[start : start + NAMES_PER_TXN], retry)
+        for batch in batched(names, NAMES_PER_TXN):
+            count += await _update(engine, keys, batch, retry)
         return 200, {"count": count, "cursor": cursor}, None
 
 

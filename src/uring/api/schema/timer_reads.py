@@ -12,6 +12,7 @@ from msgspec import Meta
 from uring.api.schema.arguments import Arguments, Outcome, ReadingTask
 from uring.api.schema.named_sets import prefix_range
 from uring.api.schema.timer_counts import is_held, is_late
+from uring.batching import batched
 from uring.engine.interface import Engine
 from uring.engine.requests import read
 from uring.errors import NotFound
@@ -49,8 +50,7 @@ async def read_timers(
     engine: Engine, keys: Keys, names: Sequence[str], is_stale: bool = False
 ) -> list[StoredTimer]:
     found = []
-    for start in range(0, len(names), NAMES_PER_READ):
-        batch = names[start : start + NAMES_PER_READ]
+    for batch in batched(names, NAMES_PER_READ):
         wanted = [kind + name for name in batch for kind in (keys.timer, keys.run, keys.history)]
         ranges = (Range(CLIENT + key.encode()) for key in (keys.options, *wanted))
         workers, *results = await read(engine, prefix_range(keys.worker), *ranges, stale=is_stale)

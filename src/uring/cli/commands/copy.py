@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 import click
 from attrs import define, field
 
+from uring.batching import batched
 from uring.cli import exit_codes
 from uring.cli.etcd_client import PAGE_KEYS, EtcdClient
 from uring.cli.exit_codes import Stop
@@ -68,8 +69,8 @@ class Copy:
                 self._store(batch)
             advance(len(page))
         gone = sorted(self._known.keys() - present.keys())
-        for start in range(0, len(gone), PAGE_KEYS):
-            self._delete(gone[start : start + PAGE_KEYS])
+        for keys in batched(gone, PAGE_KEYS):
+            self._delete(keys)
         for key in gone:
             self.refused.pop(self._prefix + key, None)
         self.changed += len(gone)

@@ -22,7 +22,7 @@ from uring.client.assignments.runner import TASKS_MAX, THREADS_MAX, Work
 from uring.client.errors import InvalidValue
 from uring.client.partitions.owner_lookup import Owner
 from uring.client.partitions.partitions import Partitions
-from uring.client.partitions.worker_options import Worker
+from uring.client.partitions.worker_options import WorkerOptions
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
 from uring.client.transport import json_text
@@ -57,7 +57,7 @@ class Assignments:
     name: str
 
     def __init__(
-        self, context: Context, name: str, count: int, worker: Worker, grace: float
+        self, context: Context, name: str, count: int, worker: WorkerOptions, grace: float
     ) -> None:
         check_name("the name of a set of items", name, SET_NAME_BYTES_MAX)
         if "/" in name or not name.isprintable():

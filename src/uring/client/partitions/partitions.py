@@ -19,7 +19,7 @@ from uring.client.partitions.owner_lookup import Owner, OwnerMap
 from uring.client.partitions.partition import Partition
 from uring.client.partitions.partition_count import check_count
 from uring.client.partitions.worker import RETRY_SECONDS, Membership
-from uring.client.partitions.worker_options import Worker
+from uring.client.partitions.worker_options import WorkerOptions
 from uring.errors import NotFound, UringError
 from uring.recipes.partitions import COUNT_MAX, Keys, partition_number
 from uring.runtime.base import Cancellable, Condition, Runtime, Task
@@ -56,7 +56,7 @@ class Partitions:
     name: str = field(converter=check_name)
     _wanted: int | None = field(converter=check_count)
     """The number of partitions to create if there are none yet."""
-    _worker: Worker
+    _worker: WorkerOptions
     grace: float
     keep_on: bool
     _runtime: Runtime = field(init=False)

@@ -16,7 +16,7 @@ from uring.client.lease_renewal import RENEWALS, HeldLease
 from uring.client.partitions.load_meter import LoadMeter
 from uring.client.partitions.load_reports import Report
 from uring.client.partitions.partition import Partition
-from uring.client.partitions.worker_options import State, Worker
+from uring.client.partitions.worker_options import State, WorkerOptions
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
 from uring.client.watches.followed_keys import FollowedKeys
@@ -38,7 +38,7 @@ class Membership:
     _calls: LeaseCalls
     _partitions: str
     """The name of the partitions."""
-    _worker: Worker
+    _worker: WorkerOptions
     _keeps_on: bool
     """Whether the work continues until a node confirms that the lease has ended."""
     _on_part: Callable[[Partition], None]

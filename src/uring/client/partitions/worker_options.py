@@ -24,7 +24,7 @@ State: TypeAlias = Literal["active", "drained", "leaving"]
 
 
 @frozen
-class Worker:
+class WorkerOptions:
     """See :meth:`uring.client.Client.partitions`.  Raises ValueError or TypeError."""
 
     name: str

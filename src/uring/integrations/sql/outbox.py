@@ -7,6 +7,7 @@ from typing import TypeVar
 
 from attrs import frozen
 
+from uring.batching import batched
 from uring.client import endpoint_override
 from uring.client.errors import is_transient
 from uring.client.jobs.due_time_options import now_ms
@@ -16,10 +17,10 @@ from uring.integrations.sql.backend import Backend, Connection
 from uring.integrations.sql.outbox_relay import Relay, by_set, refuse_older_relays
 from uring.integrations.sql.outbox_sweeper import Sweeper
 from uring.integrations.sql.outbox_table import (
+    BATCH_ROWS,
     Backlog,
     OutboxTable,
     Row,
-    in_batches,
     write_rows,
 )
 from uring.integrations.sql.row_locks import RowBusy
@@ -66,7 +67,7 @@ class Outbox:
         patience = self.backend.context.timeout if endpoint_override.is_active() else ANSWER_SECONDS
         table, now = OutboxTable(self.backend, BUSY_SECONDS), self._now_ms()
         relay, is_done = Relay(table, self._ask_briefly, patience), True
-        for batch in in_batches(digests):
+        for batch in batched(digests, BATCH_ROWS):
             deleted = 0
             for timers, claims in by_set(table.claim(batch, now)).items():
                 try:
@@ -99,7 +100,7 @@ class Outbox:
         backend, timeout = self.backend, self.backend.context.timeout
         table = OutboxTable(backend, timeout)
         relay = Relay(table, self._ask, timeout)
-        for batch in in_batches(list(digests)):
+        for batch in batched(list(digests), BATCH_ROWS):
             deadline = monotonic() + timeout
             waiting = {row.digest: row.change_id for row in table.read(batch)}
             while waiting:

@@ -7,13 +7,14 @@ A later change overwrites the row, so the row lock puts the changes of a timer i
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection
 from contextlib import nullcontext
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from attrs import frozen
 from msgspec.structs import replace
 
+from uring.batching import batched
 from uring.client.jobs.timers.changes import TimerChange
 from uring.integrations.sql.backend import (
     Backend,
@@ -27,7 +28,6 @@ from uring.integrations.sql.row_locks import busy_timeout
 from uring.recipes.timers import Record
 from uring.recipes.timetable import TIME_MAX
 
-T = TypeVar("T")
 BATCH_ROWS = 500
 CLAIM_SECONDS = 3
 """How long other relays leave a row alone.  This only avoids duplicate runs; fences keep order."""
@@ -96,10 +96,6 @@ def timer_digest(timers: str, name: str) -> str:
     return digest_of(f"{timers}/{name}")
 
 
-def in_batches(items: Sequence[T], size: int = BATCH_ROWS) -> Iterator[Sequence[T]]:
-    return (items[start : start + size] for start in range(0, len(items), size))
-
-
 def has_table(connection: Connection, table: str) -> bool:
     """Return whether ``connection`` can write to ``table``, without aborting its transaction."""
     if connection.vendor == "postgresql":
@@ -124,7 +120,7 @@ def write_rows(connection: Connection, prefix: str, rows: Collection[Row]) -> bo
     # SQLite is not asked first, because a transaction that has read cannot wait for a writer.
     if not is_sqlite and not has_table(connection, table):
         return False
-    for batch in in_batches(sorted(rows), _INSERTED_ROWS):  # one order, against deadlocks
+    for batch in batched(sorted(rows), _INSERTED_ROWS):  # one order, against deadlocks
         values, parameters = [], {"prefix": prefix}
         for index, row in enumerate(batch):
             listed, own = sql_list(f"row{index}_", row)

@@ -11,6 +11,7 @@ import msgspec
 from attrs import Factory, define, field
 from twisted.python.failure import Failure
 
+from uring.batching import batched
 from uring.engine.callbacks import call_back
 from uring.errors import Unavailable, UringError
 from uring.keyspace.history import ALL_RECORDS
@@ -76,8 +77,7 @@ class Backup:
         while position is not None:
             chunk, position = self._reader.read(position, CHUNK_BYTES)
             data = block(chunk) if chunk else b""
-            for start in range(0, len(data), PIECE_BYTES):
-                yield hashed(data[start : start + PIECE_BYTES])
+            yield from map(hashed, batched(data, PIECE_BYTES))
         found = self._reader.summary()
         summary = msgspec.json.encode(Summary(found.count, found.length, found.digest.hex()))
         end = hashed(block(b"") + block(padded(summary, size)))

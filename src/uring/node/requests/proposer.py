@@ -9,7 +9,7 @@ from attrs import define, field
 
 from uring.errors import NotLeader, NotMember, Overloaded
 from uring.node.context import Context
-from uring.node.outgoing_messages import Outbox
+from uring.node.outgoing_messages import OutgoingMessages
 from uring.node.requests.availability import ServingStatus
 from uring.node.requests.command_batches import Proposals
 from uring.peers.messages import Forward, ForwardRefused
@@ -21,7 +21,7 @@ class Proposer:
     context: Context
     proposals: Proposals
     serving: ServingStatus
-    outbox: Outbox
+    outgoing: OutgoingMessages
     _forwarded: list[Forward] = field(factory=list, init=False)
     """The batches of other nodes that were received since the last turn."""
     _postponed: list[tuple[int, bytes]] = field(factory=list, init=False)
@@ -115,7 +115,7 @@ class Proposer:
             self.context.mesh.send(message.from_, [refusal])
         else:
             for each in messages:
-                self.outbox.awaited(each.from_, last)
+                self.outgoing.awaited(each.from_, last)
 
     def on_forward_refused(self, message: ForwardRefused) -> None:
         """Fail a refused batch, unless it can wait.  Later ones then wait, too."""

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 from attrs import define, field, frozen
 from msgspec.structs import replace
 
+from uring.batching import batched
 from uring.client.context import process_name
 from uring.client.errors import InvalidValue
 from uring.client.jobs.batching import CHARACTERS_MAX
@@ -132,10 +133,9 @@ async def change_in_bulk(calls: KeyCalls, keys: Keys, changes: Sequence[TimerCha
     runtime, expects_new = calls._transport._runtime, len(changes) > BULK_BATCH
     sending: deque[Task[list[Changed]]] = deque()
     try:
-        for start in range(0, len(changes), BULK_BATCH):
+        for batch in batched(changes, BULK_BATCH):
             if len(sending) == BULK_WINDOW:
                 expects_new = not any(each.existed for each in await sending.popleft().join())
-            batch = changes[start : start + BULK_BATCH]
             sending.append(runtime.start(change_timers(calls, keys, batch, expects_new)))
             await runtime.sleep(0)  # send this batch before preparing the next
         while sending:

@@ -1,4 +1,4 @@
-"""The routes of lists of keys, lists of commands, transactions, leases and locks."""
+"""The routes for several keys at once: lists of keys, lists of commands, and transactions."""
 
 from __future__ import annotations
 
@@ -10,18 +10,17 @@ from twisted.web.http import Request
 
 from uring.api.http.large_bodies import send_pieces
 from uring.api.rest.conditional_requests import parse_conditions
-from uring.api.rest.parameters import parse_id, parse_query
+from uring.api.rest.parameters import parse_query
 from uring.api.rest.routes import Routes, as_json, body, is_stale, respond, sized
 from uring.api.schema import idempotent_tasks, kv, replies
 from uring.api.schema.conditions import repeatable
-from uring.api.schema.lock_holders import BreakLock, ListLeases, ListLocks
 from uring.api.websocket.session import run_commands
 from uring.engine.requests import write
 from uring.errors import BadRequest
 
 
 @define(eq=False, slots=False)
-class KeyspaceRoutes(Routes):
+class MultiKeyRoutes(Routes):
     app = Routes.app
 
     @app.route("/kv", methods=["GET"])
@@ -59,31 +58,3 @@ class KeyspaceRoutes(Routes):
     async def stamp(self, request: Request) -> bytes:
         _, stamp, _ = await self.outcome(request, idempotent_tasks.Stamp())
         return as_json(request, 200, {"stamp": stamp})
-
-    @app.route("/lease", methods=["POST"])
-    async def grant(self, request: Request) -> bytes:
-        return await self.run(request, kv.Grant(body(request, kv.GrantBody).ttl), 201)
-
-    @app.route("/lease", methods=["GET"])
-    async def leases(self, request: Request) -> bytes:
-        return await self.run(request, parse_query(request.uri, ListLeases, strict=True))
-
-    @app.route("/lease/<lease>", methods=["GET"])
-    async def lease(self, request: Request, lease: str) -> bytes:
-        return await self.run(request, kv.Lease(parse_id(lease)))
-
-    @app.route("/lease/<lease>", methods=["POST"])
-    async def keep_alive(self, request: Request, lease: str) -> bytes:
-        return await self.run(request, kv.KeepAlive(parse_id(lease)))
-
-    @app.route("/lease/<lease>", methods=["DELETE"])
-    async def revoke(self, request: Request, lease: str) -> bytes:
-        return await self.run(request, kv.Revoke(parse_id(lease)))
-
-    @app.route("/locks", methods=["GET"])
-    async def locks(self, request: Request) -> bytes:
-        return await self.run(request, parse_query(request.uri, ListLocks, strict=True))
-
-    @app.route("/locks/break", methods=["POST"])
-    async def break_lock(self, request: Request) -> bytes:
-        return await self.run(request, body(request, BreakLock))
