@@ -81,7 +81,7 @@ class CopiedLimitsTests(SynchronousTestCase):
         for copy, original in {
             "cli.commands.ring:SIZE_MAX": "ring.model:SIZE_MAX",
             "cli.commands.ring:WEIGHT_MAX": "ring.plans:WEIGHT_MAX",
-            "client.arguments:KEY_BYTES_MAX": "keyspace.limits:KEY_BYTES_MAX",
+            "client.argument_checks:KEY_BYTES_MAX": "keyspace.limits:KEY_BYTES_MAX",
             "client.jobs.batching:OPERATIONS_MAX": "keyspace.limits:TXN_OPERATIONS_MAX",
         }.items():
             self.assertEqual(resolve_name(f"uring.{copy}"), resolve_name(f"uring.{original}"), copy)

@@ -6,6 +6,7 @@ import os
 import socket
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 from threading import Event, Timer
 from typing import Any, cast
@@ -260,13 +261,13 @@ class WorkerTests(TestCase):
             self.assertGreater(lease.seconds_left, 0)
             self.assertIn("not renewed", await lost)
 
-    async def test_forbidden(self) -> None:
-        """Where a sandbox forbids a system call, no file descriptor is lost."""
-        opened: list[int] = []
+    async def test_a_forbidden_system_call_leaks_no_file_descriptor(self) -> None:
+        opened = {}
 
         def create(name: str) -> int:
-            opened.append(memfd_create(name))
-            return opened[-1]
+            descriptor = memfd_create(name)
+            opened[descriptor] = os.fstat(descriptor)
+            return descriptor
 
         def forbid(pid: int) -> int:
             raise PermissionError
@@ -277,5 +278,6 @@ class WorkerTests(TestCase):
         async with Client("127.0.0.1:1") as client:
             assert client.witness is not None
             self.assertIsNone(client.witness.watch(lambda: None, [0.0] * 3))
-        (memory,) = opened
-        self.assertRaises(OSError, os.fstat, memory)
+        ((descriptor, memory),) = opened.items()
+        with suppress(OSError):  # it is closed, or its number has been reused for another file
+            self.assertFalse(os.path.samestat(os.fstat(descriptor), memory))
