@@ -12,6 +12,8 @@ from docs.generate.markdown import prose, split_default, table
 from uring.cli.main import COMMANDS, main
 
 _EXAMPLE = "For example"
+_COMMAND_LEVEL = 3
+"""The heading level of top-level commands.  Subcommands are one level deeper."""
 
 
 def common_options() -> str:
@@ -20,22 +22,26 @@ def common_options() -> str:
 
 def all_commands() -> str:
     index = [
-        (f"[`{name}`](#uring-{name})", text)
-        for section in COMMANDS.values()
-        for name, text in section.items()
+        (title, ", ".join(f"[`{name}`](#uring-{name})" for name in section))
+        for title, section in COMMANDS.items()
     ]
-    parts = [table(("command", "purpose"), index)]
+    parts = [table(("topic", "commands"), index)]
     for title, section in COMMANDS.items():
         parts.append(f"## {title}")
         for name in section:
-            parts += _command(main.get_command(click.Context(main), name), f"uring {name}", 3)
+            command = main.get_command(click.Context(main), name)
+            parts += _command(command, f"uring {name}", _COMMAND_LEVEL)
     return "\n\n".join(filter(None, parts))
 
 
 def _command(command: click.Command, title: str, level: int) -> Iterator[str]:
-    yield f"{'#' * level} {title}"
-    if arguments := " ".join(_usage(command)):
-        yield f"`{title} {arguments}`"
+    usage = " ".join([title, *_usage(command)])
+    if level > _COMMAND_LEVEL:
+        yield f"{'#' * level} `{usage}`"
+    else:  # other pages link to this heading, so its anchor must not depend on the arguments
+        yield f"{'#' * level} {title}"
+        if usage != title:
+            yield f"`{usage}`"
     yield from map(_paragraph, inspect.cleandoc(command.help).split("\n\n"))
     yield _options(command)
     for name, each in sorted(getattr(command, "commands", {}).items()):

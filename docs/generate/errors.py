@@ -36,10 +36,9 @@ def _table(kinds: Iterable[type[UringError]]) -> str:
     for kind in kinds:
         if not kind.__doc__:
             raise LookupError(f"add a docstring to {kind.__module__}.{kind.__name__}")
-        effect = "no" if kind.definite else "perhaps"
-        meaning = prose(kind.__doc__)
-        rows.append((f"`{kind.code}`", kind.status, f"`{kind.__name__}`", effect, meaning))
-    return table(("code", "status", "in Python", "possible effect", "meaning"), rows)
+        code = f"`{kind.code}`" + ("" if kind.definite else " †")  # errors.md explains the mark
+        rows.append((code, kind.status, f"`{kind.__name__}`", prose(kind.__doc__)))
+    return table(("code", "status", "in Python", "meaning"), rows)
 
 
 def exit_codes_of_commands() -> str:

@@ -1,7 +1,7 @@
-"""All errors that nodes send to clients and to each other, each with a stable code.
+"""The errors that nodes send to clients and to each other.
 
-Programs must use the code or the class of an error, because its text may change at any time.
-docs/reference/errors.md shows the codes with the docstrings of their classes.
+Identify an error by its class or its stable code, because the message may change at any time.
+The tables in docs/reference/errors.md are generated from the docstrings of these classes.
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ class UringError(Exception):
     """The base class of all errors that a request can fail with."""
 
     code: str = "internal_error"
-    """The stable name of the error in all protocols."""
+    """The error's stable name, which is the same in all protocols."""
     status: int = 500
-    """The HTTP status.  The WebSocket uses it as well."""
+    """The HTTP status code, which WebSocket replies also use."""
     definite: bool = True
-    """False if the request may still take effect; True if it did not and never will."""
+    """True if the request definitely had no effect; False if it may have, or still might."""
     retry_after: int | None = None
     """Seconds to wait before retrying; None if waiting will not help."""
 
     def __init__(self, detail: str = "", retry_after: int | None = None) -> None:
-        """``retry_after`` replaces the value of the class."""
+        """Create the error; ``retry_after`` overrides the class's default."""
         super().__init__(detail)
         if retry_after is not None:
             self.retry_after = retry_after
@@ -41,14 +41,14 @@ class BadRequest(UringError):
 
 
 class Unauthorized(UringError):
-    """The token is missing or unknown."""
+    """The access token is missing or unknown."""
 
     code = "unauthorized"
     status = 401
 
 
 class Forbidden(UringError):
-    """The token, or the web page that sent the request, lacks permission."""
+    """The access token lacks permission, or the request came from a disallowed web origin."""
 
     code = "forbidden"
     status = 403
@@ -62,7 +62,7 @@ class NotFound(UringError):
 
 
 class MethodNotAllowed(BadRequest):
-    """The path does not support this HTTP method.  The Allow header lists those that it does."""
+    """The path does not support this HTTP method.  The Allow header lists the valid methods."""
 
     code = "method_not_allowed"
     status = 405
@@ -76,34 +76,37 @@ class Conflict(UringError):
 
 
 class FutureRevision(Conflict):
-    """The revision does not exist yet."""
+    """The requested revision does not exist yet."""
 
     code = "future_revision"
 
 
 class Compacted(UringError):
-    """The revision is older than the retained history."""
+    """The requested revision is older than the retained history."""
 
     code = "compacted"
     status = 410
 
 
 class StampExpired(UringError):
-    """The stamp is too old, or from another cluster.  An earlier attempt may have taken effect."""
+    """The Idempotency-Stamp is too old or from another cluster.
+
+    An earlier attempt may have taken effect.
+    """
 
     code = "stamp_expired"
     status = 410
 
 
 class PreconditionFailed(UringError):
-    """A request's condition failed, the ring has no size yet, or a feature needs newer members."""
+    """A request's condition failed, the ring has no size yet, or the nodes need an upgrade."""
 
     code = "precondition_failed"
     status = 412
 
 
 class TooLarge(BadRequest):
-    """The request or response exceeds a limit."""
+    """The request or response exceeds a size limit."""
 
     code = "too_large"
     status = 413
@@ -131,7 +134,7 @@ class WrongHost(BadRequest):
 
 
 class IdempotencyKeyReused(BadRequest):
-    """Another request used the same Idempotency-Key."""
+    """A different request already used this Idempotency-Key."""
 
     code = "idempotency_key_reused"
     status = 422
@@ -145,13 +148,13 @@ class UpgradeRequired(BadRequest):
 
 
 class TlsRequired(BadRequest):
-    """The port requires TLS: use https://."""
+    """This port requires TLS, so connect with https://."""
 
     code = "tls_required"
 
 
 class TooManyFailures(UringError):
-    """Too many invalid tokens came from this address."""
+    """This client address has sent too many invalid tokens."""
 
     code = "too_many_failures"
     status = 429
@@ -165,21 +168,21 @@ class InternalError(UringError):
 
 
 class UnknownMethod(BadRequest):
-    """No path supports this HTTP method."""
+    """The node does not support this HTTP method on any path."""
 
     code = "unknown_method"
     status = 501
 
 
 class NotSupported(BadRequest):
-    """The data is stored in etcd, which lacks this feature."""
+    """This feature is unavailable when uring stores its data in etcd."""
 
     code = "not_supported"
     status = 501
 
 
 class Unavailable(UringError):
-    """The node is stopping, installing a snapshot, or not ready: retry, or try another node."""
+    """The node is stopping, installing a snapshot, or not ready.  Retry, or use another node."""
 
     code = "unavailable"
     status = 503
@@ -193,7 +196,7 @@ class NoLeader(Unavailable):
 
 
 class NotLeader(Unavailable):
-    """A request was forwarded to a node that is not the leader.  Clients never see this."""
+    """A request was forwarded to a node that is not the leader.  Clients never see this error."""
 
     code = "not_leader"
 
@@ -205,20 +208,20 @@ class NotMember(Unavailable):
 
 
 class Overloaded(Unavailable):
-    """Too many requests are waiting."""
+    """The node has too many pending requests."""
 
     code = "overloaded"
 
 
 class StillLearning(Unavailable):
-    """The member was added, and becomes a voter once it has caught up."""
+    """The member was added and will become a voter once it has caught up."""
 
     code = "still_learning"
     status = 202
 
 
 class OutcomeUnknown(UringError):
-    """The request may or may not take effect, because it timed out or the node stopped."""
+    """The request timed out or the node stopped, so the request may or may not take effect."""
 
     code = "outcome_unknown"
     status = 504
@@ -237,32 +240,32 @@ ERRORS: dict[str, type[UringError]] = {
     for kind in list(globals().values())
     if isinstance(kind, type) and issubclass(kind, UringError) and kind is not UringError
 }
-"""Every error by its code."""
+"""Maps each error code to its class."""
 
 _BY_STATUS: dict[int, type[UringError]] = {kind.status: kind for kind in reversed(ERRORS.values())}
-"""The first, and most general, error of each status."""
+"""Maps each HTTP status to its most general error class, which is the first one defined."""
 
 
 def error_class(code: object, status: int) -> type[UringError] | None:
-    """Return the class of a received error, or None if neither code nor status are known.
+    """Return the class for a received error, or None if both its code and status are unknown.
 
-    A newer program may send an unknown code.  In that case, the status selects the class.
+    A newer release may send an unknown code, in which case the class is chosen by HTTP status.
     """
     found = ERRORS.get(code) if isinstance(code, str) else None
     return found or _BY_STATUS.get(status)
 
 
 class NodeFailure(Exception):
-    """Work that the whole node depends on has failed.  This error is never sent to clients."""
+    """A task that the whole node depends on has failed.  This error is never sent to clients."""
 
     stops_node = True
-    """Whether the node stops if nothing catches the error: see uring.server.log_observers."""
+    """Whether the node shuts down if this error goes uncaught (see uring.server.log_observers)."""
 
 
 def stops_node_on_error(work: Callable[P, T]) -> Callable[P, T]:
-    """Turn every exception of ``work`` into a NodeFailure, which stops the node.
+    """Wrap ``work`` so that any exception becomes a NodeFailure, which stops the node.
 
-    Use this for callbacks and timers without which a part of the node would no longer work.
+    Use this decorator on callbacks and timers whose failure would leave part of the node broken.
     """
 
     @wraps(work)

@@ -67,7 +67,7 @@ OPTIONS = (
         type=Parsed("endpoints", parse_endpoints),
         show_envvar=True,
         metavar="HOST:PORT,...",
-        help="Cluster nodes; one is enough.  For TLS, use https://HOST:PORT.  [default: the "
+        help="Nodes to connect to; one is enough.  For TLS, use https://HOST:PORT.  [default: the "
         "cluster on this machine]",
     ),
     _option(
@@ -82,20 +82,20 @@ OPTIONS = (
         envvar="URING_CERT",
         show_envvar=True,
         metavar="FILE",
-        help="Your certificate, for nodes that require one.",
+        help="Your client certificate, if the nodes require one.",
     ),
     _option(
         *("key_file", "--key"),
         envvar="URING_KEY",
         show_envvar=True,
         metavar="FILE",
-        help="Its private key, unless it is in the same file.",
+        help="The private key for --cert, if stored separately.",
     ),
     _option(
         "--token-file",
         show_envvar=True,
         metavar="FILE",
-        help="File with your access token.  Or set URING_TOKEN to the token itself.",
+        help="File with your access token.  Alternatively, set URING_TOKEN.",
     ),
     _option(
         *("--output", "-o"),

@@ -43,11 +43,11 @@ COMMANDS: dict[str, dict[str, str]] = {
         "cron": "Run a scheduled command on one of several machines.",
         "schedules": "Show, pause, or trigger schedules.",
         "timers": "List, set, retry, or cancel timers.",
-        "run": "Run a worker with immediate failover.",
-        "lease": "Manage leases, which expire keys.",
+        "run": "Run a partition worker with immediate failover.",
+        "lease": "Manage leases, which make keys expire.",
         "assignments": "List, add, or remove the items that workers share.",
         "partitions": "Show and control partitioned work.",
-        "ring": "Divide work, and its data, among nodes.",
+        "ring": "Divide work and its data among nodes.",
     },
     "Clusters": {
         "up": "Start a local three-node cluster.",
@@ -62,7 +62,7 @@ COMMANDS: dict[str, dict[str, str]] = {
         "bench": "Benchmark a cluster.",
     },
     "Installation": {
-        "init": "Generate or renew a secure cluster's files.",
+        "init": "Generate a secure cluster's files, or renew certificates.",
         "files": "Locate the systemd units and examples.",
         "completion": "Print a shell completion script.",
     },

@@ -29,9 +29,9 @@ _name = click.argument("name")
 @click.group(invoke_without_command=True)
 @click.pass_context
 def assignments(context: click.Context) -> None:
-    """List, add and remove the items of client.assignments(SET), and show their owners.
+    """Manage the items that workers share through `client.assignments(SET)`.
 
-    To drain a worker or to resize, use "uring partitions" with the name assignments:SET.
+    To drain a worker or resize the set, use "uring partitions" with the name assignments:SET.
     """
     context.obj.accepts_etcd = True
     if context.invoked_subcommand is None:
@@ -41,8 +41,12 @@ def assignments(context: click.Context) -> None:
 @assignments.command("list")
 @click.argument("set_name", metavar="[SET]", required=False)
 @click.argument("prefix", default="", type=KEY_PREFIX)
-@click.option("--failing", is_flag=True, help="Only items whose work fails or will not stop.")
-@click.option("--partition", type=click.IntRange(0), metavar="N", help="Only items in partition N.")
+@click.option(
+    "--failing", is_flag=True, help="List only items whose work is failing or stuck stopping."
+)
+@click.option(
+    "--partition", type=click.IntRange(0), metavar="N", help="List only items in partition N."
+)
 @with_client
 def list_(
     client: Client,
@@ -52,7 +56,7 @@ def list_(
     failing: bool,
     partition: int | None,
 ) -> None:
-    """List the items of SET whose names start with PREFIX, or summarize all sets."""
+    """List the items in SET whose names start with PREFIX.  Without SET, summarize all sets."""
     if set_name is None:
         if failing or partition is not None:
             raise click.UsageError("--failing and --partition need a SET")
@@ -76,7 +80,7 @@ def list_(
 @_name
 @with_client
 def show_(client: Client, settings: Settings, set_name: str, name: str) -> None:
-    """Show the item NAME of SET, with its data, owner and last error."""
+    """Show the data, owner and last error of the item NAME."""
     found = client.assignments(set_name).get(name)
     if found is None:
         raise _missing(set_name, name)
@@ -88,10 +92,10 @@ def show_(client: Client, settings: Settings, set_name: str, name: str) -> None:
 @assignments.command()
 @_set
 @_name
-@click.option("--data", type=JSON_DATA, help="The value of item.data.")
+@click.option("--data", type=JSON_DATA, help="Data that the worker receives as `item.data`.")
 @with_client
 def add(client: Client, settings: Settings, set_name: str, name: str, data: Any) -> None:
-    """Add the item NAME to SET, or replace its data, which restarts its work.
+    """Add the item NAME to SET.  Replacing an existing item's data restarts its work.
 
     For example: uring assignments add bots acme --data '{"team": 7}'
     """
@@ -103,7 +107,7 @@ def add(client: Client, settings: Settings, set_name: str, name: str, data: Any)
 @_name
 @with_client
 def remove(client: Client, settings: Settings, set_name: str, name: str) -> None:
-    """Remove the item NAME from SET.  Its work is told to stop."""
+    """Remove the item NAME from SET, and tell its worker to stop processing it."""
     if not client.assignments(set_name).remove(name):
         raise _missing(set_name, name)
     show(settings, {"name": name})

@@ -46,7 +46,7 @@ SECONDS = 10.0
 )  # fmt: skip
 @click.option(
     "--reads", type=click.IntRange(0, 100), default=50, show_default=True,
-    help="Percentage of linearizable reads.",
+    help="Percentage of requests that are linearizable reads.",
 )  # fmt: skip
 @click.option(
     "--keys", type=click.IntRange(1, 10**6), default=1000, show_default=True,
@@ -61,7 +61,7 @@ SECONDS = 10.0
     "--prefix", default=PREFIX, show_default=True,
     help="Key prefix; a unique name is appended.",
 )  # fmt: skip
-@click.option("--clean", is_flag=True, help="Only delete the keys left by a killed run.")
+@click.option("--clean", is_flag=True, help="Just delete the keys left by a killed benchmark.")
 @with_client
 def bench(
     client: Client,
@@ -79,8 +79,8 @@ def bench(
 ) -> None:
     """Benchmark the cluster over WebSockets, using all endpoints.
 
-    The benchmark deletes its keys afterwards, even after Ctrl-C.  It can slow down other clients,
-    so in production, use few clients and a small window.
+    The benchmark deletes its keys afterwards, even after Ctrl-C.  Benchmarking can slow down other
+    clients, so keep --clients and --window low in production.
     """
     if not prefix:
         raise click.UsageError("--prefix is empty: that would be every key")

@@ -15,10 +15,10 @@ from uring.client.sync import Client
 @click.command()
 @click.argument("key")
 @click.argument("value")
-@click.option("--check", help="The expected value.  Without it, the key must not exist.")
+@click.option("--check", help="The expected value.  If omitted, the key must not exist.")
 @with_client
 def cas(client: Client, settings: Settings, key: str, value: str, check: str | None) -> None:
-    """Compare and swap: store VALUE under KEY if it has the expected value."""
+    """Compare and swap: store VALUE under KEY only if KEY has the expected value."""
     f"{check}{value}".encode()  # raises UnicodeEncodeError: the request is JSON
     swap = client.cas(key, check, value)
     show(settings, {"key": key, "stored": swap.stored, "current": swap.current})

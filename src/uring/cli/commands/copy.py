@@ -180,17 +180,18 @@ def copy(
 ) -> None:
     """Copy all keys, or those that start with PREFIX, between etcd and uring.
 
-    FROM and TO are etcd client addresses, such as 10.0.0.1:2379 or https://10.0.0.1:2379,
-    optionally followed by ?ca=FILE&cert=FILE&key=FILE.  A uring node must run with --etcd, and
-    accepts any NAME, with a token as PASSWORD.  etcd://10.0.0.1:2379 refers to the data stored with
-    --engine; without PREFIX, rings are copied too.
+    FROM and TO are etcd API addresses, such as 10.0.0.1:2379 or https://10.0.0.1:2379, optionally
+    followed by ?ca=FILE&cert=FILE&key=FILE.  uring nodes must run with --etcd.  To log in to uring,
+    use any NAME, and an access token as PASSWORD.  An address like etcd://10.0.0.1:2379 selects the
+    data that uring stores in etcd, including rings unless you give a PREFIX.
 
     Existing keys are overwritten; other keys are kept.  Leased keys and partition owners are
-    skipped, because your programs recreate them.  Stop all writers first, or use --follow: stop
-    them later, press Ctrl-C, and restart them with the new address.
+    skipped, because your programs recreate them.  Stop your programs before copying.  With
+    --follow, you can stop them during the copy, then press Ctrl-C and restart them with the new
+    address.
 
-    TO's revision is raised to match FROM's, so fencing tokens never decrease.  The command tells
-    you if that is impossible.
+    The target's revision is raised to match the source's, so that fencing tokens never decrease.
+    The command warns you if it cannot raise the revision.
     """
     with errors_as_exits():
         reader = EtcdClient(settings, source, _login(from_login, "--from-login"))

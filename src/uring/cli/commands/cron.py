@@ -41,14 +41,14 @@ class CommandFailed(Exception):
     type=click.Choice(get_args(Missed)),
     default="last",
     show_default=True,
-    help="Which missed runs to make up.",
+    help="Which missed runs to catch up on.",
 )
 @click.option(
     "--retries",
     type=click.IntRange(0),
     default=0,
     show_default=True,
-    help="How often to retry a failed run.",
+    help="How many times to retry a failed run.",
 )
 @click.option(
     "--max-attempts",
@@ -62,7 +62,7 @@ class CommandFailed(Exception):
 @click.option(
     "--keep-output",
     is_flag=True,
-    help="Keep the end of the output with a failed attempt.  COMMAND then writes to pipes.",
+    help="Save the last output of failed attempts.  COMMAND's output then goes through pipes.",
 )
 @TTL
 @reaping_orphans
@@ -76,16 +76,17 @@ def cron(
     keep_output: bool,
     **options: Any,
 ) -> None:
-    """Run COMMAND on a schedule, on one of the machines running this command.
+    """Run COMMAND on a schedule.  If several machines do this, only one executes each run.
 
     For example: uring cron backup "0 3 * * *" -- ./backup.sh
 
     EXPRESSION is a cron expression, with an optional first field for seconds, or an interval like
-    5m.  A nonzero exit code fails the run.  If this process dies during a run, COMMAND is stopped,
-    and another process retries the run.  SIGTERM waits for COMMAND.
+    5m.  A run fails if COMMAND's exit code is nonzero.  If this process dies during a run, COMMAND
+    is stopped and another process retries the run.  On SIGTERM, "uring cron" waits for COMMAND to
+    finish.
 
-    COMMAND gets the variables URING_DUE (ISO 8601), URING_ATTEMPT, URING_RUN_ID (the same for all
-    attempts of a run), URING_LOCK_TOKEN and URING_LOCK_KEY.
+    COMMAND receives the environment variables URING_DUE (ISO 8601), URING_ATTEMPT, URING_RUN_ID
+    (the same for all attempts of a run), URING_LOCK_TOKEN and URING_LOCK_KEY.
     """
     try:
         options["every"] = parse_duration(expression)

@@ -28,7 +28,7 @@ _PAGE = 1000
 def del_(
     client: Client, settings: Settings, key: str, prefix: bool, if_revision: int | None
 ) -> None:
-    """Delete KEY, and print its previous value."""
+    """Delete KEY and print its previous value."""
     if prefix:
         if if_revision is not None:
             raise click.UsageError("--if-revision is for one key, and not for a --prefix")

@@ -33,17 +33,19 @@ DEPTH_MAX = 2
 @click.option(
     "--config", "-c", type=UserPath(exists=True, dir_okay=False), help="A node's TOML file."
 )
-@click.option("--data-dir", "-d", type=UserPath(), help="Its data directory, if not set in FILE.")
+@click.option(
+    "--data-dir", "-d", type=UserPath(), help="The node's data directory, if not set in FILE."
+)
 @click.argument("words", nargs=-1, type=click.UNPROCESSED, metavar="[-- NODE-OPTIONS...]")
 @with_settings
 def doctor(
     settings: Settings, config: str | None, data_dir: str | None, words: tuple[str, ...]
 ) -> None:
-    """Diagnose the cluster's problems, and suggest commands to fix them.
+    """Diagnose the cluster's problems and suggest commands to fix them.
 
-    Queries every endpoint and every member they know.  Given a node's options (as in "uring doctor
-    twist uring -e HOST:PORT -i 2", or with --config), it also checks the port, directory, disk and
-    files on this machine, even if the node is down.
+    The doctor queries every endpoint and all known members.  To also check a local node's port,
+    directory, disk and files, even while the node is down, pass its --config file or its command
+    line: "uring doctor twist uring -e HOST:PORT -i 2".
     """
     if data_dir and not (words or config):
         raise click.UsageError(

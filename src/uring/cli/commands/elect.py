@@ -21,7 +21,7 @@ from uring.client.sync import Client
 @NAME
 @click.argument("value", required=False)
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
-@click.option("--listen", is_flag=True, help="Print the leader, and every change, until Ctrl-C.")
+@click.option("--listen", is_flag=True, help="Print the leader whenever it changes, until Ctrl-C.")
 @TTL
 @WAIT
 @reaping_orphans
@@ -36,12 +36,12 @@ def elect(
     ttl: float,
     wait: float | None,
 ) -> None:
-    """Campaign in the election NAME, and run COMMAND while leading.
+    """Join the election NAME, and run COMMAND while this process is the leader.
 
     For example: uring elect main "$(hostname)" -- ./main.sh
 
-    VALUE identifies the leader to others.  COMMAND runs as under "uring lock".  Without VALUE,
-    print the current leader.
+    VALUE identifies the leader to other processes.  COMMAND is started and stopped in the same way
+    as with "uring lock".  If you omit VALUE, the current leader is printed.
     """
     election = client.election(name, ttl)
     if value is not None and not listen:

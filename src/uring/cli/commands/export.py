@@ -85,9 +85,9 @@ def complete(work: Coroutine[Any, Any, None]) -> None:
 @include_running_option
 @with_client
 def export(client: Client, settings: Settings, prefix: str, include_running: bool) -> None:
-    """Print all keys, or those that start with PREFIX, for "uring import".
+    """Export all keys, or those that start with PREFIX, for "uring import".
 
-    Each line is a JSON object with "key" and "value", and for leased keys a "ttl" in seconds.
+    Each output line is a JSON object with "key", "value" and, for leased keys, a "ttl" in seconds.
     Non-UTF-8 bytes are printed as {"base64": "..."}.  The short-lived keys of active locks,
     elections and workers are skipped.
 

@@ -14,7 +14,7 @@ def files() -> None:
     """Print the folder that contains files for running uring on a server.
 
     \b
-    uring.toml                   an example configuration of a node
+    uring.toml                   an example node configuration
     systemd/uring.service        a unit that runs a node
     systemd/uring.socket         optional: keeps the port open during a restart
     prometheus/uring.rules.yml   alerts

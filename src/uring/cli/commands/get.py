@@ -20,7 +20,7 @@ revision_option = click.option(
     type=click.IntRange(0),
     default=0,
     metavar="N",
-    help="Read the state at this revision.",
+    help="Read the data as of this revision.",
 )
 
 
@@ -40,7 +40,7 @@ def item_json(item: Item) -> dict[str, Any]:
 @revision_option
 @with_client
 def get(client: Client, settings: Settings, key: str, stale: bool, revision: int) -> None:
-    """Print the value of KEY.  JSON output includes its revisions and lease."""
+    """Print the value of KEY.  JSON output includes the key's revisions and lease."""
     item = client.look(key, stale=stale, revision=revision)
     if item is None:
         raise Stop(exit_codes.NOT_FOUND, f"there is no key {key!r}")

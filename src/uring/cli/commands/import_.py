@@ -38,18 +38,19 @@ TOKENS = (
 @include_running_option
 @with_client
 def import_(client: Client, settings: Settings, file: IO[bytes], include_running: bool) -> None:
-    """Import keys from FILE or standard input, in the format of "uring export".
+    """Import the output of "uring export" from FILE or standard input.
 
-    FILE can also be a JSON array of such objects.
+    The input can also be a JSON array of exported objects.
 
     Existing keys are overwritten; other keys are kept.  The keys of active locks, elections and
-    workers are skipped.  With --include-running, missing ones are stored, and block locks and
-    partitions until their TTL expires.
+    workers are skipped.  With --include-running, those keys are stored if missing, which blocks
+    their locks and partitions until the TTL expires.
 
     A schedule that has run since the export keeps its state, so nothing runs twice.  Existing
-    timers are kept too.
+    timers are never overwritten.
 
-    An import does not raise the revision: in another cluster, fencing tokens start over.
+    Importing does not carry over the source's revision, so fencing tokens start over in another
+    cluster.
     """
     name = name_of(file)
     with progress_bar(

@@ -28,7 +28,7 @@ DAY_SECONDS = 86_400
     type=Duration(1, DAY_SECONDS),
     default="1h",
     show_default=True,
-    help="How far back: 90s, 30m, 1h, 1d.",
+    help="The period to cover, such as 30m or 1d.",
 )
 @click.option(
     "--html",
@@ -40,8 +40,8 @@ DAY_SECONDS = 86_400
 def incident(settings: Settings, last: float, html: Path | None) -> None:
     """Report recent cluster events, for a postmortem.
 
-    Merges all members' timelines, faults and warnings in order.  Prints text on a terminal, and
-    HTML otherwise: uring incident > incident.html
+    The report merges all members' events, faults and warnings chronologically.  The output is text
+    on a terminal, and HTML when redirected, as in "uring incident > incident.html".
     """
     view, findings = examine(settings, list(settings.nodes))
     if not view.clusters:

@@ -49,7 +49,7 @@ from uring.cli.settings_file import default_path
 @click.option(
     "--image",
     type=Parsed("image", image_name),
-    help="Your image.  Without it, Compose builds one from the checkout.",
+    help="The container image.  If omitted, Compose builds one from your checkout.",
 )
 @click.option(
     "--namespace",
@@ -68,7 +68,7 @@ from uring.cli.settings_file import default_path
     *("names", "--name"),
     type=Parsed("name", host_name),
     multiple=True,
-    help="A DNS or load balancer name that all nodes share, for clients.  Repeatable.",
+    help="A DNS or load balancer name that clients use for all nodes.  Repeatable.",
 )
 @click.option(
     *("clients", "--client"),
@@ -92,7 +92,7 @@ from uring.cli.settings_file import default_path
     "--settings/--no-settings",
     "installs_settings",
     default=True,
-    help="Point the uring command at the new cluster, unless already configured.  [default: yes]",
+    help="Create a settings file for the new cluster, unless you have one.  [default: yes]",
 )
 def init(
     hosts: tuple[Address, ...],

@@ -16,7 +16,7 @@ _lease_id = click.argument("lease_id", metavar="ID", type=click.IntRange(1, 2**6
 
 @click.group()
 def lease() -> None:
-    """Manage leases.  A lease's keys are deleted unless it is renewed in time."""
+    """Manage leases.  If a lease is not renewed in time, its keys are deleted."""
 
 
 @lease.command("list")
@@ -53,7 +53,7 @@ def grant(client: Client, settings: Settings, ttl: float) -> None:
 @_lease_id
 @with_client
 def keep_alive(client: Client, settings: Settings, lease_id: int) -> None:
-    """Renew the lease ID once, and print its TTL in seconds."""
+    """Renew a lease once and print its TTL in seconds."""
     ttl = client.keep_alive(lease_id)
     show(settings, {"id": lease_id, "ttl": ttl}, f"{ttl:g}")
 
@@ -62,7 +62,7 @@ def keep_alive(client: Client, settings: Settings, lease_id: int) -> None:
 @_lease_id
 @with_client
 def show_keys(client: Client, settings: Settings, lease_id: int) -> None:
-    """Print the keys of the lease ID."""
+    """Print the keys attached to a lease."""
     keys = client.lease_keys(lease_id)
     show(settings, {"id": lease_id, "keys": keys}, "\n".join(keys) if keys else None)
 
@@ -71,6 +71,6 @@ def show_keys(client: Client, settings: Settings, lease_id: int) -> None:
 @_lease_id
 @with_client
 def revoke(client: Client, settings: Settings, lease_id: int) -> None:
-    """Revoke the lease ID, and delete its keys."""
+    """Revoke a lease and delete its keys."""
     client.revoke(lease_id)
     show(settings, {"id": lease_id})

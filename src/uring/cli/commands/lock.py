@@ -26,12 +26,12 @@ TTL = click.option(
     type=Duration(LEASE_TTL_MS_MIN / 1000, LEASE_TTL_MS_MAX / 1000),
     default="10s",
     show_default=True,
-    help="If this process dies or is cut off, release the lock after this time.",
+    help="How soon another process can take over if this one dies or is disconnected.",
 )
 WAIT = click.option(
     "--wait",
     type=Duration(0),
-    help="How long to wait for the lock; 0 fails immediately.  [default: no limit]",
+    help="How long to wait in the queue; 0 means do not wait.  [default: no limit]",
 )
 
 
@@ -40,12 +40,12 @@ _LOCK_HELP = f"""Run COMMAND while holding the lock NAME.
 
 For example: uring lock backup -- ./backup.sh
 
-Without --limit or --shared, only one process at a time can hold a lock.  COMMAND's exit code is
-passed on.  If the lock is lost, COMMAND is stopped (SIGTERM, then SIGKILL after {GRACE_SECONDS:g}
-seconds), and the exit code is {exit_codes.LOST}.
+Without --limit or --shared, only one process at a time can hold a lock.  "uring lock" exits with
+COMMAND's exit code.  If the lock is lost, COMMAND is stopped (SIGTERM, then SIGKILL after
+{GRACE_SECONDS:g} seconds) and the exit code is {exit_codes.LOST}.
 
-COMMAND gets the fencing token in the variable URING_LOCK_TOKEN, and the lock's key in
-URING_LOCK_KEY.  Without COMMAND, both are printed, and the lock is held until Ctrl-C.
+COMMAND receives the fencing token in URING_LOCK_TOKEN and the lock's key in URING_LOCK_KEY.
+Without COMMAND, the token and key are printed, and the lock is held until Ctrl-C.
 """
 
 
@@ -57,7 +57,7 @@ URING_LOCK_KEY.  Without COMMAND, both are printed, and the lock is held until C
 @click.option(
     "--limit", type=click.IntRange(1, 2**63 - 1), metavar="N", help="Allow up to N holders."
 )
-@click.option("--shared", is_flag=True, help="Take a shared (read) lock.")
+@click.option("--shared", is_flag=True, help="Acquire a shared (read) lock.")
 @reaping_orphans
 @with_client
 def lock(

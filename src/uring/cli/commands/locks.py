@@ -42,7 +42,7 @@ def list_(client: Client, settings: Settings, prefix: str) -> None:
 @click.argument("name")
 @with_client
 def show_(client: Client, settings: Settings, name: str) -> None:
-    """Show the holders and waiters of the lock NAME.  The exit code is 1 if it is free."""
+    """Show the holders and waiters of the lock NAME.  Exit with code 1 if the lock is free."""
     found = client.lock_queue(name)
     if found is None:
         raise Stop(exit_codes.NOT_FOUND, f"nobody holds the lock {name!r}")
@@ -54,13 +54,14 @@ def show_(client: Client, settings: Settings, name: str) -> None:
 @click.argument("token", type=click.IntRange(1, 2**63 - 1), required=False)
 @with_client
 def break_(client: Client, settings: Settings, name: str, token: int | None) -> None:
-    """Take the lock NAME from its holders, so that the next waiter gets it.
+    """Forcibly release the lock NAME, so that the next waiter acquires it.
 
     With TOKEN (shown by "uring locks"), only the process with that fencing token is removed, so
     nothing happens if the lock has changed hands.
 
-    The holder's lease is revoked, with all its keys, and its fenced writes fail.  It is told to
-    stop, but unfenced work may continue briefly, or for as long as the process hangs.
+    The holder's lease is revoked, which deletes its keys.  Any later write that checks the holder's
+    fencing token fails.  The holder is told to stop, but its other work may continue briefly, or
+    indefinitely if the process hangs.
     """
     if not name:
         raise click.UsageError('NAME is empty; "uring locks" lists the names')

@@ -28,9 +28,9 @@ def members(context: click.Context) -> None:
 @members.command("list")
 @with_settings
 def list_(settings: Settings) -> None:
-    """List the members, and show which are unreachable.
+    """List the members and show which are unreachable.
 
-    Any endpoint works, even a removed node or one without a leader.
+    You can query any node, even one that was removed or has no leader.
     """
     cluster = _cluster(settings)
     leader, status = cluster.leader, cluster.results[0].status
@@ -80,7 +80,7 @@ def _cluster(settings: Settings) -> Cluster:
 @click.argument("address", required=False)
 @with_client
 def add(client: Client, settings: Settings, node_id: int, address: str | None) -> None:
-    """Add the node ID as a member.  ADDRESS is needed only if the node is not running yet."""
+    """Add a node to the cluster.  ADDRESS is needed only if the node is not running yet."""
     client.add_member(node_id, address and without_scheme(address))
     show(settings, {"id": node_id})
 
@@ -89,9 +89,9 @@ def add(client: Client, settings: Settings, node_id: int, address: str | None) -
 @_node_id
 @with_client
 def promote(client: Client, settings: Settings, node_id: int) -> None:
-    """Wait until the new member ID has caught up and become a voter.
+    """Wait until a new member has caught up and become a voter.
 
-    This happens automatically.  The exit code is 4 if it takes longer than --timeout.
+    Promotion itself is automatic.  The exit code is 4 if promotion takes longer than --timeout.
     """
     if not client.is_member(node_id):
         raise Stop(
@@ -103,10 +103,10 @@ def promote(client: Client, settings: Settings, node_id: int) -> None:
 
 @members.command()
 @_node_id
-@click.option("--force", is_flag=True, help="Even if the cluster would lose its quorum.")
+@click.option("--force", is_flag=True, help="Proceed even if the cluster would lose its quorum.")
 @with_client
 def remove(client: Client, settings: Settings, node_id: int, force: bool) -> None:
-    """Remove the member ID from the cluster."""
+    """Remove a member from the cluster."""
     client.remove_member(node_id, force)
     show(settings, {"id": node_id})
 
@@ -115,6 +115,6 @@ def remove(client: Client, settings: Settings, node_id: int, force: bool) -> Non
 @_node_id
 @with_client
 def transfer(client: Client, settings: Settings, node_id: int) -> None:
-    """Make the member ID the leader."""
+    """Transfer leadership to the given member."""
     client.transfer(node_id)
     show(settings, {"leader": node_id})

@@ -46,7 +46,7 @@ _numbers = click.argument(
 @click.group(invoke_without_command=True)
 @click.pass_context
 def partitions(context: click.Context) -> None:
-    """Show and control the partitions of client.partitions()."""
+    """Show and control the partition sets created by `client.partitions()`."""
     if context.invoked_subcommand is None:
         context.invoke(list_)
 
@@ -54,7 +54,7 @@ def partitions(context: click.Context) -> None:
 @partitions.command("list")
 @with_client
 def list_(client: Client, settings: Settings) -> None:
-    """List all partition sets, and how many partitions are unserved."""
+    """List all partition sets, and how many of their partitions no worker is serving."""
     found = client.all_partitions()
     rows = (
         (each["name"], each["count"], len(each["workers"]), count_in(each["unserved"]))
@@ -115,7 +115,7 @@ def _remarks(found: Mapping[str, Any]) -> Iterator[str]:
 @_name
 @with_client
 def moves(client: Client, settings: Settings, name: str) -> None:
-    """List recent moves in the set NAME and their reasons, newest first."""
+    """List recent partition moves in the set NAME and their reasons, newest first."""
     found = threaded.run(operator_actions.look(client._core, name)).get("moves", [])
     rows = (
         (
@@ -135,7 +135,7 @@ def moves(client: Client, settings: Settings, name: str) -> None:
 @click.argument("count", type=click.IntRange(1, COUNT_MAX))
 @with_client
 def resize(client: Client, settings: Settings, name: str, count: int) -> None:
-    """Resize the set NAME to COUNT partitions, a multiple of the current number."""
+    """Resize the set NAME to COUNT partitions.  COUNT must be a multiple of the current number."""
     threaded.run(partition_count.resize(client._core, name, count))
     show(settings, {"name": name, "count": count}, count)
 
@@ -146,14 +146,14 @@ def resize(client: Client, settings: Settings, name: str, count: int) -> None:
 @click.option(
     "--wait",
     type=Duration(),
-    help="Wait until the worker has no partitions; fail if that takes longer.",
+    help="Wait up to this long for all partitions to move, and fail otherwise.",
 )
 @with_client
 def drain(client: Client, settings: Settings, name: str, worker: str, wait: float | None) -> None:
-    """Move all partitions of the set NAME off WORKER, and assign it no more.
+    """Move WORKER's partitions to other workers, and stop assigning it new ones.
 
-    WORKER is a name, an ID, or HOST:PID.  It stays drained until "undrain", or until it exits.  It
-    keeps its partitions until another worker can take them.
+    WORKER is a name, an ID, or HOST:PID.  The worker stays drained until it exits or you run
+    `undrain`.  A drained worker keeps its partitions until another worker can take them.
     """
     found = _steer(client, name, "drain", worker=worker)
     deadline = time.monotonic() + (wait or 0)
@@ -181,7 +181,7 @@ def _owned_by(found: Mapping[str, Any], worker: str) -> int:
 @_worker
 @with_client
 def undrain(client: Client, settings: Settings, name: str, worker: str) -> None:
-    """Assign partitions to WORKER again, after a drain or crashes."""
+    """Let WORKER take partitions again after a drain or repeated crashes."""
     found = _steer(client, name, "undrain", worker=worker)
     show(settings, found, f"{worker} can get partitions")
 
@@ -191,7 +191,7 @@ def undrain(client: Client, settings: Settings, name: str, worker: str) -> None:
 @_numbers
 @with_client
 def pause(client: Client, settings: Settings, name: str, numbers: Sequence[list[int]]) -> None:
-    """Pause some partitions of the set NAME, such as 17 or 0-3,5, until "resume"."""
+    """Pause the given partitions, such as 17 or 0-3,5, until you resume them."""
     _show_paused(settings, _steer(client, name, "pause", partitions=sorted(set().union(*numbers))))
 
 
@@ -200,7 +200,7 @@ def pause(client: Client, settings: Settings, name: str, numbers: Sequence[list[
 @_numbers
 @with_client
 def resume(client: Client, settings: Settings, name: str, numbers: Sequence[list[int]]) -> None:
-    """Resume paused partitions, or immediately retry those that were set aside."""
+    """Resume paused partitions, or immediately retry partitions set aside after crashes."""
     _show_paused(settings, _steer(client, name, "resume", partitions=sorted(set().union(*numbers))))
 
 
@@ -219,7 +219,7 @@ def _show_paused(settings: Settings, found: Mapping[str, Any]) -> None:
 @_worker
 @with_client
 def end_wait(client: Client, settings: Settings, name: str, worker: str) -> None:
-    """Reassign the partitions that are waiting for the stopped WORKER to return."""
+    """Reassign a stopped WORKER's partitions now, instead of waiting for it to restart."""
     found = _steer(client, name, "end-wait", worker=worker)
     show(settings, found, f"no partition waits for {worker}")
 

@@ -20,7 +20,7 @@ if_revision_option = click.option(
     "--if-revision",
     type=click.IntRange(1),
     metavar="N",
-    help="Only if the key is at this revision.",
+    help="Fail unless the key has this revision.",
 )
 
 
@@ -33,7 +33,7 @@ if_revision_option = click.option(
     help="Delete the key after this time, such as 90 (seconds), 5m or 7d.",
 )
 @click.option("--lease", type=click.IntRange(1), metavar="ID", help="Attach the key to this lease.")
-@click.option("--if-absent", is_flag=True, help="Only if the key does not exist.")
+@click.option("--if-absent", is_flag=True, help="Fail if the key already exists.")
 @if_revision_option
 @with_client
 def put(

@@ -25,19 +25,23 @@ from uring.store.failures import DirectoryError, StoreFailed
 @click.option(
     *("--data-dir", "-d"),
     type=UserPath(path_type=Path),
-    help="Its data directory.  [default: raft-leveldb-<id>]",
+    help="The node's data directory.  [default: raft-leveldb-<id>]",
 )
-@click.option("--advertise", metavar="HOST:PORT", help="Its new address, if that changes.")
-@click.option("--yes", "-y", is_flag=True, help="Recover.  Without it, show the consequences.")
-@click.option("--admin-token", "token", is_flag=True, help="Only create a new admin token.")
+@click.option("--advertise", metavar="HOST:PORT", help="The node's new address, if it has changed.")
+@click.option(
+    "--yes", "-y", is_flag=True, help="Perform the recovery instead of only describing it."
+)
+@click.option(
+    "--admin-token", "token", is_flag=True, help="Create a new admin token instead of recovering."
+)
 def recover(
     node_id: int, data_dir: Path | None, advertise: str | None, yes: bool, token: bool
 ) -> None:
     """Make a surviving node the only member of a new cluster.
 
-    This is the last resort after a permanent loss of quorum.  Stop the node first.  If you have
-    lost all admin tokens, use --admin-token: the node keeps its data, and accepts a new token once
-    restarted.
+    Recovery is the last resort after a permanent loss of quorum.  Stop the node first.  If you have
+    only lost your admin tokens, use --admin-token.  The node then keeps its data and accepts the
+    new token after a restart.
     """
     if yes and token:
         raise click.UsageError("--yes is for a lost quorum, --admin-token for lost tokens")

@@ -34,7 +34,7 @@ WRONG_CLOCK = (
     type=UserPath(path_type=Path),
     help="A new or empty directory.  [default: raft-leveldb-<id>]",
 )
-@click.option("--check", is_flag=True, help="Only verify the backup.")
+@click.option("--check", is_flag=True, help="Verify the backup without restoring it.")
 @click.pass_obj
 def restore(
     settings: Settings,
@@ -46,8 +46,8 @@ def restore(
 ) -> None:
     """Create the data directory of a new single-node cluster from the backup FILE.
 
-    First shows the backup's cluster, time and key count, and warns if another backup in the same
-    directory has far more data.  With --check, it stops there.
+    The command first shows the backup's cluster, time and key count.  It warns you if another
+    backup in the same directory has far more data.
     """
     with file_errors(file):
         if check:

@@ -57,11 +57,11 @@ def show_(client: Client, settings: Settings) -> None:
 @click.option(
     "--hold/--no-hold",
     default=None,
-    help="Whether vnodes wait for an exited worker (the default), or move without their data.",
+    help="Reserve a dead worker's vnodes (the default), or reassign them without their data.",
 )
 @with_client
 def size(client: Client, settings: Settings, vnodes: int | None, hold: bool | None) -> None:
-    """Print the number of vnodes.  It can be set once."""
+    """Print the number of vnodes, or set it to VNODES.  The size can be set only once."""
     if hold is not None:
         vnodes = vnodes or client.ring_size()
     if vnodes is not None:
@@ -78,7 +78,7 @@ def size(client: Client, settings: Settings, vnodes: int | None, hold: bool | No
 @click.argument("node")
 @with_client
 def add(client: Client, settings: Settings, node: str) -> None:
-    """Add NODE, and show the new ring."""
+    """Add NODE and show the new ring."""
     _show_ring(settings, client.add_ring_node(node))
 
 
@@ -86,7 +86,7 @@ def add(client: Client, settings: Settings, node: str) -> None:
 @click.argument("node")
 @with_client
 def remove(client: Client, settings: Settings, node: str) -> None:
-    """Remove NODE, and show the new ring."""
+    """Remove NODE and show the new ring."""
     _show_ring(settings, client.remove_ring_node(node))
 
 
@@ -94,7 +94,7 @@ def remove(client: Client, settings: Settings, node: str) -> None:
 @click.argument("node")
 @with_client
 def abandon(client: Client, settings: Settings, node: str) -> None:
-    """Abandon the data of NODE, which has exited, and reassign its vnodes."""
+    """Remove the dead NODE and reassign its vnodes without their data."""
     taken = client.abandon_ring_node(node)  # refused if its process is running
     with suppress(NotFound):  # it was removed before, or has no more vnodes
         client.remove_ring_node(node)
@@ -142,10 +142,14 @@ def _repeated(*names: str, parse: Any = str, **more: Any) -> Any:
 @_repeated("--add", parse=_new_node, metavar="NAME[:WEIGHT[:ZONE]]", help="Add a node.")
 @_repeated("--remove", metavar="NAME", help="Remove a node.")
 @_repeated(
-    "--weight", "weights", parse=_weight_of_node, metavar="NAME=WEIGHT", help="Change a weight."
+    "--weight",
+    "weights",
+    parse=_weight_of_node,
+    metavar="NAME=WEIGHT",
+    help="Change a node's weight.",
 )
-@_repeated("--zone", "zones", parse=_pair, metavar="NAME=ZONE", help="Change a zone.")
-@click.option("--out", type=UserFile("wb"), help='Save the plan to this file, for "commit".')
+@_repeated("--zone", "zones", parse=_pair, metavar="NAME=ZONE", help="Change a node's zone.")
+@click.option("--out", type=UserFile("wb"), help='Save the plan for "uring ring commit".')
 @with_client
 def plan(
     client: Client,
@@ -158,7 +162,7 @@ def plan(
 ) -> None:
     """Preview a change to the ring.
 
-    The options are repeatable, and together form one change.
+    You can repeat and combine the options in one plan.
     """
     if not (add or remove or weights or zones):
         raise click.UsageError("name at least one change: --add, --remove, --weight, --zone")
@@ -197,7 +201,8 @@ def _given_away(relocations: Mapping[str, Any]) -> dict[str, int]:
 def commit(client: Client, settings: Settings, file: Any) -> None:
     """Apply a PLAN saved by "uring ring plan --out FILE", and show the ring.
 
-    If the ring has changed since, nothing happens, and the exit code is 3: plan again.
+    If the ring has changed since you made the plan, the command does nothing and exits with code 3.
+    Create a new plan.
     """
     planned = read_document(file, name_of(file))
     if isinstance(planned, dict) and isinstance(planned.get("plan"), dict):

@@ -23,11 +23,12 @@ def run(name: str, command: tuple[str, ...]) -> None:
 
     For example, in a container: uring run jobs -- python worker.py
 
-    If COMMAND is killed, its partitions fail over immediately.  You only need this wrapper if
-    COMMAND would be a container's first process, whose exit kills all the others.
+    If COMMAND is killed, its partitions fail over immediately.  You need this wrapper only if
+    COMMAND would otherwise be a container's first process, because that process's exit kills the
+    whole container.
 
-    COMMAND receives this process's signals, and NAME in URING_PARTITIONS.  Its exit code is passed
-    on.
+    Signals are forwarded to COMMAND, and URING_PARTITIONS is set to NAME.  "uring run" exits with
+    COMMAND's exit code.
     """
     require_executable(command[0])
     run_under_witness(command, {"URING_PARTITIONS": name})

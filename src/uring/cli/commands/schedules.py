@@ -18,7 +18,7 @@ _name = click.argument("name")
 @click.group(invoke_without_command=True)
 @click.pass_context
 def schedules(context: click.Context) -> None:
-    """Show and control the schedules of client.schedule() and "uring cron"."""
+    """Show and control the schedules created by `client.schedule()` and "uring cron"."""
     context.obj.accepts_etcd = True
     if context.invoked_subcommand is None:
         context.invoke(list_)
@@ -48,7 +48,7 @@ def list_(client: Client, settings: Settings) -> None:
 @ALL_TRACEBACKS
 @with_client
 def show_(client: Client, settings: Settings, name: str, all_tracebacks: bool) -> None:
-    """Show recent runs of the schedule NAME, newest first, and the newest traceback."""
+    """Show the recent runs of the schedule NAME, newest first, and its latest traceback."""
     show_history(settings, client.schedule(name).history(), all_tracebacks)
 
 
@@ -65,7 +65,7 @@ def pause(client: Client, settings: Settings, name: str) -> None:
 @_name
 @with_client
 def resume(client: Client, settings: Settings, name: str) -> None:
-    """Resume the schedule NAME, skipping runs that were due while paused."""
+    """Resume the schedule NAME, skipping runs that were due while it was paused."""
     client.schedule(name).resume()
     show(settings, {"name": name, "paused": False})
 
@@ -83,7 +83,10 @@ def run(client: Client, settings: Settings, name: str) -> None:
 @_name
 @with_client
 def remove(client: Client, settings: Settings, name: str) -> None:
-    """Delete the schedule NAME and its history.  A process still running it recreates it."""
+    """Delete the schedule NAME and its history.
+
+    Any process that still runs the schedule will recreate it.
+    """
     client.schedule(name).remove()
     show(settings, {"name": name})
 

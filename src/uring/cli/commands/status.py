@@ -23,7 +23,7 @@ _FIELDS = (
 @click.command()
 @with_client
 def status(client: Client, settings: Settings) -> None:
-    """Show the status of the given nodes, or those found on this machine."""
+    """Show the status of the nodes given with --endpoint, or else of the local cluster."""
     found: dict[str, Any] = {}
     problems = []
     for endpoint in settings.nodes:

@@ -48,14 +48,16 @@ from uring.recipes.timetable import find_zone
 _set = click.argument("set_name", metavar="SET")
 _name = click.argument("name")
 _replace = click.option(
-    "--replace/--no-replace", default=True, help="With --no-replace, keep an existing timer."
+    "--replace/--no-replace",
+    default=True,
+    help="With --no-replace, leave an existing timer unchanged.",
 )
 
 
 @click.group(invoke_without_command=True)
 @click.pass_context
 def timers(context: click.Context) -> None:
-    """Show, set, retry and cancel the timers of client.timers(SET)."""
+    """Manage timers.  SET is the name that your program passes to `client.timers()`."""
     context.obj.accepts_etcd = True
     if context.invoked_subcommand is None:
         context.invoke(list_)
@@ -64,8 +66,8 @@ def timers(context: click.Context) -> None:
 @timers.command("list")
 @click.argument("set_name", metavar="[SET]", required=False)
 @click.argument("prefix", default="", type=KEY_PREFIX)
-@click.option("--failed", is_flag=True, help="Only timers whose last attempt failed.")
-@click.option("--limit", type=click.IntRange(1), metavar="N", help="At most N timers.")
+@click.option("--failed", is_flag=True, help="List only timers whose last attempt failed.")
+@click.option("--limit", type=click.IntRange(1), metavar="N", help="List at most N timers.")
 @with_client
 def list_(
     client: Client,
@@ -75,9 +77,9 @@ def list_(
     failed: bool,
     limit: int | None,
 ) -> None:
-    """List the timers of SET whose names start with PREFIX, or summarize all sets.
+    """List the timers in SET whose names start with PREFIX.  Without SET, summarize all sets.
 
-    Times are local.
+    Times are shown in local time.
     """
     if set_name is None:
         if failed or limit:
@@ -104,7 +106,7 @@ def list_(
 @_name
 @with_client
 def show_(client: Client, settings: Settings, set_name: str, name: str) -> None:
-    """Show the timer NAME of SET, with its data, its last error and its traceback."""
+    """Show the timer NAME, with its data, last error and traceback."""
     of_set = client.timers(set_name)
     if (found := of_set.get(name)) is None:
         raise _missing(set_name, name, has_history=bool(of_set.history(name)))
@@ -130,9 +132,9 @@ def show_(client: Client, settings: Settings, set_name: str, name: str) -> None:
 def history(
     client: Client, settings: Settings, set_name: str, name: str, all_tracebacks: bool
 ) -> None:
-    """Show when the timer NAME of SET ran or was cancelled, and the newest traceback.
+    """Show when the timer NAME ran or was cancelled, and its latest traceback.
 
-    The set must keep a history: see "uring timers keep".
+    Enable the history first, with "uring timers keep".
     """
     runs = client.timers(set_name).history(name)
     if not (runs or _stored_keep(client, set_name)):
@@ -146,9 +148,10 @@ def history(
 @click.argument("duration", required=False, type=Duration(0, DELAY_SECONDS_MAX))
 @with_client
 def keep(client: Client, settings: Settings, set_name: str, duration: float | None) -> None:
-    """Keep the history of SET for DURATION, such as 7d, or print the current value.
+    """Keep SET's history for DURATION, such as 7d, or print the current setting.
 
-    With 0, workers delete the history.  A program with keep= stores its own value when it starts.
+    If DURATION is 0, workers delete the history.  A program that passes `keep=` overwrites this
+    setting when it starts.
     """
     client.timers(set_name)  # checks the name
     if duration is not None:
@@ -171,29 +174,29 @@ def _parse_time(text: str) -> datetime:
 @timers.command("set")
 @_set
 @_name
-@click.option("--after", type=Duration(), help="Run once, after this time.")
+@click.option("--after", type=Duration(), help="Run once, after this delay.")
 @click.option(
     "--at",
     type=Parsed("time", _parse_time),
-    help="Run once, at this time: ISO 8601, with an offset or --zone.",
+    help="Run once, at this ISO 8601 time.  Include an offset or use --zone.",
 )
-@click.option("--cron", metavar="EXPRESSION", help="Recur on this cron expression.")
-@click.option("--every", type=Duration(), help="Recur at multiples of this interval.")
+@click.option("--cron", metavar="EXPRESSION", help="Run repeatedly, on this cron schedule.")
+@click.option("--every", type=Duration(), help="Run repeatedly, at multiples of this interval.")
 @click.option("--zone", help="The time zone of --cron and --at.  [default for --cron: UTC]")
 @click.option(
     "--missed",
     type=click.Choice(["all", "last"]),
     default="last",
     show_default=True,
-    help="Which missed runs to make up.",
+    help="Which missed runs to catch up on.",
 )
-@click.option("--data", type=JSON_DATA, help="The value of run.data.")
+@click.option("--data", type=JSON_DATA, help="Data that the job receives as `run.data`.")
 @_replace
 @with_client
 def set_(
     client: Client, settings: Settings, set_name: str, name: str, zone: str | None, **options: Any
 ) -> None:
-    """Set the timer NAME of SET, or replace it, and print its due time.
+    """Create or replace the timer NAME, and print its due time.
 
     For example: uring timers set reminders order/17 --after 1h --data '{"order": 17}'
     """
@@ -215,10 +218,10 @@ def set_(
 def set_many(
     client: Client, settings: Settings, set_name: str, file: IO[bytes], replace: bool
 ) -> None:
-    """Set the timers in the JSON FILE, or in standard input, and print their number.
+    """Read timers as JSON from FILE or standard input, and print how many were set.
 
-    Each name has the options of `set`, as in `{"order/17": {"after": "1h", "data": 17}}`.  Nothing
-    is set if one of them is invalid.
+    The JSON object maps timer names to `set` options, as in `{"order/17": {"after": "1h", "data":
+    17}}`.  If any timer is invalid, none are set.
     """
     document = read_document(file, name_of(file))
     if not isinstance(document, dict):
@@ -248,12 +251,16 @@ def _parse_options(options: Any) -> None:
 @timers.command()
 @_set
 @click.argument("name", metavar="[NAME]", required=False)
-@click.option("--failed", is_flag=True, help="Retry all failed timers; NAME is then a prefix.")
+@click.option(
+    "--failed",
+    is_flag=True,
+    help="Retry all failed timers whose names start with NAME, and print the count.",
+)
 @with_client
 def retry(
     client: Client, settings: Settings, set_name: str, name: str | None, failed: bool
 ) -> None:
-    """Retry the failed timer NAME of SET now.  With --failed, print how many were retried."""
+    """Retry the failed timer NAME now."""
     of_set = client.timers(set_name)
     if failed:
         count = of_set.retry_failed(literal_prefix(name or ""))
@@ -273,7 +280,7 @@ def retry(
 @_name
 @with_client
 def cancel(client: Client, settings: Settings, set_name: str, name: str) -> None:
-    """Delete the timer NAME of SET.  A running job continues."""
+    """Delete the timer NAME.  A job that is already running continues."""
     if not client.timers(set_name).cancel(name):
         raise _missing(set_name, name)
     show(settings, {"name": name})

@@ -33,7 +33,7 @@ def token() -> None:
 @click.option(
     "--certificate",
     is_flag=True,
-    help="Authenticate by a client certificate with the common name NAME, not a secret.",
+    help="Instead of a secret, accept the client certificate whose common name is NAME.",
 )
 @with_client
 def add(
@@ -44,7 +44,7 @@ def add(
     prefixes: tuple[str, ...],
     certificate: bool,
 ) -> None:
-    """Create a token for the user or program NAME.  It is printed only once."""
+    """Create a token for the user or program NAME.  The token is shown only once."""
     made = client.add_token(role, name, prefixes, certificate)
     show(settings, made, made["id" if certificate else "token"])
 
@@ -70,6 +70,6 @@ def list_(client: Client, settings: Settings) -> None:
 @click.argument("token_id", metavar="ID")
 @with_client
 def remove(client: Client, settings: Settings, token_id: str) -> None:
-    """Remove the token ID, which is the part of the token before the dot."""
+    """Remove a token.  ID is the part of the token before the dot."""
     client.remove_token(token_id)
     show(settings, {"id": token_id})

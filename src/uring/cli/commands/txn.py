@@ -41,7 +41,7 @@ def _parts(body: Any, name: str) -> list[Any]:
 @click.argument("transaction", type=UserFile("rb"), default="-")
 @with_client
 def txn(client: Client, settings: Settings, transaction: IO[bytes]) -> None:
-    """Run a TRANSACTION from a file or standard input, and print the result as JSON.
+    """Run the transaction in the given file or standard input, and print the result as JSON.
 
     The format is the same as for POST /txn: {"compare": [...], "then": [...], "else": [...]}.  The
     exit code is 3 if a comparison fails.

@@ -45,7 +45,7 @@ _FIRST_PORT, _LAST_PORT = 8081, 9081
     "--port",
     type=click.IntRange(1024, 65536 - NODES),
     metavar="PORT",
-    help=f"The first of {NODES} consecutive ports.  [default: free ones, from {_FIRST_PORT} on]",
+    help=f"The first of {NODES} consecutive ports.  [default: free ports from {_FIRST_PORT}]",
 )
 @click.option(
     "--data-dir",
@@ -62,8 +62,8 @@ _FIRST_PORT, _LAST_PORT = 8081, 9081
 def up(settings: Settings, port: int | None, data_dir: Path, secure: bool) -> None:
     """Run a three-node development cluster on this machine until Ctrl-C.
 
-    It listens only on 127.0.0.1, and other "uring" commands find it automatically.  To keep using
-    the terminal, add "&".
+    The cluster listens only on 127.0.0.1, and other uring commands find it automatically.  To run
+    the cluster in the background, append "&".
     """
     data_dir = data_dir.absolute()
     if others := running(data_dir):

@@ -43,7 +43,7 @@ def watch(
 ) -> None:
     """Print changes to all keys, or those that start with PREFIX, until Ctrl-C.
 
-    The watch fails over between nodes, and prints each change exactly once, in order.
+    The watch fails over between nodes and prints each change exactly once, in order.
     """
     if not settings.json and sys.stderr.isatty():
         click.echo("Waiting for changes.  Ctrl-C stops.", err=True)
