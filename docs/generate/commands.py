@@ -69,10 +69,10 @@ def _paragraph(text: str) -> str:
 
 def _options(command: click.Command) -> str:
     shown = [each for each in command.params if isinstance(each, click.Option) and not each.hidden]
-    return table(("option", "default", "meaning"), map(_option, shown)) if shown else ""
+    return table(("option", "meaning"), map(_option, shown)) if shown else ""
 
 
-def _option(option: click.Option) -> tuple[str, str, str]:
+def _option(option: click.Option) -> tuple[str, str]:
     if not option.help:
         raise LookupError(f"add a help text to the option {option.opts[-1]}")
     words = [*sorted(option.opts, key=len), *option.secondary_opts]
@@ -81,11 +81,13 @@ def _option(option: click.Option) -> tuple[str, str, str]:
         words[-1] += f" {option.metavar or _choices(option) or kind}"
     meaning, default = split_default(option.help)
     if option.required:
-        default = "required"
+        meaning += " Required."
     # Without a default, click has None or a sentinel, depending on its version.
     elif not (default or option.is_flag) and isinstance(option.default, str | int | float):
         default = f"`{option.default}`" if option.default or option.show_default else ""
-    return ", ".join(f"`{word}`" for word in words), default, meaning
+    if default:
+        meaning += f" Default: {default}."
+    return ", ".join(f"`{word}`" for word in words), meaning
 
 
 def _choices(parameter: click.Parameter) -> str:

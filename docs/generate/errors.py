@@ -36,9 +36,11 @@ def _table(kinds: Iterable[type[UringError]]) -> str:
     for kind in kinds:
         if not kind.__doc__:
             raise LookupError(f"add a docstring to {kind.__module__}.{kind.__name__}")
+        if kind.__name__ != kind.code.title().replace("_", ""):
+            raise LookupError(f"name {kind.__name__} after its code, as errors.md promises")
         code = f"`{kind.code}`" + ("" if kind.definite else " †")  # errors.md explains the mark
-        rows.append((code, kind.status, f"`{kind.__name__}`", prose(kind.__doc__)))
-    return table(("code", "status", "in Python", "meaning"), rows)
+        rows.append((code, kind.status, prose(kind.__doc__)))
+    return table(("code", "status", "meaning"), rows)
 
 
 def exit_codes_of_commands() -> str:

@@ -106,7 +106,7 @@ class PreconditionFailed(UringError):
 
 
 class TooLarge(BadRequest):
-    """The request or response exceeds a size limit."""
+    """The request or response exceeds a limit."""
 
     code = "too_large"
     status = 413

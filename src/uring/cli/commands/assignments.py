@@ -42,7 +42,7 @@ def assignments(context: click.Context) -> None:
 @click.argument("set_name", metavar="[SET]", required=False)
 @click.argument("prefix", default="", type=KEY_PREFIX)
 @click.option(
-    "--failing", is_flag=True, help="List only items whose work is failing or stuck stopping."
+    "--failing", is_flag=True, help="List only items whose work is failing or refuses to stop."
 )
 @click.option(
     "--partition", type=click.IntRange(0), metavar="N", help="List only items in partition N."

@@ -46,8 +46,8 @@ def backup(settings: Settings, file: Path, force: bool) -> None:
     """Back up the running cluster to FILE.
 
     Members are tried in turn, the most up-to-date first, until one delivers a complete backup.  An
-    existing FILE is never replaced by an older backup or one from another cluster, so a scheduled
-    job can safely reuse the same FILE.
+    existing FILE is never replaced by an older backup or another cluster's backup, so scheduled
+    jobs can safely reuse FILE.
     """
     with file_errors(file):
         target = file.resolve()

@@ -166,8 +166,10 @@ def _require_data_of_uring(reader: EtcdClient) -> None:
 @click.argument("target", metavar="TO")
 @click.argument("prefix", default="", type=KEY_PREFIX)
 @click.option("--follow", is_flag=True, help="Keep copying changes until Ctrl-C.")
-@click.option("--from-login", metavar="FILE", help="File with NAME:PASSWORD for FROM.")
-@click.option("--to-login", metavar="FILE", help="File with NAME:PASSWORD for TO.")
+@click.option(
+    "--from-login", metavar="FILE", help="File with the source's login, as NAME:PASSWORD."
+)
+@click.option("--to-login", metavar="FILE", help="File with the target's login, as NAME:PASSWORD.")
 @click.pass_obj
 def copy(
     settings: Settings,
@@ -182,8 +184,8 @@ def copy(
 
     FROM and TO are etcd API addresses, such as 10.0.0.1:2379 or https://10.0.0.1:2379, optionally
     followed by ?ca=FILE&cert=FILE&key=FILE.  uring nodes must run with --etcd.  To log in to uring,
-    use any NAME, and an access token as PASSWORD.  An address like etcd://10.0.0.1:2379 selects the
-    data that uring stores in etcd, including rings unless you give a PREFIX.
+    use an access token as the password, with any name.  An address like etcd://10.0.0.1:2379
+    selects the data that uring stores in etcd, including rings unless you give a PREFIX.
 
     Existing keys are overwritten; other keys are kept.  Leased keys and partition owners are
     skipped, because your programs recreate them.  Stop your programs before copying.  With

@@ -62,7 +62,7 @@ class CommandFailed(Exception):
 @click.option(
     "--keep-output",
     is_flag=True,
-    help="Save the last output of failed attempts.  COMMAND's output then goes through pipes.",
+    help="Save the tail of a failed attempt's output.  COMMAND then writes to pipes.",
 )
 @TTL
 @reaping_orphans
@@ -76,7 +76,7 @@ def cron(
     keep_output: bool,
     **options: Any,
 ) -> None:
-    """Run COMMAND on a schedule.  If several machines do this, only one executes each run.
+    """Run COMMAND on a schedule shared by several machines.  Only one machine executes each run.
 
     For example: uring cron backup "0 3 * * *" -- ./backup.sh
 

@@ -40,7 +40,7 @@ TOKENS = (
 def import_(client: Client, settings: Settings, file: IO[bytes], include_running: bool) -> None:
     """Import the output of "uring export" from FILE or standard input.
 
-    The input can also be a JSON array of exported objects.
+    The input may also be a JSON array.
 
     Existing keys are overwritten; other keys are kept.  The keys of active locks, elections and
     workers are skipped.  With --include-running, those keys are stored if missing, which blocks

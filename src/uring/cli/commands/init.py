@@ -37,13 +37,13 @@ from uring.cli.settings_file import default_path
 @click.option(
     "--nodes",
     type=click.Choice(["1", "3"]),
-    help="With --compose: the number of nodes.  [default: 3]",
+    help="Number of nodes (--compose only).  [default: 3]",
 )
 @click.option(
     "--port",
     type=click.IntRange(1, 65000),
     metavar="PORT",
-    help="With --compose: the first node's host port.  [default: 8080]",
+    help="The first node's host port (--compose only).  [default: 8080]",
 )
 @click.option("for_kubernetes", "--kubernetes", is_flag=True, help="Write Kubernetes manifests.")
 @click.option(
@@ -54,7 +54,7 @@ from uring.cli.settings_file import default_path
 @click.option(
     "--namespace",
     type=Parsed("name", kubernetes.namespace_name),
-    help="With --kubernetes: an existing namespace.  [default: a new one, uring]",
+    help="An existing Kubernetes namespace.  [default: create one named uring]",
 )
 @click.option("--renew", is_flag=True, help="Renew all node and client certificates.")
 @click.option("--add", is_flag=True, help="Prepare one more node, at HOST.")
@@ -62,7 +62,7 @@ from uring.cli.settings_file import default_path
     *("node_id", "--id"),
     type=click.IntRange(1, 2**63 - 1),
     metavar="ID",
-    help="With --add: the node's ID.  [default: the next one]",
+    help="ID of the added node.  [default: the next ID]",
 )
 @click.option(
     *("names", "--name"),
@@ -123,7 +123,7 @@ def init(
     uring init --kubernetes --image registry.example/uring:1
     uring init --add db2              one more node
     uring init --client app           a certificate for a client
-    uring init --renew                new certificates for all of them
+    uring init --renew                new node and client certificates
     """
     _check_one_kind(for_compose, for_kubernetes, bool(hosts or add or renew))
     _check_containers(for_compose, nodes, port, for_kubernetes, image, namespace)

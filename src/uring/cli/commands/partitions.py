@@ -54,7 +54,7 @@ def partitions(context: click.Context) -> None:
 @partitions.command("list")
 @with_client
 def list_(client: Client, settings: Settings) -> None:
-    """List all partition sets, and how many of their partitions no worker is serving."""
+    """List all partition sets, with their counts of unserved partitions."""
     found = client.all_partitions()
     rows = (
         (each["name"], each["count"], len(each["workers"]), count_in(each["unserved"]))
@@ -146,11 +146,11 @@ def resize(client: Client, settings: Settings, name: str, count: int) -> None:
 @click.option(
     "--wait",
     type=Duration(),
-    help="Wait up to this long for all partitions to move, and fail otherwise.",
+    help="Wait for the drain to finish; fail after this time.",
 )
 @with_client
 def drain(client: Client, settings: Settings, name: str, worker: str, wait: float | None) -> None:
-    """Move WORKER's partitions to other workers, and stop assigning it new ones.
+    """Move all partitions off WORKER, and stop assigning it new ones.
 
     WORKER is a name, an ID, or HOST:PID.  The worker stays drained until it exits or you run
     `undrain`.  A drained worker keeps its partitions until another worker can take them.
@@ -219,7 +219,7 @@ def _show_paused(settings: Settings, found: Mapping[str, Any]) -> None:
 @_worker
 @with_client
 def end_wait(client: Client, settings: Settings, name: str, worker: str) -> None:
-    """Reassign a stopped WORKER's partitions now, instead of waiting for it to restart."""
+    """Reassign a stopped worker's partitions without waiting for it to restart."""
     found = _steer(client, name, "end-wait", worker=worker)
     show(settings, found, f"no partition waits for {worker}")
 

@@ -40,7 +40,7 @@ def recover(
     """Make a surviving node the only member of a new cluster.
 
     Recovery is the last resort after a permanent loss of quorum.  Stop the node first.  If you have
-    only lost your admin tokens, use --admin-token.  The node then keeps its data and accepts the
+    lost all admin tokens, use --admin-token instead.  The node then keeps its data and accepts the
     new token after a restart.
     """
     if yes and token:

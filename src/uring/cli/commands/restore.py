@@ -46,7 +46,7 @@ def restore(
 ) -> None:
     """Create the data directory of a new single-node cluster from the backup FILE.
 
-    The command first shows the backup's cluster, time and key count.  It warns you if another
+    The command first shows the backup's cluster, time and key count.  A warning appears if another
     backup in the same directory has far more data.
     """
     with file_errors(file):

@@ -94,7 +94,7 @@ def remove(client: Client, settings: Settings, node: str) -> None:
 @click.argument("node")
 @with_client
 def abandon(client: Client, settings: Settings, node: str) -> None:
-    """Remove the dead NODE and reassign its vnodes without their data."""
+    """Remove a dead node and reassign its vnodes without their data."""
     taken = client.abandon_ring_node(node)  # refused if its process is running
     with suppress(NotFound):  # it was removed before, or has no more vnodes
         client.remove_ring_node(node)
@@ -201,8 +201,7 @@ def _given_away(relocations: Mapping[str, Any]) -> dict[str, int]:
 def commit(client: Client, settings: Settings, file: Any) -> None:
     """Apply a PLAN saved by "uring ring plan --out FILE", and show the ring.
 
-    If the ring has changed since you made the plan, the command does nothing and exits with code 3.
-    Create a new plan.
+    If the ring has changed since the plan was made, nothing is applied and the exit code is 3.
     """
     planned = read_document(file, name_of(file))
     if isinstance(planned, dict) and isinstance(planned.get("plan"), dict):

@@ -79,7 +79,7 @@ def list_(
 ) -> None:
     """List the timers in SET whose names start with PREFIX.  Without SET, summarize all sets.
 
-    Times are shown in local time.
+    Due times are in local time.
     """
     if set_name is None:
         if failed or limit:
@@ -132,7 +132,7 @@ def show_(client: Client, settings: Settings, set_name: str, name: str) -> None:
 def history(
     client: Client, settings: Settings, set_name: str, name: str, all_tracebacks: bool
 ) -> None:
-    """Show when the timer NAME ran or was cancelled, and its latest traceback.
+    """Show the timer's past runs and cancellations, and its latest traceback.
 
     Enable the history first, with "uring timers keep".
     """
@@ -182,7 +182,7 @@ def _parse_time(text: str) -> datetime:
 )
 @click.option("--cron", metavar="EXPRESSION", help="Run repeatedly, on this cron schedule.")
 @click.option("--every", type=Duration(), help="Run repeatedly, at multiples of this interval.")
-@click.option("--zone", help="The time zone of --cron and --at.  [default for --cron: UTC]")
+@click.option("--zone", help="The time zone of --cron (UTC by default) and --at.")
 @click.option(
     "--missed",
     type=click.Choice(["all", "last"]),
