@@ -61,7 +61,7 @@ def show_(client: Client, settings: Settings) -> None:
 )
 @with_client
 def size(client: Client, settings: Settings, vnodes: int | None, hold: bool | None) -> None:
-    """Print the number of vnodes, or set it to VNODES.  The size can be set only once."""
+    """Print the number of vnodes, or set it to VNODES.  A ring's size can be set only once."""
     if hold is not None:
         vnodes = vnodes or client.ring_size()
     if vnodes is not None:

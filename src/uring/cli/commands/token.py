@@ -13,7 +13,7 @@ from uring.client.sync import Client
 
 @click.group()
 def token() -> None:
-    """Manage access tokens.  Once the first one exists, every client needs a token."""
+    """Manage access tokens.  Once any token exists, every client needs one."""
 
 
 @token.command()
