@@ -5,8 +5,7 @@ import inspect
 from itertools import pairwise
 
 from docs.generate.markdown import number, prose, require_described, size, table
-from uring.api.etcd.ranges import RESPONSE_BYTES_MAX, SMALL_BYTES
-from uring.api.http.connection import ABORT_SECONDS
+from uring.api.etcd.ranges import RESPONSE_BYTES_MAX
 from uring.api.schema import lock_holders, timer_search
 from uring.api.schema import timer_counts as timer_views
 from uring.api.schema.arguments import PAGE_BYTES, PAGE_MAX
@@ -22,7 +21,6 @@ from uring.etcd_protocol.http2_frames import HEADER_BYTES_MAX
 from uring.inputs.toml_file import TOML_BYTES_MAX
 from uring.keyspace import limits as keyspace
 from uring.node.monitoring.timeline import EVENTS_MAX
-from uring.peers.hello import HELLO_BYTES_MAX
 from uring.recipes import assignments, partitions, timers
 from uring.recipes.schedules.keys import HISTORY_LENGTH
 from uring.ring import model as ring
@@ -43,44 +41,41 @@ _FIXED = {
         f"a value before cluster version {keyspace.LARGER_VALUES_VERSION}": size(
             keyspace.EARLIER_VALUE_BYTES_MAX
         ),
-        "a page of keys": f"{number(PAGE_MAX)} keys, or {size(PAGE_BYTES)}",
-        "leases": number(keyspace.LEASES_MAX),
+        "one page of listed keys": f"{number(PAGE_MAX)} keys, or {size(PAGE_BYTES)}",
+        "leases per cluster": number(keyspace.LEASES_MAX),
         "lease TTL": f"{_seconds(keyspace.LEASE_TTL_MS_MIN / 1000)} to "
         f"{keyspace.LEASE_TTL_MS_MAX // 86_400_000} days",
         "keys per lease": number(keyspace.LEASE_KEYS_MAX),
     },
     "Transactions": {
-        "comparisons, and operations per branch": number(keyspace.TXN_OPERATIONS_MAX),
+        "comparisons, and separately each branch's operations": number(keyspace.TXN_OPERATIONS_MAX),
         "nesting depth": number(keyspace.TXN_DEPTH_MAX),
         "comparisons and operations at all levels": number(keyspace.TXN_PARTS_MAX),
         "a write request's size in the log": size(keyspace.COMMAND_BYTES_MAX),
-        "its puts and deletes": number(keyspace.TXN_CHANGES_MAX),
-        "keys it visits in ranges": number(keyspace.TXN_KEYS_MAX),
-        "keys it deletes": number(keyspace.DELETED_KEYS_MAX),
-        "data it deletes or replaces": size(keyspace.DELETED_BYTES_MAX),
-        "other data it reads": size(keyspace.RANGE_BYTES_MAX),
+        "puts and deletes per write request": number(keyspace.TXN_CHANGES_MAX),
+        "keys scanned per write request": number(keyspace.TXN_KEYS_MAX),
+        "keys deleted per write request": number(keyspace.DELETED_KEYS_MAX),
+        "data deleted or replaced per write request": size(keyspace.DELETED_BYTES_MAX),
+        "other data read per write request": size(keyspace.RANGE_BYTES_MAX),
         "a read-only request's result": size(keyspace.RANGE_BYTES_MAX),
         "an etcd Range result, unsorted and unfiltered": size(RESPONSE_BYTES_MAX),
-        "a Range call that need not wait for earlier ones on its connection": size(SMALL_BYTES),
-        "data visited by several ranges; a single range can count any number of keys": (
+        "data scanned by a read-only request with several ranges": (
             f"{number(keyspace.QUERY_KEYS_MAX)} keys, or {size(keyspace.QUERY_BYTES_MAX)}"
         ),
     },
     "Idempotency keys": {
         "an idempotency key": size(keyspace.ONCE_KEY_BYTES_MAX),
         "requests remembered for deduplication": number(keyspace.ONCE_KEPT_MAX),
-        "a response kept as long as its request": size(keyspace.ONCE_SMALL_BYTES),
-        "a larger response kept": size(keyspace.ONCE_RESULT_BYTES_MAX),
-        "all such larger responses": size(keyspace.ONCE_KEPT_BYTES_MAX),
+        "largest response always stored for retries": size(keyspace.ONCE_SMALL_BYTES),
+        "largest response stored if space allows": size(keyspace.ONCE_RESULT_BYTES_MAX),
+        "total space for these larger responses": size(keyspace.ONCE_KEPT_BYTES_MAX),
     },
     "Connections and watches": {
         "request headers": size(HEADER_BYTES_MAX),
-        "time for a client to acknowledge a closed connection": _seconds(ABORT_SECONDS),
-        "time for a node to reach a watch's first revision": _seconds(hub.WAIT_SECONDS),
+        "time a watch waits for its start revision": _seconds(hub.WAIT_SECONDS),
         "time a watch's client can go without reading": _seconds(hub.STALL_SECONDS),
         "time to read a watch's snapshot": _seconds(hub.SNAPSHOT_SECONDS),
         "a watch's `progress` interval": _seconds(PROGRESS_SECONDS_MAX),
-        "the hello between nodes": size(HELLO_BYTES_MAX),
     },
     "Recipes": {
         "partitions per set": number(partitions.COUNT_MAX),
@@ -88,7 +83,7 @@ _FIXED = {
         "partitions per item set": number(assignments.COUNT_MAX),
         "an item's name": size(assignments.NAME_BYTES_MAX),
         "an item set's name": size(assignments.SET_NAME_BYTES_MAX),
-        "default `max_items`, blocking": number(THREADS_MAX),
+        "default `max_items`, blocking client": number(THREADS_MAX),
         "default `max_items`, asyncio and Twisted": number(TASKS_MAX),
         "attempts in a schedule's history": number(HISTORY_LENGTH),
         "a timer's or item's data, as JSON": size(DATA_BYTES_MAX),
@@ -107,20 +102,20 @@ _FIXED = {
         "prefixes per token": number(tokens.PREFIXES_MAX),
         "a token's name": size(tokens.NAME_BYTES_MAX),
         "leases per page of `GET /lease` or `GET /locks`": number(keyspace.LEASES_SHOWN),
-        "keys per lease that these pages examine": number(keyspace.LEASE_KEYS_SHOWN),
-        "the part of a lock's value that they show": size(lock_holders.LOCK_VALUE_BYTES),
+        "keys examined per listed lease": number(keyspace.LEASE_KEYS_SHOWN),
+        "a lock's value in these lists": size(lock_holders.LOCK_VALUE_BYTES),
         "sets in `GET /timers` and `GET /assignments`": number(SETS_MAX),
         "failed timers examined per set": number(timer_views.EXAMINED_MAX),
         "timers listed or retried per request": number(timer_search.PAGE_TIMERS_MAX),
-        "index keys examined per search for timers": number(timer_search.SCANNED_MAX),
+        "keys examined per timer search": number(timer_search.SCANNED_MAX),
         "events in `GET /cluster/timeline`": number(EVENTS_MAX),
         "entries in `GET /warnings`": number(WARNINGS_MAX),
     },
     "Files": {
         "a TOML file": size(TOML_BYTES_MAX),
-        "a transaction or ring plan; the cluster accepts less": size(json_input.DOCUMENT_BYTES_MAX),
+        "a transaction or ring plan file": size(json_input.DOCUMENT_BYTES_MAX),
         "imported keys sharing one lease": number(importer.GROUP_RECORDS_MAX),
-        "one imported object; the file can be any size": size(json_input.OBJECT_CHARACTERS_MAX),
+        "one JSON object in an import file": size(json_input.OBJECT_CHARACTERS_MAX),
     },
 }
 

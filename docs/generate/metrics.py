@@ -22,20 +22,25 @@ def all_metrics() -> str:
     collectors = NodeCollector(engine, lambda: (0, 0), {}), JobCollector([], [])
     sections = defaultdict(list, {"Nodes": []})
     for family in (family for each in collectors for family in each.collect()):
-        titles = (title for title, starts in _SECTIONS.items() if family.name.startswith(starts))
-        sections[next(titles, "Nodes")].append(_row(family))
+        sections[_section(family)].append(_row(family))
     return "\n\n".join(
-        f"## {title}\n\n{table(('metric', 'type', 'labels', 'meaning'), sorted(rows))}"
+        f"## {title}\n\n{table(('metric', 'type', 'meaning'), sorted(rows))}"
         for title, rows in sections.items()
     )
 
 
-def _row(family: Metric) -> tuple[str, str, str, str]:
+def _section(family: Metric) -> str:
+    titles = (title for title, starts in _SECTIONS.items() if family.name.startswith(starts))
+    return next(titles, "Nodes")
+
+
+def _row(family: Metric) -> tuple[str, str, str]:
     # A family without samples has its labels only in a private attribute.
     labels = {*family._labelnames, *(label for each in family.samples for label in each.labels)}
-    return (
-        f"`{family.name}{_SUFFIXES.get(family.type, '')}`",
-        family.type,
-        ", ".join(f"`{label}`" for label in sorted(labels - {"le"})),
-        prose(family.documentation),
-    )
+    labels.discard("le")
+    if _section(family) != "Nodes":
+        labels.discard("name")  # the page explains this label once
+    meaning = prose(family.documentation)
+    if labels:
+        meaning += f" (label {', '.join(f'`{label}`' for label in sorted(labels))})"
+    return f"`{family.name}{_SUFFIXES.get(family.type, '')}`", family.type, meaning

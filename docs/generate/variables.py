@@ -7,20 +7,20 @@ from uring.server.config_file import variables
 from uring.server.options import Options
 
 _OF_CLIENTS = {
-    "URING_ENDPOINTS": "Cluster nodes, comma-separated",
+    "URING_ENDPOINTS": "Comma-separated node addresses",
     "URING_TOKEN": "The access token",
     "URING_TOKEN_FILE": "Access token file; overrides `URING_TOKEN`",
     "URING_CA": "File of trusted CA certificates",
     "URING_CERT": "Client certificate file",
-    "URING_KEY": "Its private key file",
-    "URING_TIMEOUT": "The timeout of each call",
-    "URING_TRUST_CLOCK": "`1` lets a worker start jobs by its own [clock](schedules.md#clocks), "
-    "even if far ahead of the cluster's",
+    "URING_KEY": "The client certificate's private key file",
+    "URING_TIMEOUT": "The timeout for each call",
+    "URING_TRUST_CLOCK": "`1` makes a worker trust its own [clock](schedules.md#clocks), even if "
+    "it is far ahead of the cluster's",
     "URING_UP_DIR": "Where `uring up` registers its cluster, instead of `/tmp/uring-UID`",
     "URING_OUTPUT": "CLI only: `text` or `json`",
     "URING_SETTINGS": "CLI only: the [settings file](command-line.md#which-cluster)",
-    "URING_PATIENCE": "CLI only, deprecated: how long to retry, while `URING_TIMEOUT` limits "
-    "each attempt",
+    "URING_PATIENCE": "CLI only, deprecated: the total time to retry. If set, `URING_TIMEOUT` "
+    "limits each attempt",
 }
 _OF_NODES = {
     "URING_CONFIG": "The TOML options file, like `--config`",
@@ -34,10 +34,10 @@ _FOR_PROGRAMS = {
     "URING_ATTEMPT": ("`uring cron`", "The attempt number, from 1"),
     "URING_RUN_ID": ("`uring cron`", "An ID shared by all attempts of a run"),
     "URING_PARTITIONS": ("`uring run`", "The partition set's name"),
-    "URING_WITNESS": ("`uring run`", "Internal: the connection to the witness"),
+    "URING_WITNESS": ("`uring run`", "Internal: the connection to the witness process"),
     "URING_TESTING": (
-        "nodes for tests",
-        "Internal: `URING_ENDPOINTS` also replaces the endpoints in the program's settings",
+        "test nodes",
+        "Internal: makes `URING_ENDPOINTS` override the endpoints in the program's settings",
     ),
 }
 
@@ -64,8 +64,7 @@ def _long(words: list[str]) -> str:
 
 def of_nodes() -> str:
     rows = [(f"`{name}`", text) for name, text in _OF_NODES.items()]
-    names = ", ".join(f"`{name}`" for name in sorted(variables(Options().configurable())))
-    return f"{table(('variable', 'meaning'), rows)}\n\nThe variables of options are {names}."
+    return table(("variable", "meaning"), rows)
 
 
 def for_programs() -> str:

@@ -30,16 +30,16 @@ INTERRUPTED = 130
 MEANINGS = {
     OK: "success",
     NOT_FOUND: "not found",
-    BAD_USE: "wrong usage",
+    BAD_USE: "invalid usage",
     CONFLICT: "conflict: a condition did not hold",
     UNAVAILABLE: "unavailable: nothing was changed, try again later",
     UNKNOWN: "unknown outcome: the change may or may not have happened",
     FAILED: "any other failure",
     LOST: "a lock was lost while it was held",
-    FINDINGS: '"uring doctor" has found a problem',
+    FINDINGS: '"uring doctor" found a problem',
     NOT_EXECUTABLE: "the program to run cannot be executed",
     NO_COMMAND: "the program to run does not exist",
-    BY_SIGNAL: "plus the number of the signal that killed the program",
+    BY_SIGNAL: "a signal killed the program; the signal's number is added to 128",
     INTERRUPTED: "interrupted by Ctrl-C",
 }
 TABLE = "\b\nExit codes:\n" + "\n".join(

@@ -27,7 +27,7 @@ def _other_clusters(member: MemberView, backup: Mapping[str, Any]) -> Finding:
     return Finding(
         Kind.FOREIGN_BACKUPS,
         member.name,
-        "its --backup-dir has backups of a cluster that this one was not restored from",
+        "its --backup-dir contains backups of an unrelated cluster",
         [
             f"cluster {each['cluster']}: the newest is {each['last']}"
             for each in backup["other_clusters"]
@@ -43,7 +43,7 @@ def _other_clusters(member: MemberView, backup: Mapping[str, Any]) -> Finding:
 
 
 def _failing(member: MemberView, backup: Mapping[str, Any], command: str) -> Finding:
-    last = "it knows of no backup of its own"
+    last = "it has no backups"
     if backup["last"]:
         taken = datetime.fromtimestamp(backup["last_taken"], UTC)
         last = f"its last backup is from {taken:%F %T} UTC: {backup['last']}"
@@ -53,8 +53,8 @@ def _failing(member: MemberView, backup: Mapping[str, Any], command: str) -> Fin
         backup["problem"],
         [last],
         (
-            f"{command} backup FILE  # to have a current backup meanwhile",
-            f"check the --backup-dir on {_host(member)}; the node retries by itself",
+            f"{command} backup FILE  # make a manual backup in the meantime",
+            f"check the --backup-dir on {_host(member)}; the node retries automatically",
         ),
     )
 

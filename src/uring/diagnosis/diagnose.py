@@ -138,12 +138,12 @@ def _unanswered(view: ClusterView, result: ProbeResult) -> Iterator[Finding]:
         evidence = [result.detail, f"{process.name} listens there" if process else ""]
         advice = ["uring doctor --config FILE  # on that machine; or pass the node's options"]
         if member is not None:
-            evidence.append(f"the other members hear node {member.id} there")
-            advice = [f"{curl(result, where, 'livez')}  # is it a firewall, a tunnel, a name?"]
+            evidence.append(f"the other members can reach node {member.id} there")
+            advice = [f"{curl(result, where, 'livez')}  # check firewalls, tunnels and DNS"]
         elif process is not None and process.is_stopped:
             advice = [f"kill -CONT {process.pid}"]
         elif view.clusters and all(m.is_alive for c in view.clusters for m in c.members.values()):
-            evidence.append("no member has this address, and all members run")
+            evidence.append("no member has this address, and all members are running")
             advice = [
                 f"if its node was removed, take {where} out of the endpoints: in config.toml, "
                 "URING_ENDPOINTS or --endpoint",

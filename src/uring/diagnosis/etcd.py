@@ -57,7 +57,7 @@ def _check_status(status: Mapping[str, Any], process: str) -> Iterator[Finding]:
             yield Finding(
                 Kind.MEMBER_DOWN,
                 f"etcd at {plain(each['endpoint'])}",
-                "it does not answer, and other members serve",
+                "it does not answer, but other members do",
                 [each["problem"]],
                 ["etcdctl member list  # if it was replaced, update the address of --engine"],
             )

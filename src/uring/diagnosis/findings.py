@@ -13,8 +13,8 @@ from uring.diagnosis.cluster_view import Cluster, MemberView, ProbeResult, plain
 from uring.diagnosis.procfs import Process
 
 RENEW = (
-    "uring init --renew  # beside its folder uring-cluster, or with --dir; if uring init did not "
-    "create the certificate, ask your authority"
+    "uring init --renew  # run next to uring-cluster, or pass --dir; if uring init did not "
+    "create the certificate, ask your CA for a new one"
 )
 
 
@@ -101,7 +101,7 @@ def port_taken(address: str, process: Process | None, detail: str = "") -> Findi
     return Finding(
         Kind.PORT_TAKEN,
         address,
-        f"port {port} is in use by something other than the node that belongs there",
+        f"port {port} is in use by something other than the expected node",
         (detail, f"{process.name} listens there" if process is not None else ""),
         (
             f"ss -ltnp 'sport = :{port}'",
@@ -116,7 +116,7 @@ def data_exposed(subject: str, data_dir: str, host: str) -> Finding:
     return Finding(
         Kind.EXPOSED,
         subject,
-        "other users of its machine can read its data directory, which has all keys and values",
+        "other users of its machine can read its data directory, which holds all keys and values",
         next=[f"chmod 700 {shlex.quote(data_dir)}  # on {host}; the node needs no restart"],
     )
 

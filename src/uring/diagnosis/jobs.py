@@ -53,7 +53,7 @@ def _overdue_schedule(found: Mapping[str, Any]) -> Finding:
         ]
     else:
         reason = "no process runs it"
-        advice = [f"uring schedules remove {name}  # if it is not needed; else start one"]
+        advice = [f"uring schedules remove {name}  # if it is unused; otherwise start a worker"]
     text = f"a run is {found['overdue']} s late: {reason}"
     return Finding(Kind.OVERDUE, f"schedule {found['name']!r}", text, next=advice)
 
@@ -65,7 +65,7 @@ def _bad_schedule(found: Mapping[str, Any]) -> Iterator[Finding]:
         yield Finding(
             Kind.CRASHING_JOB,
             subject,
-            f"its process has died in {found['crashes']} attempts in a row",
+            f"its process died during {found['crashes']} attempts in a row",
             next=[
                 f"{look}  # {_WHY_IT_ENDS}",
                 f"uring schedules pause {name}  # prevents further attempts",
@@ -73,7 +73,7 @@ def _bad_schedule(found: Mapping[str, Any]) -> Iterator[Finding]:
         )
     if last and last["error"]:
         has_timed_out = found.get("hanging") and last["error"].startswith("TimeoutError")
-        outcome = "has passed its time limit" if has_timed_out else "has failed"
+        outcome = "exceeded its time limit" if has_timed_out else "failed"
         yield Finding(
             Kind.HANGING_JOB if has_timed_out else Kind.FAILED_RUN,
             subject,
@@ -110,7 +110,7 @@ def _check_set(found: Mapping[str, Any]) -> Iterator[Finding]:
         yield finding(Kind.HANGING_JOB, "hanging", text, f"uring timers show {name} TIMER", _LIMIT)
     if found["late"]:
         if found["workers"]:
-            reason = f"the workers run {found['running']}, the longest for {found['longest_run']} s"
+            reason = f"{found['running']} running, the longest for {found['longest_run']} s"
             remedy = f"start more workers, or raise concurrency=; if jobs hang, {_LIMIT}"
         elif found["name"].endswith(DELAYED_TASKS):
             reason = "no Celery beat sends these delayed tasks"

@@ -48,7 +48,7 @@ def check_quorum(cluster: Cluster, wiped: set[int]) -> Finding | None:
         return Finding(
             Kind.NO_LEADER,
             cluster.name,
-            f"{len(connected)} of {len(voters)} voters reach each other, and none can serve",
+            f"{len(connected)} of {len(voters)} voters are connected, but none can serve requests",
             errors,
             ("uring doctor  # again: an election takes a second or two", "uring status"),
         )
@@ -168,7 +168,7 @@ def _is_isolated(cluster: Cluster, member: MemberView) -> bool:
 
 
 def _peer_problems(member: MemberView) -> list[str]:
-    return [f"it says of {each}" for each in (member.answer.problems if member.answer else ())]
+    return [f"it reports {each}" for each in (member.answer.problems if member.answer else ())]
 
 
 def _entries_behind(cluster: Cluster, member: MemberView) -> int:
@@ -178,7 +178,7 @@ def _entries_behind(cluster: Cluster, member: MemberView) -> int:
 
 
 def _positions(cluster: Cluster, member: MemberView) -> str:
-    return f"it is at {member.known_index}, the cluster at {cluster.commit}"
+    return f"it is at log index {member.known_index}; the cluster is at {cluster.commit}"
 
 
 def _slow_disk(cluster: Cluster, member: MemberView) -> Finding | None:
@@ -192,7 +192,7 @@ def _slow_disk(cluster: Cluster, member: MemberView) -> Finding | None:
         if each.is_alive and not _entries_behind(cluster, each) and not _slowness(each)
     ]
     if cluster.leader is member and successors:
-        advice.insert(0, f"{cluster.command} members transfer {successors[0]}  # it leads")
+        advice.insert(0, f"{cluster.command} members transfer {successors[0]}  # it is the leader")
     return Finding(Kind.SLOW_DISK, member.name, "its disk is slow", evidence, advice)
 
 
@@ -235,11 +235,11 @@ def disk_full(subject: str, free: int, total: int, reserve: int, data_dir: str) 
     """Return the finding that the disk of ``data_dir`` is nearly full."""
     evidence = f"{free / MIB:.0f} MiB of {total / MIB:.0f} MiB are free"
     if reserve:
-        evidence += f"; below {reserve / MIB:.0f} MiB new data is refused (--disk-reserve-mb)"
+        evidence += f"; below {reserve / MIB:.0f} MiB new data is rejected (--disk-reserve-mb)"
     return Finding(
         Kind.DISK_FULL,
         subject,
-        f"only {free / MIB:.0f} MiB are left where its data is",
+        f"only {free / MIB:.0f} MiB are free on its data disk",
         [evidence],
         (
             f"df -h {shlex.quote(data_dir)}",
@@ -265,7 +265,7 @@ def _diverged(cluster: Cluster, result: ProbeResult) -> Finding:
         "compare the members above: whose disk was restored, cloned or remounted? This node may "
         "have the only copy of acknowledged writes, so keep its data directory",
         "if the right disk of a member still exists: stop that member, and start it with that disk",
-        f"otherwise choose the data that the cluster continues with: {_MANUAL}",
+        f"otherwise decide which member's data to keep: see {_MANUAL}",
     )
     # A clone knows the address of its original as its own.
     subject = f"node {result.id} ({plain(result.address)})"

@@ -17,7 +17,7 @@ STOP_SECONDS = 10.0
 SHOWN_MAX = 10
 _WHY_IDLE = {
     "not_begun": "has not begun them: its event loop is blocked, or it receives no updates",
-    "failing": "fails on them again and again: its log has the errors",
+    "failing": "fails on them repeatedly: see its log for the errors",
     "foreign_key": "has a key that it did not store itself: it was imported or copied",
 }
 
@@ -50,7 +50,7 @@ def _check_partitions(found: Mapping[str, Any]) -> Iterator[Finding]:
             end_wait = shlex.join(["uring", "partitions", "end-wait", name, awaited[0]])
             advice = f"start it again, or let other workers get them now: {end_wait}"
         elif found["workers"] and found.get("suspects"):
-            reason = f"{as_text(found['suspects'])} may have crashed workers, and start in turn"
+            reason = f"{as_text(found['suspects'])} may have crashed workers, and start one by one"
             advice = "check again in a few seconds"
         elif found["workers"] and all(each.get("state") == "drained" for each in found["workers"]):
             reason = "all workers are drained"
@@ -73,7 +73,7 @@ def _check_partitions(found: Mapping[str, Any]) -> Iterator[Finding]:
                 f" {each['seconds']:.0f} s ago"
                 for each in late[:SHOWN_MAX]
             ],
-            [f"{look}  # restart them; run(work, stop_within=20) kills them in time"],
+            [f"{look}  # restart these workers; run(work, stop_within=20) kills stuck ones"],
         )
 
 
@@ -84,7 +84,7 @@ def _check_owners(found: Mapping[str, Any]) -> Iterator[Finding]:
         yield Finding(
             Kind.IDLE,
             subject,
-            f"{count} of {found['count']} have an owner that does not work on them",
+            f"{count} of {found['count']} have an owner that is not running them",
             [
                 f"worker {each['worker']} owns {count_in(each['ranges'])}, and "
                 + _WHY_IDLE.get(each["reason"], each["reason"])
@@ -173,12 +173,12 @@ def _check_load(found: Mapping[str, Any]) -> Iterator[Finding]:
         yield Finding(
             Kind.TOO_HEAVY,
             _subject(found["name"])[0],
-            f"partition {heavy[0]['partition']} is too heavy: it alone has more load than a worker"
-            " should have",
+            f"partition {heavy[0]['partition']} is too heavy: its load exceeds a worker's fair"
+            " share",
             [describe_heavy(each) for each in heavy[:SHOWN_MAX]],
             [
                 resize if factor > 1 else "",
-                "if a single key causes the load, no resize helps: divide its work among keys",
+                "if a single key causes the load, resizing will not help: split that key's work",
             ],
         )
 
@@ -193,7 +193,7 @@ def describe_aside(aside: Mapping[str, Any], now: float) -> str:
 
 
 def describe_heavy(heavy: Mapping[str, Any]) -> str:
-    return f"partition {heavy['partition']} has {heavy['fullness']:.1f} times the share of a worker"
+    return f"partition {heavy['partition']} has {heavy['fullness']:.1f} times a worker's fair share"
 
 
 def as_text(ranges: Sequence[Sequence[int]]) -> str:
@@ -219,7 +219,7 @@ def _check_ring(node: str, vnodes: int) -> Finding:
     return Finding(
         Kind.UNSERVED,
         f"ring node {node}",
-        f"its {vnodes} vnodes are not served: its process, which has their data, has exited",
+        f"its {vnodes} vnodes are not served: the process that holds their data has exited",
         next=[
             "uring ring  # start it again",
             f"uring ring abandon {shlex.quote(node)}  # only if its data is lost",

@@ -63,7 +63,7 @@ class RefusedNodes:
             return
         self.founders.add(plain(result.address))
         advice = [
-            f"uring -e {result.address} backup {other.id[:8]}.backup  # any data?",
+            f"uring -e {result.address} backup {other.id[:8]}.backup  # check it for data",
             f"if cluster {other.id[:8]} is not needed: stop node {member.id}, and rename its new "
             "data directory",
             f"{cluster.command} members remove {member.id}",
@@ -96,7 +96,7 @@ class RefusedNodes:
                 f"it comes from {address}; if the node at {member.address} still has its data, "
                 "start that one, and give this one a different --id"
             )
-        text = "it has come back without the data that it had"
+        text = "it has restarted without its data"
         advice = advice or replace_member(cluster, member)
         self._add(Kind.WIPED, member.name, text, evidence, advice)
 
@@ -119,7 +119,7 @@ class RefusedNodes:
             self._add(
                 Kind.ID_TAKEN,
                 f"the node at {address}",
-                f"it calls itself {member.id}, which is {member.name}",
+                f"its ID {member.id} already belongs to {member.name}",
                 (reason, f"{cluster.name} knows node {member.id} at {member.address}"),
                 [f"start the node at {address} with a new --id and a new --data-dir"],
             )
@@ -148,7 +148,7 @@ class RefusedNodes:
             self._add(
                 Kind.ID_TAKEN,
                 f"the node at {problem.address}",
-                f"two nodes call themselves {result.id}",
+                f"two nodes have the ID {result.id}",
                 [f"{plain(result.address)}: {problem.reason}"],
                 ["start the one that is not a member yet with a new --id and a new --data-dir"],
             )
@@ -174,7 +174,7 @@ class RefusedNodes:
         for result in cluster.results:
             if cluster.members and result.id not in cluster.members:
                 name = f"node {result.id} ({plain(result.address)})"
-                text = f"it is not a member of {cluster.name}: it was removed, or is not added yet"
+                text = f"it is not a member of {cluster.name}: it was removed, or was never added"
                 purpose = "only if it should be a member; otherwise stop it"
                 advice = (
                     f"{cluster.command} members add {result.id} {result.advertised}  # {purpose}"
@@ -192,13 +192,13 @@ class RefusedNodes:
         wanted = next((c for c in self.view.named if any(r.named for r in c.results)), None)
         is_astray = wanted is not None and any(each != wanted.id for each in met)
         if (is_astray and result.named) or len(met) > 1:
-            evidence = [f"it has met cluster {each}" for each in met]
-            evidence += [f"the endpoints are of cluster {wanted.id}"] if wanted else []
+            evidence = [f"it has connected to cluster {each}" for each in met]
+            evidence += [f"the endpoints belong to cluster {wanted.id}"] if wanted else []
             peer_option = wanted.peer_option if wanted else "--peer of one cluster"
             self._add(
                 Kind.WRONG_CLUSTER,
                 name,
-                "its --peer leads to another cluster",
+                "its --peer belongs to another cluster",
                 [*evidence, *map(str, result.problems)],
                 [f"stop it, and start it with {peer_option} alone"],
             )
@@ -220,7 +220,7 @@ class RefusedNodes:
         if cluster is not None and member is not None:
             self._other_directory(cluster, member, result.advertised, problem.reason, why)
         else:
-            text = "it has come back without the data that it had, or its id is another node's"
+            text = "it has restarted without its data, or another node has the same ID"
             advice = f"uring -e {result.scheme}{problem.address} doctor"
             advice += f"  # whether node {result.id} runs elsewhere"
             self._add(Kind.WIPED, name, text, [why], [advice])
@@ -232,7 +232,7 @@ class RefusedNodes:
                 return
             advice = [f"start it with {cluster.peer_option}", f"{cluster.command} {add}"]
             if result.id in cluster.members:
-                advice = [f"{advice[0]}, and look again"]
+                advice = [f"{advice[0]}, then run uring doctor again"]
             elif result.status.get("connected"):
                 del advice[0]
         elif members := result.status.get("ask"):
@@ -241,9 +241,7 @@ class RefusedNodes:
             advice = [str(result.status.get("unavailable"))]
         elif result.problems:
             peer = result.problems[0].address
-            advice = [
-                f"start the node at {peer}, or start this one with --peer of a member that runs"
-            ]
+            advice = [f"start the node at {peer}, or point this node's --peer at a running member"]
         else:
             advice = [
                 "start it with --peer HOST:PORT of a member; only the first node of a new cluster "

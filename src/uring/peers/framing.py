@@ -19,24 +19,24 @@ class PeerLimits:
     """
 
     frame_bytes: int = 64 * 1024 * 1024
-    """A frame between nodes.  A larger one closes the connection before it is read, so all nodes
-    must have the same limit."""
+    """Maximum size of a frame between nodes.  A larger frame closes the connection, so use the
+    same limit on all nodes."""
     outbox_bytes: int = 32 * 1024 * 1024
-    """Frames queued for a slow node.  More are dropped; Raft resends them."""
+    """Maximum data queued for a slow peer.  Further frames are dropped and resent later."""
     hello_seconds: float = 5.0
     """The handshake timeout between nodes."""
     frame_seconds: float = 10.0
-    """The timeout for a frame, from its first byte."""
+    """Timeout for receiving a peer's frame, from its first byte."""
     strangers: int = 64
-    """Incoming peer connections not yet authenticated.  More are closed."""
+    """Maximum unauthenticated peer connections.  Additional connections are closed."""
     strangers_per_address: int = 16
     """Like ``peer_strangers``, but per address."""
     silence_seconds: float = 5.0
-    """The time an incoming connection has to show its protocol."""
+    """Timeout for a new connection's first bytes, which identify its protocol."""
     undecided: int = 1024
-    """Connections that have not shown their protocol yet.  The oldest one is then closed."""
+    """Maximum connections whose protocol is still unknown.  Beyond this, the oldest is closed."""
     clients_per_address: int = 5000
-    """Client connections per address.  More get 503, and are closed."""
+    """Like ``connections``, but per client address."""
 
 
 class FrameError(ValueError):

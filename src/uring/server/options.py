@@ -78,45 +78,45 @@ class Settings:
     )
     initial_wait_for_all: bool = _option(
         False,
-        "Form the --initial-cluster only once all its nodes report being empty",
+        "Form the --initial-cluster only after every node confirms it has no data",
     )
     initial_token: str | None = _option(None, "First admin token of a new cluster, as ID:SHA256")
     ring_size: int | None = _number(
-        None, 1, SIZE_MAX, "Number of ring vnodes, with --bootstrap", short="r"
+        None, 1, SIZE_MAX, "Number of ring vnodes; requires --bootstrap", short="r"
     )
     http: str | None = _option(None, "Additional address for HTTP and WebSocket")
     etcd: str | None = _option(None, "Serve the etcd API at this address")
     engine: str | None = _option(
-        None, "Keep all data in this etcd cluster: etcd://HOST:PORT,HOST:PORT"
+        None, "Store all data in this etcd cluster: etcd://HOST:PORT,HOST:PORT"
     )
     data_dir: str = _option(None, "The data directory [default: ./raft-leveldb-<id>]", short="d")
     advertise: str | None = _option(None, "HOST:PORT at which other nodes reach this one")
     insecure: bool = _option(False, "Accept remote connections without TLS or peer authentication")
-    client_ca: str | None = _option(None, "CA that must have signed client certificates")
-    peer_ca: str | None = _option(None, "CA that must have signed peer certificates")
-    peer_cert: str | None = _option(None, "This node's peer certificate: node-<id>.uring")
-    peer_key: str | None = _option(None, "Private key of --peer-cert")
-    peer_secret_file: str | None = _option(None, "Shared secret for nodes without TLS")
+    client_ca: str | None = _option(None, "Require client certificates signed by this CA")
+    peer_ca: str | None = _option(None, "Require peer certificates signed by this CA")
+    peer_cert: str | None = _option(
+        None, "This node's peer certificate, issued for node-<id>.uring"
+    )
+    peer_key: str | None = _option(None, "Private key for --peer-cert")
+    peer_secret_file: str | None = _option(None, "File with the nodes' shared secret")
     heartbeat_ms: int = _number(100, 1, MILLISECONDS_MAX, "Heartbeat interval")
     election_ms: int = _number(
         1000,
         3,
         MILLISECONDS_MAX,
-        "Election timeout; at least three heartbeats",
+        "Election timeout; at least three times --heartbeat-ms",
     )
-    request_timeout_ms: int = _number(
-        5000, 1, MILLISECONDS_MAX, "Request timeout, after which the outcome is unknown"
-    )
+    request_timeout_ms: int = _number(5000, 1, MILLISECONDS_MAX, "Timeout for client requests")
     journal_mb: int = _number(64, 16, 2**20, "Journal size for a new data directory, in MiB")
     cache_mb: int = _number(128, 1, 1024, "Key and value cache size, in MiB")
     snapshot_entries: int = _number(
         100_000, 1, 2**40, "Flush the database and compact the log after this many entries"
     )
     snapshot_bytes: int | None = _number(
-        None, 4096, 2**50, "Flush and compact after this many bytes [default: half of the journal]"
+        None, 4096, 2**50, "Like --snapshot-entries, but in bytes [default: half of the journal]"
     )
     trailing_entries: int = _number(
-        10_000, 0, 2**40, "Maximum entries kept for followers after compaction"
+        10_000, 0, 2**40, "Log entries to keep for lagging followers after compaction"
     )
     history_age_s: int = _number(600, 0, 366 * 86400, "History retention, in seconds")
     history_entries: int | None = _number(None, 8, 2**40, "Maximum revisions to keep")
@@ -127,7 +127,7 @@ class Settings:
         f"Maximum history size [default: {format_size(HISTORY_CAP_BYTES)}]",
     )
     client_compacts: bool = _option(
-        False, "Keep history until a client compacts it, or it reaches a limit"
+        False, "Keep history until a client compacts it or it reaches a limit"
     )
     etcd_progress_ms: int = _number(
         5000, 500, MILLISECONDS_MAX, "Progress notification interval for etcd clients"
@@ -135,12 +135,12 @@ class Settings:
     backup_dir: str | None = _option(None, "Existing directory for periodic backups")
     backup_interval_s: int = _number(3600, 1, 366 * 86400, "Backup interval, in seconds")
     backup_keep: int = _number(24, 1, 2**20, "Backups to keep in --backup-dir")
-    cluster_name: str = _option("", "Cluster name, for the dashboard")
+    cluster_name: str = _option("", "Name shown in the dashboard")
     disk_reserve_mb: int = _number(
-        128, 0, 2**30, "Refuse new data below this much free disk space, in MiB; 0 disables"
+        128, 0, 2**30, "Reject new data when fewer MiB are free; 0 disables the check"
     )
     quota_mb: int = _number(
-        0, 0, 2**30, "Refuse new data above this total size, in MiB; 0 disables"
+        0, 0, 2**30, "Maximum total size of keys and values, in MiB; 0 means unlimited"
     )
     json_logs: bool | None
     """Whether log lines are JSON.  None: text on a terminal, otherwise JSON."""
@@ -194,8 +194,8 @@ class Options(usage.Options):
             for name, short, default, text, _ in _OPTIONS.values()
             if default is False
         ),
-        ["no-json", "n", "Log text, as on a terminal"],
-        ["json", None, "Log JSON lines, as in a pipe or file"],
+        ["no-json", "n", "Log plain text (the default on a terminal)"],
+        ["json", None, "Log JSON lines (the default for pipes and files)"],
         ["check-config", None, "Show and validate the configuration, then exit"],
     ]
     optParameters = [
@@ -204,7 +204,7 @@ class Options(usage.Options):
             for name, short, default, text, bounds in _OPTIONS.values()
             if default is not False
         ),
-        ["config", "c", None, "TOML options file; or set URING_CONFIG"],
+        ["config", "c", None, "Read options from this TOML file"],
         [
             "max-connections",
             None,
@@ -214,8 +214,8 @@ class Options(usage.Options):
         ],
     ]
     longdesc = (
-        "Start the first node with --bootstrap, the others with --peer; then add them by "
-        "POST /node/ID on any member."
+        "Start the first node with --bootstrap and the other nodes with --peer. Then add each of "
+        "those nodes by sending POST /node/ID to any member."
     )
 
     def __init__(self) -> None:
@@ -260,7 +260,7 @@ class Options(usage.Options):
         return known
 
     def opt_allow_origin(self, origin: str) -> None:
-        """Origin whose web pages may send requests, for example https://admin.example."""
+        """Allow requests from web pages at this origin, such as https://admin.example."""
         if not _ORIGIN.fullmatch(origin):
             raise usage.UsageError(
                 f"--allow-origin={origin!r} is no origin: write it as browsers do, for example "
@@ -269,7 +269,7 @@ class Options(usage.Options):
         self["allow-origins"].append(origin)
 
     def opt_limit(self, text: str) -> None:
-        """Set a limit, as NAME=VALUE; docs/reference/limits.md lists them."""
+        """Set a limit, as NAME=VALUE; see docs/reference/limits.md."""
         name, separator, value = text.partition("=")
         if not separator:
             raise usage.UsageError(f"--limit={text!r}: write --limit NAME=VALUE")

@@ -23,14 +23,14 @@ CODES = (200, 201, 400, 403, 404, 409, 412, 413, 421, 500, 503, 504, 507)
 _HISTOGRAMS = {
     "log_write": ("log_write_seconds", "Time to write and sync a log batch"),
     "batch_entries": ("log_batch_entries", "Entries per synced log batch"),
-    "commit": ("commit_seconds", "Time from proposing a local batch to applying it"),
-    "apply": ("apply_seconds", "Time applying entries, per reactor turn"),
-    "reactor_delay": ("reactor_delay_seconds", "Reactor tick delay"),
+    "commit": ("commit_seconds", "Time to commit and apply a batch of this node's writes"),
+    "apply": ("apply_seconds", "Time spent applying entries per event loop iteration"),
+    "reactor_delay": ("reactor_delay_seconds", "Event loop delay"),
 }
 _COUNTERS = {
-    "commands": ("commands_applied", "Commands applied, from all nodes' clients"),
+    "commands": ("commands_applied", "Client commands applied, whichever node received them"),
     "entries": ("entries_applied", "Log entries applied"),
-    "leader_changes": ("leader_changes", "Leader changes or losses seen by this node"),
+    "leader_changes": ("leader_changes", "Times this node saw the leader change or disappear"),
     "journal_waits": ("journal_waits", "Log writes that waited for a flush"),
     "messages": ("websocket_messages", "WebSocket messages received"),
     "backups": ("backups", "Completed periodic backups"),
@@ -41,14 +41,14 @@ _PARTITION_DETAILS = {
     "partitions_set_aside": "Partitions set aside for crashing their workers",
     "partitions_too_heavy": "Partitions exceeding a worker's fair share of load",
     "partition_workers_drained": "Drained workers",
-    "partition_workers_on_probation": "Workers denied partitions after crashing",
-    "partition_imbalance": "The busiest worker's load, relative to the optimum",
+    "partition_workers_on_probation": "Workers that receive no partitions after crashing",
+    "partition_imbalance": "The busiest worker's load relative to its fair share",
 }
 _SCHEDULES = {
     "overdue": ("schedule_overdue_seconds", "How overdue the next run is, or 0"),
     "failed": ("schedule_failed", "Whether the last run failed"),
     "crashes": ("schedule_crashes", "Consecutive attempts in which the process died"),
-    "hanging": ("schedule_hanging", "Whether a run exceeded its time limit, or blocks the next"),
+    "hanging": ("schedule_hanging", "Whether a run has timed out or is delaying the next run"),
     "paused": ("schedule_paused", "Whether a schedule is paused"),
     "processes": ("schedule_processes", "Processes running a schedule"),
 }
@@ -60,36 +60,36 @@ _TIMERS = {
     "longest_run": ("timers_longest_run_seconds", "Age of the oldest running job"),
     "failed": ("timers_failed", "Timers whose last attempt failed"),
     "crashing": ("timers_crashing", "Timers whose process died in several consecutive attempts"),
-    "hanging": ("timers_hanging", "Timers that exceeded their time limit, or block their next run"),
+    "hanging": ("timers_hanging", "Timers that have timed out or are delaying their next run"),
     "workers": ("timers_workers", "Workers running a timer set"),
 }
 _GAUGES = {
-    "term": "The node's term",
-    "last_index": "The last log entry",
-    "first_index": "The first retained log entry",
-    "commit_index": "The last entry known to be committed",
-    "applied_index": "The last entry applied",
+    "term": "The node's Raft term",
+    "last_index": "Index of the last log entry",
+    "first_index": "Index of the oldest retained log entry",
+    "commit_index": "Index of the last committed entry",
+    "applied_index": "Index of the last applied entry",
     "log_bytes": "Size of the retained log",
-    "journal_bytes": "Journal bytes since the last database flush",
+    "journal_bytes": "Journal bytes written since the last database flush",
     "database_bytes": "Size of the database's tables and value log",
     "waiting_commands": "Pending commands",
     "waiting_bytes": "Size of pending commands",
     "waiting_reads": "Pending linearizable reads",
-    "leases": "Leases this node tracks as leader",
+    "leases": "Number of leases; 0 on followers",
     "cluster_version": "The cluster version this node has applied",
     "cluster_version_supported": "The highest cluster version this node supports",
     "feature_level": "Alias of uring_cluster_version",
     "feature_level_supported": "Alias of uring_cluster_version_supported",
     "backup_last_timestamp_seconds": "When the newest periodic backup was taken, or 0",
     "backup_last_bytes": "Size of the newest periodic backup",
-    "backup_last_duration_seconds": "Duration of this process's last backup",
+    "backup_last_duration_seconds": "Duration of the last backup since startup",
     "backup_interval_seconds": "The backup interval, or 0 without --backup-dir",
     "backup_foreign_clusters": "Unrelated clusters that have backups in --backup-dir",
     "disk_free_bytes": "Free space on the data disk; -1 if unknown",
     "uptime_seconds": "Seconds since the node started",
     "connections": "HTTP client connections",
     "websockets": "WebSocket client connections",
-    "reactor_delay_max_seconds": "Longest reactor delay since startup",
+    "reactor_delay_max_seconds": "Longest event loop delay since startup",
 }
 
 
@@ -109,9 +109,9 @@ class NodeCollector(Collector):
             yield _gauge(name, text, gauges.get(name, status.get(name, 0)))
         roles = {role: int(role == status["role"]) for role in ROLES}
         yield _labelled("role", "1 for the node's current role", "role", roles)
-        yield _gauge("has_leader", "Whether the node knows a leader", status["leader"] is not None)
-        yield _gauge("faults", "Faults that /status lists", len(status["faults"]))
-        yield _labelled("limit", "The limits that --limit sets", "name", self.bounds)
+        yield _gauge("has_leader", "Whether the node has a leader", status["leader"] is not None)
+        yield _gauge("faults", "Number of faults in /status", len(status["faults"]))
+        yield _labelled("limit", "Current value of each --limit", "name", self.bounds)
         text, ends = "When a certificate file expires", self.engine.measures.certificates
         yield _labelled("certificate_expiry_timestamp_seconds", text, "file", ends)
         yield from self._measures()
@@ -124,8 +124,8 @@ class NodeCollector(Collector):
         found = self.engine.measures.partitions
         texts = {
             "partitions": "The number of partitions",
-            "partition_workers": "Workers that share partitions",
-            "partitions_unserved": "Unserved partitions, for any reason",
+            "partition_workers": "Workers in the partition set",
+            "partitions_unserved": "Partitions that no worker is running",
         }
         for place, (name, text) in enumerate(texts.items()):
             yield _labelled(name, text, "name", {key: found[key][place] for key in sorted(found)})
@@ -152,7 +152,7 @@ class NodeCollector(Collector):
             str(code): measures.answers[code] for code in sorted({*CODES, *measures.answers})
         }
         kind = core.CounterMetricFamily
-        yield _labelled("http_answers", "HTTP responses, by status", "code", answers, kind)
+        yield _labelled("http_answers", "HTTP responses per status", "code", answers, kind)
 
     def _peers(self) -> Iterator[core.Metric]:
         peers = {str(peer["id"]): peer for peer in self.engine.cluster()[: 64 + 1]}
@@ -162,9 +162,9 @@ class NodeCollector(Collector):
             return _labelled(f"peer_{name}", text, "id", values)
 
         yield labelled("connected", "Whether a peer is connected", "connected")
-        text = "The last entry a peer reported applying"
+        text = "Index of a peer's last applied entry"
         yield labelled("applied_index", text, "applied_index")
-        text = "The last round trip to a peer"
+        text = "Latest round-trip time to a peer"
         yield labelled("round_trip_seconds", text, "round_trip_ms", 0.001)
 
 
