@@ -1,6 +1,5 @@
-"""uring in Django, SQLAlchemy and Celery.  Only these parts import their frameworks.
+"""Integrations for Django, SQLAlchemy and Celery.  No other part of uring imports these frameworks.
 
-They are thin: the client's recipes do the work, and ``sql`` has the rules for databases.
-
-Start with ``django/__init__.py``.
+The integrations are thin layers: the client does the coordination, and the ``sql`` package holds
+the database logic.  Start with ``django/__init__.py``.
 """

@@ -1,4 +1,4 @@
-"""The base of both schedulers: settings, delayed tasks, and the broker connection."""
+"""The base class of both beat schedulers, which handles settings, delayed tasks and the broker."""
 
 from __future__ import annotations
 
@@ -34,7 +34,10 @@ class BaseScheduler(beat.Scheduler):
         return self._tick()
 
     def close(self) -> None:
-        """Finish sending the current tasks, and leave the cluster.  Celery calls this twice."""
+        """Finish sending the current tasks, and disconnect from the cluster.
+
+        Celery calls this method twice, so the second call does nothing.
+        """
         delayed, self._delayed = self._delayed, None
         if delayed is not None:
             with delayed.stopping():

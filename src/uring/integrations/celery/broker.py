@@ -1,4 +1,4 @@
-"""Connects to the broker, and tells its outages from a task that refuses to be sent."""
+"""Connects to the broker, and distinguishes broker outages from errors in the task being sent."""
 
 from __future__ import annotations
 

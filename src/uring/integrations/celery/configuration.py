@@ -1,4 +1,4 @@
-"""The settings ``uring_*`` of a Celery application.  Reading them raises ImproperlyConfigured."""
+"""Reads Celery's ``uring_*`` settings, and raises ImproperlyConfigured if they are invalid."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Configuration(NamedTuple):
     ttl: float
     client: Client
     is_shared: bool
-    """Whether the client is that of the Django project, which must stay open."""
+    """Whether ``client`` is the Django project's shared client, which beat must not close."""
 
 
 def configure(app: Celery[Any]) -> Configuration:

@@ -1,4 +1,4 @@
-"""The timer worker in each beat, which sends the delayed tasks that are due."""
+"""The timer worker that runs in each beat process and sends delayed tasks when they are due."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from uring.integrations.celery.scheduler_thread import STOP_SECONDS
 from uring.recipes.celery_names import delayed_tasks
 
 CONCURRENCY = 4
-"""Also the greatest number of duplicate tasks that the death of a beat can cause."""
+"""How many delayed tasks are sent at a time, and so the most that a crash can duplicate."""
 BACKOFF_SECONDS = (1, 30)
 
 log = logging.getLogger("celery.beat")

@@ -1,4 +1,4 @@
-"""Delayed tasks, which wait as timers until a beat sends them."""
+"""Delayed Celery tasks, which are stored as timers until a beat process sends them."""
 
 from __future__ import annotations
 
@@ -44,14 +44,19 @@ def send_later(
     replace: bool = True,
     using: str | None = None,
 ) -> str | None:
-    """Have a beat send a task ``after`` some seconds or ``at`` a time, and return the task's ID.
+    """Schedule a Celery task to be sent later by beat, and return the task's ID.
 
-    The task replaces any delayed task with the same ``name``.  With ``replace=False``, an existing
-    task is kept, and its ID is returned.  Inside a transaction, that ID is not known yet, so the
-    result is None.
+    Pass either ``after`` or ``at``.  Inside a Django transaction, the task is scheduled only if the
+    transaction commits.  Raises ValueError or TypeError for an invalid argument.
 
-    In a Django transaction, the change commits with the database ``using``, or by default with the
-    database that has an open transaction.  Raises ValueError or TypeError for an invalid argument.
+    :param signature: The task to send, such as ``remind.s(17)``.
+    :param name: Identifies the delayed task, so that you can replace or cancel it.
+    :param after: The delay, in seconds or as a timedelta.
+    :param at: The datetime at which to send the task.
+    :param replace: If False, an existing delayed task with the same ``name`` is kept, and its ID is
+        returned.  Inside a transaction, that ID is not known yet, so the result is None.
+    :param using: The alias of the Django database to commit with.  Defaults to whichever database
+        has an open transaction.
     """
     if not isinstance(signature, Signature):
         raise InvalidType(f"send_later needs a signature, such as remind.s(17), not {signature!r}")
@@ -68,10 +73,11 @@ def send_later(
 
 
 def cancel_later(app: Celery[Any], name: str, *, using: str | None = None) -> bool | None:
-    """Cancel the delayed task ``name``, and return whether there was one.
+    """Cancel the task that :func:`send_later` scheduled as ``name``, and return whether it existed.
 
-    In a Django transaction, this returns None, and the cancellation commits with the transaction,
-    as in :func:`send_later`.
+    ``app`` is your Celery application.  Inside a Django transaction, the cancellation takes effect
+    on commit, and this function returns None.  ``using`` selects the database, as in
+    :func:`send_later`.
     """
     if not isinstance(app, Celery):
         raise InvalidType(f"cancel_later needs the Celery application first, not {app!r}")

@@ -9,7 +9,7 @@ from threading import Event
 from typing import Any
 
 CHECK_SECONDS = 60.0
-"""How often beat looks for new entries of django-celery-beat."""
+"""How often beat checks for new django-celery-beat entries."""
 
 log = logging.getLogger("celery.beat")
 

@@ -1,4 +1,4 @@
-"""The names, timetables and times of Celery's entries, in the form in which uring stores them."""
+"""Converts the names, schedules and times of beat entries to and from uring's stored form."""
 
 from __future__ import annotations
 
@@ -75,10 +75,10 @@ def follow_state(entry: ScheduleEntry, state: State) -> None:
 
 
 def is_past_deadline(entry: ScheduleEntry, due: int, last_due: int) -> bool:
-    """Tell whether ``beat_cron_starting_deadline`` forbids sending a task now.
+    """Return whether ``beat_cron_starting_deadline`` forbids sending the task now.
 
-    The task stands for the times from ``due`` to ``last_due``.  Celery applies the deadline only in
-    ``is_due``, which is enough for a scheduler that never retries.
+    One task covers all scheduled times from ``due`` to ``last_due``.  Celery checks the deadline
+    only in ``is_due``, but uring must check it again because it retries failed sends.
     """
     schedule = entry.schedule
     if not isinstance(schedule, schedules.crontab):

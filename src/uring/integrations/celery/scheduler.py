@@ -1,4 +1,4 @@
-"""The scheduler of ``celery beat -S uring``."""
+"""The scheduler behind ``celery beat -S uring``."""
 
 from __future__ import annotations
 
@@ -23,7 +23,12 @@ log = logging.getLogger("celery.beat")
 
 
 class Scheduler(BaseScheduler):
-    """Sends the tasks in ``beat_schedule``, sharing the work with the application's other beats."""
+    """A Celery beat scheduler that is safe to run on several servers at the same time.
+
+    Select it with ``celery beat -S uring``.  Whenever an entry in ``beat_schedule`` is due, one of
+    the beat processes claims it and sends the task.  If that process dies while sending, another
+    one retries, so a task can occasionally be sent twice.
+    """
 
     def __init__(self, app: Celery[Any], *args: Any, **options: Any) -> None:
         self._running: tuple[ExternalSchedules, Sender, Ticker] | None = None

@@ -1,7 +1,8 @@
-"""The thread in which the scheduler works.
+"""Runs the scheduler's ticks in a background thread.
 
-Celery ends beat by raising SystemExit in a signal handler.  Between the sending of a task and its
-record, that would cause a copy of the task.  Only the main thread gets such exceptions.
+Celery stops beat by raising SystemExit from a signal handler.  If that happened after a task was
+sent but before it was recorded, the task would be sent twice.  A background thread is safe, because
+signal handlers run only in the main thread.
 """
 
 from __future__ import annotations
@@ -12,12 +13,14 @@ from queue import Empty, SimpleQueue
 from threading import Thread
 
 TICK_SECONDS = 2.0
-"""How long a tick waits for the cluster.  Only between ticks does Celery record that beat is alive,
-and does an embedded beat notice that it must stop."""
+"""How long a tick waits for the cluster before returning control to Celery.
+
+Celery records that beat is alive, and notices that an embedded beat must stop, only between ticks.
+"""
 PAUSE_SECONDS = 0.01
-"""Celery calls ``sync`` only after a tick that asks for a pause."""
+"""A token delay between ticks, because Celery calls ``sync`` only if a tick returns a delay."""
 STOP_SECONDS = 3.0
-"""The time that the last tick has for the cluster and the broker."""
+"""How long shutdown waits for the last tick to finish with the cluster and the broker."""
 
 
 class Ticker:

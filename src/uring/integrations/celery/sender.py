@@ -1,4 +1,4 @@
-"""The steps of a beat for each entry: ask it, claim the run, send the task, and record it."""
+"""Processes each beat entry: checks if it is due, claims the run, sends the task and records it."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ from uring.recipes.timetable import TIME_MAX, Timetable
 from uring.runtime.threaded import run
 
 POLL = timedelta(seconds=0.2)
-"""Beat cannot be woken, so it looks this often at what the watch has brought, without a request."""
+"""How often beat checks its local copy of the schedules, since the watch cannot wake it up."""
 EARLY = timedelta(seconds=0.01)
-"""Celery's own scheduler asks an entry this much before the time that the entry has named."""
+"""How long before its due time an entry is checked, matching Celery's own scheduler."""
 TOLERANCE_MS = 200
-"""A smaller change of the next due time is not stored."""
+"""Changes to the next due time that are smaller than this are not stored."""
 HANDICAP = timedelta(seconds=0.5)
-"""The beat whose sending has failed waits this much longer: the others may reach the broker."""
+"""The extra delay for a beat whose send failed, so that another beat gets to retry first."""
 NEVER = from_ms(TIME_MAX)
 TOO_LATE = "not sent: beat_cron_starting_deadline has passed"
 

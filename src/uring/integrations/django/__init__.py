@@ -1,13 +1,15 @@
-"""The application for Django's ``INSTALLED_APPS``; see docs/guides/django.md::
+"""uring's Django app, which you add to ``INSTALLED_APPS``; see docs/guides/django.md.
+
+For example::
 
     @schedule(cron="0 3 * * *", atomic=True)
     def invoices(run):
         Invoice.objects.create(day=run.due)
 
-Importing it needs neither a cluster nor Django's settings.
+You can import this package without a running cluster, and before Django's settings are configured.
 
-Start with ``schedules.py``, which registers the jobs that ``manage.py uring_worker`` runs.
-``uring.integrations.sql`` has the rules for the database; ``backend.py`` adapts them to Django.
+Start with ``schedules.py``, which registers the jobs that ``manage.py uring_worker`` runs.  The
+database logic is in ``uring.integrations.sql``, and ``backend.py`` adapts it to Django.
 """
 
 from uring.integrations.django.lazy_client import client

@@ -1,4 +1,4 @@
-"""The configuration of the application, which finds the module ``jobs`` of all others."""
+"""The Django app config, which imports the ``jobs`` module of every installed app."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Django's connections and transactions, for the rules in ``uring.integrations.sql``."""
+"""Adapts Django's connections and transactions to the interface in ``uring.integrations.sql``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The system checks, none of which needs a cluster or a database."""
+"""uring's Django system checks, which run without a cluster or a database connection."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The hooks by which changes of timers wait for the commit."""
+"""The ``on_commit`` hooks that defer timer changes until their transaction commits."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Hook:
 class RelayHook(Hook):
     """A commit hook that relays outbox rows to the cluster.
 
-    A transaction's first hook relays the rows of all its hooks.
+    If a transaction has several of these hooks, the first one relays the rows for all of them.
     """
 
     using: str
@@ -67,10 +67,10 @@ class DirectHook(Hook):
 
 
 def open_transactions() -> list[BaseDatabaseWrapper]:
-    """Return this thread's connections that have a transaction.
+    """Return this thread's connections that have an open transaction.
 
-    TestCase wraps all its databases in transactions.  These count as a single transaction, and are
-    ignored if the code under test has opened its own.
+    Django's TestCase wraps each of its databases in a transaction.  Those wrappers count as a
+    single transaction, and are ignored if the code under test has opened its own.
     """
     found = [
         each

@@ -1,4 +1,4 @@
-"""The setting ``URING``."""
+"""Reads and validates the ``URING`` Django setting."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def name_prefix() -> str:
 
 
 def prefixed(name: str) -> str:
-    """Return the name that a schedule, a set of timers or a lock has in the cluster."""
+    """Add ``URING["PREFIX"]`` to the name of a schedule, timer set or lock."""
     # The client must refuse an invalid name in every environment, with or without a prefix.
     return name_prefix() + name if name and isinstance(name, str) else name
 

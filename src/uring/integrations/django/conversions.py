@@ -1,4 +1,4 @@
-"""Translates between the values of a Django project and those of the client: times, and data."""
+"""Converts a Django project's datetimes and timer data into values that the client accepts."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class _Encoder(DjangoJSONEncoder):
 
 
 def as_json(data: Any) -> Any:
-    """Return a copy of ``data`` in which UUIDs, decimals, dates and the like are strings."""
+    """Return a copy of ``data`` with values such as UUIDs and dates converted to strings."""
     try:
         return json_text.decode(_Encoder().encode(data).encode())
     except (TypeError, ValueError, RecursionError):
@@ -41,10 +41,11 @@ def as_aware(value: Any) -> Any:
 
 @contextmanager
 def aware_times_in_queries() -> Iterator[None]:
-    """Let this thread use ``run.due`` in queries without ``USE_TZ``.
+    """Let this thread use aware datetimes such as ``run.due`` in queries when ``USE_TZ`` is off.
 
-    PostgreSQL accepts aware times, but Django's other backends raise.  A naive ``run.due`` would be
-    ambiguous when the clocks go back, and would break the jobs that convert it themselves.
+    PostgreSQL accepts aware datetimes, but Django's other backends raise an error.  Making
+    ``run.due`` naive is not an option: it would be ambiguous when daylight saving time ends, and
+    would break jobs that convert it themselves.
     """
     backends = [] if settings.USE_TZ else connections.all()
     operations: list[Any] = [each.ops for each in backends if each.vendor != "postgresql"]

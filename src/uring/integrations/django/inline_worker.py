@@ -1,6 +1,6 @@
-"""Runs the project's jobs during ``uring_node.advance()``, in the thread of the test.
+"""Runs the project's jobs in the test's own thread during ``uring_node.advance()``.
 
-Only that thread sees the data of the test's transaction.
+Other threads could not see the data in the test's uncommitted transaction.
 """
 
 from __future__ import annotations

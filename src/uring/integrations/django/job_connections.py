@@ -1,4 +1,4 @@
-"""The care for Django's connections in the threads of jobs, partitions and leaders."""
+"""Manages Django's database connections in the threads that run jobs, partitions and leaders."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from uring.runtime.threaded import ThreadedRuntime
 
 
 class DjangoRuntime(ThreadedRuntime):
-    """Cleans up connections around each call of the user's work, as Django does for requests."""
+    """Cleans up database connections around each job, as Django does around each request."""
 
     def call_work(self, work: Callable[..., Any], holder: Holder) -> Awaitable[Any]:
         return super().call_work(partial(_call, work), holder)

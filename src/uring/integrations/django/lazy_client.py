@@ -1,4 +1,4 @@
-"""The client of the project, which reads the settings only when they are needed."""
+"""The Django project's shared client, which reads its settings lazily."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ class _Client(Client):
 
 context = _Context(DjangoRuntime(present), _UNREAD)
 client: Client = _Client(context)
-"""The client for ``settings.URING``.  Threads share it, and it can be used after a fork."""
+"""The blocking client configured by ``settings.URING``.  It is thread-safe and fork-safe."""
 
 
 def prepare_client() -> None:

@@ -1,4 +1,4 @@
-"""The live settings of the project."""
+"""Live settings for Django projects."""
 
 from __future__ import annotations
 
@@ -31,8 +31,10 @@ class _Settings(Settings[Any], core=f"{__name__}._Core"):
 
 
 def live_settings(prefix: str) -> Settings[Any]:
-    """Return a live mapping of the keys under ``prefix``, with values decoded from JSON.
+    """Return a self-updating, read-only mapping of the keys under ``prefix``.
 
-    It connects on the first read.  See :meth:`uring.client.sync.Client.settings`.
+    The values are decoded from JSON.  The mapping connects on its first read, so you can create it
+    at import time.  That read raises Unavailable if no node responds.  See also
+    :meth:`uring.client.sync.Client.settings`.
     """
     return cast("Settings[Any]", present(_Core(prefix)))

@@ -1,4 +1,4 @@
-"""A lock together with a transaction."""
+"""Combines a uring lock with a Django transaction."""
 
 from __future__ import annotations
 
@@ -27,11 +27,16 @@ def atomic_lock(
     witness: bool = False,
     using: str = DEFAULT_DB_ALIAS,
 ) -> Iterator[Lock]:
-    """Hold the lock ``name``, and run the block in a transaction on the database ``using``.
+    """Hold the lock ``name``, and run the ``with`` block in a database transaction.
 
     The next holder starts only after the outermost transaction commits or rolls back.  Raises
-    LockTimeout after waiting ``wait`` seconds, and LockLost if the lock was lost.  In both cases,
-    the block has no effect on the database.  ``ttl`` and ``witness`` work as in ``client.lock``.
+    LockTimeout if the wait times out, and LockLost if the lock is lost.  In both cases, the block
+    has no effect on the database.
+
+    :param wait: How many seconds to wait for the lock.  None waits forever.
+    :param ttl: If the holder dies, the lock is released within this many seconds.
+    :param witness: If True, a small helper process releases the lock as soon as this process dies.
+    :param using: The alias of the database, which must be PostgreSQL or SQLite.
     """
 
     def make_lock(seconds: float | None) -> Lock:

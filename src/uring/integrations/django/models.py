@@ -1,4 +1,4 @@
-"""The application's tables; ``uring.integrations.sql`` has their rules and statements."""
+"""uring's Django models.  The SQL that uses their tables is in ``uring.integrations.sql``."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ class Fence(models.Model):
 
     kind = models.CharField(max_length=4)
     key = models.TextField()
-    """The name of the lock, or the key that exists as long as the schedule or timer does."""
+    """The lock's name, or the cluster key that exists for as long as the schedule or timer does."""
     digest = models.CharField(max_length=64)
-    """That of ``kind`` and ``key``, which can be too long for an index."""
+    """A hash of ``kind`` and ``key``, because the key itself can be too long for an index."""
     run = models.CharField(max_length=64)
-    """The ID of the run; empty for a lock."""
+    """The run's ID, or an empty string for a lock."""
     token = models.BigIntegerField()
     used = models.DateField()
 

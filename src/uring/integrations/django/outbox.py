@@ -1,4 +1,4 @@
-"""Chooses the way of a timer's change: through the outbox of a database, or directly."""
+"""Decides whether a timer change goes through a database's outbox or directly to the cluster."""
 
 from __future__ import annotations
 
@@ -28,13 +28,21 @@ T = TypeVar("T")
 
 
 def backlog(using: str = DEFAULT_DB_ALIAS) -> Backlog:
-    """Return the outbox's ``size``, and the ``age`` of its oldest change in seconds."""
+    """Report the committed timer changes that have not reached the cluster yet.
+
+    Returns a named tuple with the number of pending changes in the database ``using`` as ``size``,
+    and the age of the oldest one in seconds as ``age``.
+    """
     check_alias(using)
     return Outbox(DjangoBackend(using)).backlog()
 
 
 def start_relay() -> None:
-    """Relay leftover outbox rows from all databases in the background, until ``client.close()``."""
+    """Start sending leftover timer changes from every database's outbox to the cluster.
+
+    The relay runs in the background until the client is closed.  ``manage.py uring_worker`` starts
+    it automatically, so call this only in other long-running processes.
+    """
     for using in _databases():
         backend = DjangoBackend(using)
         backend.wait(Outbox(backend).start_relay())

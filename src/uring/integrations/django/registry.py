@@ -1,4 +1,4 @@
-"""The jobs that the modules of the project have declared, and how each of them is called."""
+"""The registry of the jobs that the Django project has declared, and the code that calls them."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 @frozen(kw_only=True)
 class Job:
-    """The function of a schedule, or the handler of a set of timers."""
+    """A declared job: either a scheduled function or the handler for a timer set."""
 
     name: str
     function: Callable[[Run], object]
@@ -39,7 +39,7 @@ class Job:
 
     @property
     def title(self) -> str:
-        """The name of the job in messages."""
+        """A description of the job, for use in log and error messages."""
         raise NotImplementedError
 
     def check(self) -> None:

@@ -1,4 +1,4 @@
-"""The decorator ``@schedule``."""
+"""The ``@schedule`` decorator for Django projects."""
 
 from __future__ import annotations
 
@@ -55,9 +55,16 @@ def schedule(
 ) -> Callable[[F], F]:
     """Register the decorated function as a scheduled job for ``manage.py uring_worker``.
 
-    ``name`` defaults to the function's dotted path, and ``zone`` to ``TIME_ZONE``.  With
-    ``atomic``, the function runs in a transaction on the database ``using``, which commits once per
-    run.  ``manage.py check`` reports invalid arguments.
+    The function is called with one argument, the :class:`~uring.client.sync.Run`.  Invalid
+    arguments are reported by ``manage.py check``.
+
+    :param cron: A cron expression.  For a fixed interval, pass ``every`` instead.
+    :param name: The name of the schedule.  Defaults to the function's dotted path.
+    :param atomic: If True, the function runs in a database transaction that also records the run,
+        so each run's changes are committed only once.
+    :param using: The alias of the database for ``atomic``.
+    :param options: Any other options of :meth:`uring.client.sync.Client.schedule`.  ``zone``
+        defaults to Django's ``TIME_ZONE``.
     """
     if callable(cron):
         raise TypeError('@schedule needs arguments, as in @schedule(cron="0 3 * * *")')

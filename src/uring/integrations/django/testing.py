@@ -1,4 +1,4 @@
-"""Support for the tests of a Django project."""
+"""Test helpers for Django projects."""
 
 from __future__ import annotations
 
@@ -30,9 +30,11 @@ _STORED: Any = object()
 
 
 class UringMixin(_Base):
-    """Gives each test an empty node, ``self.uring_node``, in place of the real cluster.
+    """A TestCase mixin that gives each test an empty node in place of the real cluster.
 
-    List it before ``TestCase`` in the base classes.  ``setUpTestData`` gets its own node.
+    The node is available as ``self.uring_node``.  List the mixin before ``TestCase`` in your base
+    classes.  ``setUpTestData`` runs against a separate node, so tests do not see what it stores in
+    uring.
     """
 
     uring_node: UringNode
@@ -52,11 +54,18 @@ class UringMixin(_Base):
             return super().run(result)
 
     def apply_timer_changes(self) -> None:
-        """Apply the timer ``set`` and ``cancel`` calls that are waiting for a commit, in order."""
+        """Apply, in order, the timer ``set`` and ``cancel`` calls that are waiting for a commit.
+
+        Those calls would otherwise never take effect, because TestCase never commits.
+        """
         apply_timer_changes()
 
     def advance(self, delta: timedelta | float = 0, **units: float) -> None:
-        """Move the jobs' clock forward by ``delta``, and run the due jobs in this thread."""
+        """Advance the clock of schedules and timers, and run the due jobs in this thread.
+
+        Pass a number of seconds, a ``timedelta``, or timedelta's keyword arguments, as in
+        ``advance(days=1)``.
+        """
         self.uring_node.advance(delta, **units)
 
 
@@ -67,11 +76,16 @@ def run_job(
     data: Any = _STORED,
     due: datetime | None = None,
 ) -> Any:
-    """Call a job as the worker would, but immediately, in this thread and its transaction.
+    """Call a job immediately in the test's thread and transaction, and return its result.
 
-    For a timer handler, pass the name of a ``timer``.  The timer must exist unless you pass
-    ``data``, and is left unchanged.  For a schedule, calls with the same ``due`` count as attempts
-    of one run.  Returns the result of ``function``, or propagates its exception.
+    Any exception from the job propagates to the caller.
+
+    :param function: A function decorated with ``@schedule`` or registered as a timer handler.
+    :param timer: For a timer handler, the name of the timer.  The timer is left unchanged.  Raises
+        NotFound if the timer does not exist, unless you pass ``data``.
+    :param data: The value for ``run.data``.  Defaults to the timer's stored data.
+    :param due: The value for ``run.due``.  For a schedule, calls with the same ``due`` count as
+        attempts of the same run.
     """
     due = as_aware(due)
     kind = ScheduledJob if timer is None else Handler

@@ -1,4 +1,4 @@
-"""Timers whose changes wait for the commit, and their handlers."""
+"""Timers that commit with Django's transactions, and the handlers that run them."""
 
 from __future__ import annotations
 
@@ -30,7 +30,11 @@ F = TypeVar("F", bound="Callable[[Run], JobResult]")
 
 @frozen
 class TimerSet:
-    """A named set of timers, returned by :func:`timers`."""
+    """A named set of timers whose changes commit with the current Django transaction.
+
+    Create one with :func:`timers`, and register the function that runs its timers with
+    :meth:`handler`.
+    """
 
     name: str
     ttl: float
@@ -42,17 +46,25 @@ class TimerSet:
         return client.timers(prefixed(self.name), ttl=self.ttl, keep=self.keep)
 
     def set(self, name: str, **options: Unpack[TimerArguments]) -> Timer | None:
-        """Set or replace the timer ``name``.  Its ``zone`` defaults to Django's ``TIME_ZONE``.
+        """Create or replace the timer ``name``.
 
-        UUIDs, decimals, dates and times in ``data`` become strings.  Inside a transaction, this
-        returns None, and the change commits with the transaction.
+        Takes the same options as :meth:`uring.client.sync.Timers.set`, but ``zone`` defaults to
+        Django's ``TIME_ZONE``.  UUIDs, decimals, dates and times in ``data`` are converted to
+        strings.
+
+        Inside a transaction, the change takes effect on commit, and this method returns None.
+        Otherwise, it takes effect immediately, and this method returns the timer.
         """
         timers, given = self._timers, _for_client(options)
         rows = rows_to_set(timers, name, given)
         return change_timers(timers.name, self.using, rows, partial(timers.set, name, **given))
 
     def set_many(self, timers: Mapping[str, TimerArguments], *, replace: bool = True) -> None:
-        """Set any number of timers, each with the arguments of :meth:`set`."""
+        """Set many timers, given a mapping from each name to its options for :meth:`set`.
+
+        Inside a transaction, the changes take effect on commit.  With ``replace=False``, existing
+        timers are left unchanged.
+        """
         own = self._timers
         if isinstance(timers, Mapping):
             timers = {name: _for_client(options) for name, options in timers.items()}
@@ -60,16 +72,17 @@ class TimerSet:
         change_timers(own.name, self.using, rows, partial(own.set_many, timers, replace=replace))
 
     def cancel(self, name: str) -> bool | None:
-        """Delete the timer ``name``, and return whether it existed.
+        """Delete the timer ``name``.
 
-        Inside a transaction, this returns None, and the change commits with the transaction.
+        Inside a transaction, the change takes effect on commit, and this method returns None.
+        Otherwise, it takes effect immediately, and this method returns whether the timer existed.
         """
         timers = self._timers
         rows = rows_to_cancel(timers, name)
         return change_timers(timers.name, self.using, rows, partial(timers.cancel, name))
 
     def retry(self, name: str) -> bool:
-        """Retry the timer ``name`` now, or return False if it has no failed run.
+        """Retry the timer ``name`` now if its run has failed, and return whether it was retried.
 
         The retry does not wait for the current transaction to commit.
         """
@@ -80,20 +93,24 @@ class TimerSet:
         return self._timers.retry_failed(prefix)
 
     def history(self, name: str) -> list[PastRun]:
-        """Return the recent attempts and cancellations of the timer ``name``.
+        """Return the recent attempts and cancellations of the timer ``name``, newest first.
 
-        The list is empty unless the set's ``keep`` option turns the history on.
+        The list is empty unless history has been enabled with the ``keep`` argument of
+        :func:`timers`.
         """
         return self._timers.history(name)
 
     def get(self, name: str) -> Timer | None:
-        """Return the timer ``name``, ignoring changes that are waiting for a commit."""
+        """Return the timer ``name``, or None if it does not exist.
+
+        The result does not reflect changes that are uncommitted or still in the outbox.
+        """
         return self._timers.get(name)
 
     def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer]:
-        """Return up to ``limit`` timers whose names begin with ``prefix``.
+        """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name.
 
-        Like :meth:`get`, this ignores changes that have not reached the cluster yet.
+        The result does not reflect changes that are uncommitted or still in the outbox.
         """
         return self._timers.list(prefix, limit=limit)
 
@@ -104,10 +121,16 @@ class TimerSet:
         using: str | None = None,
         **options: Unpack[HandlerOptions],
     ) -> Callable[[F], F]:
-        """Register the decorated function for ``manage.py uring_worker`` to call on due timers.
+        """Register the decorated function as the job for this set's timers.
 
-        ``atomic`` and ``using`` work as in :func:`schedule`.  ``using`` defaults to the set's
-        database.
+        Whenever a timer is due, ``manage.py uring_worker`` calls the function with one argument,
+        the :class:`~uring.client.sync.Run`.
+
+        :param atomic: If True, the function runs in a database transaction that also records the
+            run, so each run's changes are committed only once.
+        :param using: The alias of the database for ``atomic``.  Defaults to the timer set's
+            database.
+        :param options: Any options of :meth:`uring.client.sync.Timers.run`, such as ``retries``.
         """
 
         def register(function: F) -> F:
@@ -133,10 +156,13 @@ def timers(
     using: str | None = None,
     keep: float | timedelta | None = None,
 ) -> TimerSet:
-    """Return the timer set ``name``; see :meth:`uring.client.sync.Client.timers`.
+    """Return the :class:`TimerSet` called ``name``, whose changes commit with your transactions.
 
-    Changes commit with the database ``using``, or by default with whichever database has an open
-    transaction.
+    :param ttl: If this machine fails, its runs are retried elsewhere after this many seconds.
+    :param using: The alias of the database whose transactions the changes commit with.  Defaults to
+        whichever database has an open transaction.
+    :param keep: How long to keep a history of attempts and cancellations, in seconds or as a
+        timedelta.  None leaves the stored setting unchanged, and 0 turns the history off.
     """
     return TimerSet(name, ttl, using, keep)
 

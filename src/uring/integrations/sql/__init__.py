@@ -1,8 +1,9 @@
-"""The rules that tie jobs, locks and timers to the transactions of PostgreSQL and SQLite.
+"""Ties jobs, locks and timers to PostgreSQL and SQLite transactions.
 
-They are written once, as blocking code.  Django and SQLAlchemy each supply a ``Backend``.
+The logic is written once, as blocking code.  Django and SQLAlchemy each supply a ``Backend`` for
+it.
 
-Start with ``backend.py``.  ``fence_table.py`` has the rules by which the database commits a run
-once and refuses stale holders, and ``outbox_relay.py`` those by which committed timers reach the
+Start with ``backend.py``.  ``fence_table.py`` ensures that each run commits only once, and that
+previous lock holders are rejected.  ``outbox_relay.py`` delivers committed timer changes to the
 cluster.
 """

@@ -1,7 +1,7 @@
-"""Calls a job in a transaction that also records its run.
+"""Calls a job in a database transaction that also records the run.
 
-The call returns only if the job's work is done, by this attempt or by an earlier one, or if it is
-not wanted any more.
+The call returns normally only if this attempt or an earlier one has committed the job's work, or if
+the job's timer was cancelled or replaced.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from uring.recipes.schedules.keys import STATE
 from uring.recipes.timers import Keys
 
 ROW_SECONDS = 2.0
-"""How often a run that waits for its row checks that it is still held."""
+"""How often a run checks that it is still held while it waits for its row lock."""
 
 
 class UnfinishedHooks(GiveUp):
-    """An earlier attempt has committed, but not all of its ``on_commit`` hooks have returned."""
+    """An earlier attempt committed, but one of its ``on_commit`` hooks did not complete."""
 
 
 class Run(Holder, Protocol):
@@ -41,7 +41,7 @@ class Run(Holder, Protocol):
 
 @frozen
 class AtomicJob:
-    """One attempt.  No cluster knows of a run that ``is_local``."""
+    """One attempt of an atomic job.  ``is_local`` marks a test run that exists in no cluster."""
 
     backend: Backend
     connection: Connection
@@ -59,7 +59,7 @@ class AtomicJob:
         return Fences(self.backend, self.connection)
 
     def call_once(self, job: Callable[[], object]) -> Any:
-        """Call ``job``, unless another attempt has committed the run or its timer is superseded."""
+        """Call ``job``, unless the run is committed or its timer was cancelled or replaced."""
         try:
             return self._call_once(job)
         except Superseded:

@@ -1,4 +1,4 @@
-"""A lock together with an atomic block."""
+"""Combines a uring lock with a database transaction."""
 
 from __future__ import annotations
 
@@ -18,9 +18,10 @@ from uring.runtime.base import monotonic
 
 L = TypeVar("L", bound=Holder)
 ROW_SECONDS, ROW_SECONDS_MAX = 0.25, 2.0
-"""The wait for the row in one turn at the lock, which doubles with each turn, and its maximum.
+"""The initial and maximum time to wait for the database row while holding the uring lock.
 
-The transaction that has the row may be waiting for the lock, which only the end of a turn resolves.
+The transaction that has locked the row may itself be waiting for the uring lock.  To break that
+deadlock, the uring lock is released after each wait, and the next wait is twice as long.
 """
 
 
@@ -31,7 +32,11 @@ def fenced_lock(
     make_lock: Callable[[float | None], L],
     wait: float | None,
 ) -> Iterator[L]:
-    """Hold ``make_lock(seconds left)`` and its row.  Raises LockTimeout or LockLost."""
+    """Hold a uring lock and its database row, and run the block atomically.
+
+    ``make_lock`` takes the remaining wait in seconds, and returns a new lock.  Raises LockTimeout
+    if the lock and row are not acquired within ``wait`` seconds, and LockLost if the lock is lost.
+    """
     wait = check_timeout("wait", wait)
     # Otherwise the holder could wait for a pool whose connections all wait for the lock.
     connection.driver()

@@ -1,4 +1,4 @@
-"""The interface to a framework: connections, transactions, and a way to wait for the client."""
+"""The interface that each framework implements: connections, transactions and client calls."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ VENDORS = ("postgresql", "sqlite")
 
 
 class Connection(ABC):
-    """A connection to the database, with the transaction that it may have."""
+    """A database connection, along with its current transaction, if any."""
 
     vendor: str
     fence_table: str
@@ -31,37 +31,37 @@ class Connection(ABC):
     IntegrityError: type[Exception]
     TransactionError: type[Exception]
     sequence_advice: str
-    """How to reset the sequence of the fence table."""
+    """A hint for error messages that says how to reset the fence table's ID sequence."""
     immediate_advice: str
-    """How to make SQLite's transactions begin with the write lock."""
+    """A hint for error messages that says how to make SQLite take the write lock at BEGIN."""
 
     @abstractmethod
     def execute(self, statement: str, **parameters: object) -> list[Any]:
-        """Run a statement with parameters of the form ``:name``, and return its rows."""
+        """Run a statement with ``:name`` placeholders, and return the resulting rows."""
 
     @abstractmethod
     def update(self, statement: str, **parameters: object) -> int:
-        """Run an UPDATE, and return the number of its rows."""
+        """Run an UPDATE statement, and return the number of rows affected."""
 
     @abstractmethod
     def atomic(self) -> AbstractContextManager[object]:
-        """Return a block whose changes are rolled back if it raises."""
+        """Return a context manager that rolls back the block's changes if the block raises."""
 
     @abstractmethod
     def on_commit(self, hook: Callable[[], object]) -> None:
-        """Call ``hook`` after the commit.  Its failure must not affect the caller."""
+        """Call ``hook`` after the commit.  Errors in the hook must not propagate to the caller."""
 
     @abstractmethod
     def driver(self) -> Any:
-        """Return the driver's connection, after connecting if necessary."""
+        """Return the database driver's own connection object, connecting first if necessary."""
 
     def has_required_hooks(self) -> bool:
-        """Return whether hooks wait for the commit whose failure is a failure of the job."""
+        """Return whether any pending commit hook would fail the job by raising an exception."""
         return False
 
 
 class Backend(ABC):
-    """One database of a program, and the client that goes with it."""
+    """One of the application's databases, paired with the uring client to use for it."""
 
     context: Context
     log: Logger
@@ -69,40 +69,43 @@ class Backend(ABC):
     @property
     @abstractmethod
     def prefix(self) -> str:
-        """The prefix of this environment's names in the cluster."""
+        """The prefix that this environment adds to names in the cluster."""
 
     @property
     @abstractmethod
     def keep_days(self) -> int:
-        """The age at which rows of the fence table are deleted."""
+        """How many days rows are kept in the fence table."""
 
     @abstractmethod
     def connect(self) -> AbstractContextManager[Connection]:
-        """Return a connection whose changes are committed by the end of the block."""
+        """Return a context manager that yields a connection, and commits its changes on exit."""
 
     def release_connection(self, *, close: bool) -> None:  # noqa: B027
-        """Note that this background thread will be idle, or with ``close``, failed or finished."""
+        """Release this background thread's database connection before the thread goes idle.
+
+        Pass ``close=True`` after an error, or if the thread is about to exit.
+        """
 
     def wait(self, result: Awaitable[T]) -> T:
-        """Wait for a coroutine of the client.  Results of the blocking client pass through."""
+        """Wait for ``result`` if it is awaitable, and otherwise return it unchanged."""
         return run(result) if inspect.isawaitable(result) else result
 
     def entered(self, lock: Any) -> AbstractContextManager[Any]:
-        """Return a blocking context manager for a lock of the client."""
+        """Return a blocking context manager that holds ``lock``."""
         return cast("AbstractContextManager[Any]", lock)
 
     async def in_background(self, function: Callable[[], None]) -> None:
-        """Call blocking code from the client's event loop."""
+        """Run the blocking ``function`` without blocking the client's event loop."""
         await self.context.runtime.to_thread(function)
 
 
 def core_of(given: Any) -> Any:
-    """Unwrap an object of the blocking client; those for asyncio have no wrapper."""
+    """Return the asynchronous object behind a blocking wrapper, or else ``given`` itself."""
     return getattr(given, "_core", given)
 
 
 def driver_codes(error: BaseException | None) -> list[str]:
-    """Return the error codes of psycopg, asyncpg or sqlite3 among the causes of ``error``."""
+    """Return any psycopg, asyncpg or sqlite3 error codes found in ``error`` and its causes."""
     codes = []
     while error is not None:
         codes += [getattr(error, name, None) for name in ("sqlstate", "pgcode", "sqlite_errorname")]
@@ -111,18 +114,18 @@ def driver_codes(error: BaseException | None) -> list[str]:
 
 
 def sql_list(name: str, values: Iterable[object]) -> tuple[str, dict[str, Any]]:
-    """Return a list in parentheses, as for ``IN`` or ``VALUES``, and its parameters."""
+    """Return a parenthesized placeholder list for ``IN`` or ``VALUES``, and their parameters."""
     parameters = {f"{name}{index}": value for index, value in enumerate(values)}
     return f"({', '.join(f':{each}' for each in parameters) or 'NULL'})", parameters
 
 
 def digest_of(text: str) -> str:
-    """Names can be too long for an index."""
+    """Return a fixed-length hash of ``text``, because names can be too long for an index."""
     return hashlib.sha256(key_bytes(text)).hexdigest()
 
 
 def quoted(key: str) -> str:
-    """A key can have any bytes, and a text column cannot."""
+    """Percent-encode ``key``, which may contain bytes that a text column cannot store."""
     return quote_from_bytes(key_bytes(key), safe="/ :@")
 
 

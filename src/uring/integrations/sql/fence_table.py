@@ -1,8 +1,9 @@
-"""The rules of the table of tokens and runs.
+"""The logic of the fence table, which stores locks' fencing tokens and committed runs.
 
-A row proves only that a token is not older than the last committed one.  If there is no such
-proof, because the row was deleted or has the token of an earlier cluster, the cluster is asked
-while the row is locked.  So no deletion lets a stale holder in, and a new cluster needs no reset.
+A row can prove only that a token is at least as new as the last committed one.  That proof is
+missing if the row was deleted, or if it holds a token from a previous cluster.  In that case, uring
+locks the row and asks the cluster.  As a result, deleting rows never lets a previous holder in, and
+switching to a new cluster does not require resetting the table.
 """
 
 from __future__ import annotations
@@ -31,16 +32,16 @@ from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 
 LOCK, RUN = "lock", "run"
 HOOKS = "hook"
-"""The kind of a run's row until its ``on_commit`` hooks have returned; the digest stays."""
+"""The kind of a run's row while its ``on_commit`` hooks are pending.  Its digest is unchanged."""
 DELETED_AT_ONCE = 100
-"""Each new row deletes up to so many old ones of its kind, so no process has to clean up."""
+"""How many old rows of the same kind each insert deletes, so that no cleanup job is needed."""
 CLEAN_UP_SECONDS = 0.05
-"""The longest wait for an old row that is in use again."""
+"""How long cleanup waits for an old row that another transaction has locked."""
 _IS_RUN = "WHERE digest = :digest AND run = :run"
 
 
 class Holder(Protocol):
-    """A lock or a run, of the blocking client or of the one for asyncio."""
+    """A lock or a run, from either the blocking client or the asyncio client."""
 
     @property
     def name(self) -> str: ...
@@ -55,18 +56,18 @@ class Holder(Protocol):
 
 
 def require_held(holder: Holder) -> None:
-    """Raise LockLost if this process knows that ``holder`` may have a successor."""
+    """Raise LockLost if ``holder`` is no longer held.  This check sends no request."""
     if not holder.is_held:
         raise LockLost(f"{holder.title} is lost, and its transaction is rolled back")
 
 
 def confirm(backend: Backend, holder: Holder) -> None:
-    """Raise LockLost unless the cluster confirms ``holder`` before its lease expires."""
+    """Check with the cluster that ``holder`` is still held, or raise LockLost."""
     while_held(backend, holder, holder.txn)
 
 
 def while_held(backend: Backend, holder: Holder, call: Callable[[], Any]) -> Any:
-    """Retry a call of the client until it succeeds.  Raises LockLost."""
+    """Retry ``call`` until it succeeds, or raise LockLost if ``holder`` is lost first."""
     while True:
         require_held(holder)
         try:
@@ -85,13 +86,13 @@ async def look(backend: Backend, key: str) -> Item | None:
 
 @frozen
 class Fences:
-    """The table, within the transaction of ``connection``."""
+    """Reads and writes the fence table in the current transaction of ``connection``."""
 
     backend: Backend
     connection: Connection
 
     def check_token(self, lock: Holder) -> None:
-        """Lock the row of ``lock``, and store its token.  Raises LockLost for a stale holder."""
+        """Lock the row for ``lock`` and store its token, or raise LockLost if it is stale."""
         is_proven = self.connection.update(
             f"UPDATE {self.connection.fence_table} SET token = :token, used = {_day()} "
             "WHERE digest = :digest AND run = '' AND token <= :token",
@@ -106,21 +107,21 @@ class Fences:
         require_held(lock)
 
     def record_run(self, key: str, run_id: str, token: int) -> None:
-        """Insert the row of a run.  Raises IntegrityError if an earlier attempt has committed it.
+        """Insert a row for the run, or raise IntegrityError if an earlier attempt has committed.
 
-        This waits for an attempt whose transaction is still open.
+        If another attempt's transaction is still open, this method waits for it to finish.
         """
         self._insert(RUN, key, run_id, token)
         self._clean_up_later(f"'{RUN}', '{HOOKS}'")
 
     def kind_of_run(self, key: str, run_id: str) -> str | None:
-        """Return RUN or HOOKS, or None if the run has no row."""
+        """Return the kind of the run's row (RUN or HOOKS), or None if the run has no row."""
         select = f"SELECT kind FROM {self.connection.fence_table} {_IS_RUN}"
         rows = self.connection.execute(select, digest=digest_of(f"{RUN} {key}"), run=run_id)
         return rows[0][0] if rows else None
 
     def mark_run(self, key: str, run_id: str, kind: str) -> bool:
-        """Change the kind of a run's row, and return whether there is one."""
+        """Set the kind of the run's row, and return whether the row exists."""
         update = f"UPDATE {self.connection.fence_table} SET kind = '{kind}' {_IS_RUN}"
         return self.connection.update(update, digest=digest_of(f"{RUN} {key}"), run=run_id) > 0
 

@@ -21,13 +21,13 @@ class _RetryOptions(TypedDict, total=False):
 
 
 class HandlerOptions(_RetryOptions, total=False):
-    """The arguments of :meth:`uring.client.Timers.start`."""
+    """The keyword arguments of :meth:`uring.client.Timers.start`."""
 
     concurrency: int
 
 
 class ScheduleOptions(_RetryOptions, total=False):
-    """The other arguments of :meth:`uring.client.Client.schedule`."""
+    """The keyword arguments of :meth:`uring.client.Client.schedule`."""
 
     every: float | timedelta
     zone: str | ZoneInfo
@@ -36,7 +36,7 @@ class ScheduleOptions(_RetryOptions, total=False):
 
 
 def check_handler_options(given: HandlerOptions) -> None:
-    """Raise the ValueError or TypeError that starting the handler would."""
+    """Validate a timer handler's options without starting it, or raise ValueError or TypeError."""
     if unknown := given.keys() - HandlerOptions.__annotations__.keys():
         raise TypeError(f"handler() got an unexpected keyword argument {min(unknown)!r}")
     check_number("concurrency", given.get("concurrency", 1), 1, CONCURRENCY_MAX)
@@ -50,7 +50,7 @@ def check_timetable(cron: str | None, given: ScheduleOptions) -> None:
 
 
 def dotted_path(function: Any) -> str:
-    """Return the default name of a schedule."""
+    """Return the dotted path of ``function``, which is the default name for its schedule."""
     if not hasattr(function, "__qualname__"):
         raise TypeError(f"{function!r} has no name; pass name= to @schedule")
     return f"{function.__module__}.{function.__qualname__}"

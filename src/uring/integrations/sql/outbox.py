@@ -1,4 +1,4 @@
-"""The transactional outbox for timers, as a framework uses it."""
+"""The transactional outbox for timer changes, as used by the framework integrations."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ from uring.runtime.base import monotonic
 
 T = TypeVar("T")
 ANSWER_SECONDS = 0.3
-"""How long a commit waits for an answer of the cluster, before it leaves the rest to a sweeper."""
+"""How long a commit waits for the cluster before leaving its rows to the background relay."""
 BUSY_SECONDS = 0.1
-"""How long a commit waits for SQLite's writer, which may be the job of the timer it has set."""
+"""How long a commit waits for SQLite's write lock, which the new timer's own job may be holding."""
 _POLL_SECONDS = 0.05
 
 
@@ -43,13 +43,13 @@ class Outbox:
     # -- in a transaction ------------------------------------------------------------------------
 
     def add(self, connection: Connection, rows: Collection[Row]) -> bool:
-        """Write ``rows`` in the transaction of ``connection``; return False without the table."""
+        """Write ``rows`` in the current transaction, or return False if the table is missing."""
         if (running := running_timer.get()) is not None:
             running.before_own_changes(rows)
         return write_rows(connection, self.backend.prefix, rows)
 
     def after_commit(self, digests: Collection[str]) -> None:
-        """Relay the rows of a transaction.  This neither raises, nor waits long."""
+        """Relay a committed transaction's rows, without raising errors or waiting for long."""
         backend, sweeper = self.backend, None
         try:
             sweeper = backend.wait(Sweeper.of(backend))
@@ -96,7 +96,10 @@ class Outbox:
     # -- outside a transaction -------------------------------------------------------------------
 
     def flush(self, digests: Iterable[str]) -> None:
-        """Relay the rows of these timers, and return when they are gone.  Raises UringError."""
+        """Relay any pending changes for these timers, and wait until they have left the outbox.
+
+        Raises UringError if that fails or times out.
+        """
         backend, timeout = self.backend, self.backend.context.timeout
         table = OutboxTable(backend, timeout)
         relay = Relay(table, self._ask, timeout)
@@ -124,7 +127,7 @@ class Outbox:
         self.flush(self._table.digests())
 
     def supersede(self, timers: str, digests: Collection[str]) -> None:
-        """Make sure that no older row can undo the direct change that follows this call."""
+        """Ensure that no older outbox row can undo the caller's upcoming direct change."""
         self.flush(digests)
         if digests:
             self._ask(lambda calls: refuse_older_relays(Keys(timers), digests, calls))

@@ -1,10 +1,12 @@
-"""Applies rows of the outbox to the cluster, so that a late relay never undoes a newer change.
+"""Applies outbox rows to the cluster, ensuring that a slow relay never undoes a newer change.
 
-Each timer belongs to one of 64 fence keys of its set.  A relay reads the fence, and only then the
-row.  It applies the change on the condition that the fence is unchanged, and writes the fence in
-the same transaction.  So a relay that has read a newer row either comes second, or has this one
-refused, which then reads the row again.  The timer's own key could not be the fence, because a
-finished or cancelled timer leaves none.  No database lock is held while the cluster is called.
+Each timer maps to one of its set's 64 fence keys.  A relay reads the fence key first, and the
+outbox row second.  It then applies the change only if the fence key is unchanged, and writes that
+key in the same transaction.  If two relays race, the one with the newer row either commits last, or
+causes the other to be rejected and to reread the row.
+
+The timer's own key cannot serve as the fence, because it is deleted when the timer finishes or is
+cancelled.  No database lock is held during requests to the cluster.
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ from uring.runtime.base import monotonic
 
 T = TypeVar("T")
 FENCES = 64
-"""All releases must agree on the fence of a timer."""
+"""The number of fence keys per timer set.  This must not change between releases."""
 _FIRST_PAUSE_SECONDS, _PAUSE_SECONDS_MAX = 0.002, 0.2
 
 
@@ -43,7 +45,7 @@ def fence_key(keys: Keys, digest: str) -> str:
 
 
 async def read_fences(keys: Keys, fences: Collection[str], calls: KeyCalls) -> dict[str, Any]:
-    """Return for each of ``fences`` the condition that it is unchanged."""
+    """Read ``fences``, and return a comparison for each that holds while the key is unchanged."""
     if len(fences) == 1:
         items = [item for key in fences if (item := await calls.look(key))]
     else:
@@ -53,7 +55,10 @@ async def read_fences(keys: Keys, fences: Collection[str], calls: KeyCalls) -> d
 
 
 async def refuse_older_relays(keys: Keys, digests: Iterable[str], calls: KeyCalls) -> None:
-    """Write the fences of timers that are about to be changed without the outbox."""
+    """Invalidate any in-flight relays for these timers by writing to their fence keys.
+
+    Call this before changing a timer directly, without the outbox.
+    """
     fences = sorted({fence_key(keys, digest) for digest in digests})
     await calls.txn(then=[put_op(key, "") for key in fences], repeatable=True)
 
@@ -70,10 +75,10 @@ class Relay:
     table: OutboxTable
     ask: Ask
     seconds: float
-    """How long to retry changes that are refused because of other relays."""
+    """How long to keep retrying changes that conflict with other relays."""
 
     def relay(self, timers: str, claims: Collection[Claim]) -> int:
-        """Apply and delete claimed rows of one set, and return the number of deleted ones."""
+        """Apply and delete the claimed rows of one timer set, and return how many were deleted."""
         keys, deadline, deleted = Keys(timers), monotonic() + self.seconds, 0
         backend, waiting = self.table.backend, {each.digest: each.change_id for each in claims}
         for tries in count():

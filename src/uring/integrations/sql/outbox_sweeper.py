@@ -1,4 +1,7 @@
-"""Relays leftover rows in the background: always in a worker, and elsewhere until it catches up."""
+"""Relays leftover outbox rows in the background.
+
+Workers do this continuously.  Other processes do it only until they have caught up.
+"""
 
 from __future__ import annotations
 
@@ -20,18 +23,19 @@ from uring.runtime.base import Condition, monotonic
 T = TypeVar("T")
 SWEEP_SECONDS = 1.0
 WARNING_SECONDS = 60.0
-"""The shortest time between two warnings that rows cannot be relayed."""
+"""The minimum interval between warnings that rows cannot be relayed."""
 
 
 class Sweeper:
-    """There is one for each backend and connection of the client, which stops it when it closes.
+    """Relays the leftover outbox rows of one database in the background.
 
-    Its coroutines run in the client's event loop, and ``_work`` in the background.
+    There is one sweeper per backend and client connection, and it stops when the client closes.
+    Its coroutines run in the client's event loop, while ``_work`` runs in a thread or greenlet.
     """
 
     def __init__(self, backend: Backend) -> None:
         self.unreachable: str | None = None
-        """The set whose relay has timed out.  Until the cluster answers, commits do not wait."""
+        """The timer set whose relay timed out, if any.  While it is set, commits do not wait."""
         self._backend, self._runtime = backend, backend.context.runtime
         self._state, self._changed = backend.context.state, Condition(self._runtime)
         self._table = OutboxTable(backend, SWEEP_SECONDS)
@@ -45,7 +49,7 @@ class Sweeper:
         return sweepers.get(backend) or sweepers.setdefault(backend, cls(backend))
 
     async def start(self, *, permanent: bool = False) -> None:
-        """Sweep until the rows that exist now are gone, or until :meth:`stop`."""
+        """Start relaying until the existing rows are gone, or indefinitely if ``permanent``."""
         self._is_permanent, self._is_wanted = self._is_permanent or permanent, True
         if not self._is_running:
             self._is_running = True

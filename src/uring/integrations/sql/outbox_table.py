@@ -1,8 +1,8 @@
-"""The statements for the outbox, which has one row for each timer with a waiting change.
+"""The SQL for the outbox table, which holds one row for each timer that has a pending change.
 
-A later change overwrites the row, so the row lock puts the changes of a timer in commit order.
-``created`` and ``claimed_until`` are milliseconds on the database's clock, and ``called`` and
-``committed`` on the clock of the process that made the change.
+A later change overwrites the row, so the row lock keeps a timer's changes in commit order.  All
+times are in milliseconds.  ``created`` and ``claimed_until`` use the database's clock.  ``called``
+and ``committed`` use the clock of the process that made the change.
 """
 
 from __future__ import annotations
@@ -30,9 +30,9 @@ from uring.recipes.timetable import TIME_MAX
 
 BATCH_ROWS = 500
 CLAIM_SECONDS = 3
-"""How long other relays leave a row alone.  This only avoids duplicate runs; fences keep order."""
+"""How long other relays skip a claimed row.  This avoids duplicate runs; fences ensure ordering."""
 GRACE_SECONDS = 1
-"""How long sweeps leave a new row to the process that commits it."""
+"""How long background relays skip a new row, so that the committing process can relay it first."""
 _INSERTED_ROWS = 100
 _NOW = {
     "postgresql": "CAST(EXTRACT(EPOCH FROM statement_timestamp()) * 1000 AS BIGINT)",
@@ -52,11 +52,14 @@ _OVERWRITTEN = (
 
 
 class Backlog(NamedTuple):
-    """The committed changes of timers that have not reached the cluster yet."""
+    """The committed timer changes that have not reached the cluster yet.
+
+    :ivar size: The number of pending changes.
+    :ivar age: The age of the oldest pending change in seconds, or 0 if there are none.
+    """
 
     size: int
     age: float
-    """The seconds since the oldest change was made; 0 if there is none."""
 
 
 class Row(NamedTuple):
@@ -65,16 +68,16 @@ class Row(NamedTuple):
     timers: str
     name: str
     record: str | None
-    """None for a cancellation."""
+    """The encoded timer, or None for a cancellation."""
     replaces: bool
     keep: int | None
-    """The option of the set, which a relay in another program would not know."""
+    """The timer set's ``keep`` option, stored here for relays in other programs."""
     called: int
     committed: int | None
-    """Set once, before the first relay: ``after=`` counts from it, and ``run.id`` depends on it."""
+    """The commit time, from which ``after=`` counts.  It is set once, and fixes ``run.id``."""
 
     def as_change(self) -> TimerChange | None:
-        """Return None if this release cannot read the record."""
+        """Return the row as a TimerChange, or None if this release cannot decode its record."""
         if self.record is None:
             return TimerChange(unquoted(self.name), None)
         if (record := Record.decode(self.record)) is None:
@@ -85,7 +88,7 @@ class Row(NamedTuple):
 
 
 class Claim(NamedTuple):
-    """A version of a row that a relay has taken on."""
+    """Identifies the version of an outbox row that a relay has claimed."""
 
     digest: str
     change_id: str
@@ -115,7 +118,7 @@ def has_table(connection: Connection, table: str) -> bool:
 
 
 def write_rows(connection: Connection, prefix: str, rows: Collection[Row]) -> bool:
-    """Write changes in the caller's transaction.  Return False if there is no table."""
+    """Write ``rows`` in the caller's transaction, or return False if the table is missing."""
     table, is_sqlite = connection.outbox_table, connection.vendor == "sqlite"
     # SQLite is not asked first, because a transaction that has read cannot wait for a writer.
     if not is_sqlite and not has_table(connection, table):
@@ -155,14 +158,15 @@ def read_rows(connection: Connection, prefix: str, digests: Collection[str]) -> 
 
 @frozen
 class OutboxTable:
-    """The statements of relays.  Each is a transaction of its own, and waits for no row.
+    """The queries that relays run.  Each query is its own transaction, and skips locked rows.
 
-    Rows with another prefix are ignored: they came with a copy of another environment's database.
+    Rows with a different prefix are ignored, because they were copied from another environment's
+    database.
     """
 
     backend: Backend
     busy_seconds: float
-    """The longest wait for SQLite's writer, after which a method raises RowBusy."""
+    """How long to wait for SQLite's write lock before raising RowBusy."""
 
     def exists(self) -> bool:
         with self.backend.connect() as connection:
@@ -184,7 +188,10 @@ class OutboxTable:
         return Backlog(size, max(0, age or 0) / 1000)
 
     def claim(self, digests: Collection[str], now: int, *, force: bool = False) -> list[Claim]:
-        """Claim rows that were committed by ``now``; with ``force``, even if they are claimed."""
+        """Claim these rows, and record ``now`` as their commit time if none is stored yet.
+
+        Rows that another relay has claimed are skipped unless ``force`` is True.
+        """
         listed, parameters = sql_list("digest", digests)
         condition = f"digest IN {listed}" + ("" if force else " AND claimed_until <= {now}")
         return self._claim(condition, ":now", now=now, **parameters)
@@ -200,7 +207,7 @@ class OutboxTable:
         return self._claim(condition, "called + {now} - created")  # this clock may be wrong
 
     def delete(self, rows: Collection[Row]) -> int:
-        """Delete those of ``rows`` that are neither overwritten nor locked; return their number."""
+        """Delete ``rows``, skipping any that are locked or have changed, and return the count."""
         digests, parameters = sql_list("digest", [row.digest for row in rows])
         changes, more = sql_list("change", [row.change_id for row in rows])
         condition = f"digest IN {digests} AND change_id IN {changes}"

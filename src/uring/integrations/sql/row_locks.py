@@ -1,4 +1,4 @@
-"""A transaction that begins by locking a row, and waits for it only for a limited time."""
+"""Starts a transaction by locking a row, with a limit on how long to wait for the lock."""
 
 from __future__ import annotations
 
@@ -16,16 +16,17 @@ _MEMORY_SECONDS = 0.02
 
 
 class RowBusy(Exception):
-    """Another transaction has kept the row locked, or in SQLite the whole database."""
+    """The wait for a row lock, or for SQLite's database lock, timed out."""
 
 
 @contextmanager
 def atomic_with_row(
     backend: Backend, connection: Connection, seconds: float, lock_row: Callable[[], T]
 ) -> Iterator[T]:
-    """Enter an atomic block, and yield the result of ``lock_row()``, which must write.
+    """Enter an atomic block, call ``lock_row()`` to lock a row by writing it, and yield its result.
 
-    Raises RowBusy after ``seconds``; a surrounding transaction is then still usable.
+    Raises RowBusy if the row is still locked after ``seconds``.  Any enclosing transaction remains
+    usable.
     """
     with ExitStack() as block:
         if connection.vendor == "sqlite":
@@ -61,7 +62,7 @@ def _lock_timeout(connection: Connection, seconds: float) -> Iterator[None]:
 
 @contextmanager
 def busy_timeout(backend: Backend, connection: Connection, seconds: float) -> Iterator[None]:
-    """Limit the waits of SQLite.  Raises RowBusy."""
+    """Limit SQLite's lock waits to ``seconds`` inside the block, and raise RowBusy on timeout."""
     began, previous, was_in_transaction = monotonic(), None, False
     try:
         was_in_transaction = connection.driver().in_transaction

@@ -1,4 +1,4 @@
-"""Tells an atomic job that its timer is cancelled or replaced by a committed transaction."""
+"""Detects when a committed transaction has cancelled or replaced a running atomic job's timer."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from uring.recipes.timers import Record
 
 
 class Superseded(Exception):
-    """Rolls the job back."""
+    """The job's timer was cancelled or replaced, so the job's transaction must be rolled back."""
 
 
 @define(eq=False)
@@ -28,10 +28,11 @@ class RunningTimer:
     _is_superseded: bool = field(default=False, init=False)
 
     def check_before_job(self, run: Holder, run_id: str, key: str) -> None:
-        """Raises Superseded.
+        """Raise Superseded if the timer was cancelled or replaced before the job started.
 
-        The cluster is read after the outbox, so that a row is not missed on its way between them.
-        After an outage, a worker often claims a timer just before its cancellation is relayed.
+        This is common after an outage, when a worker claims a timer just before its cancellation is
+        relayed.  The outbox is read before the cluster, so that a change moving from one to the
+        other is not missed.
         """
         row = self._row()
         record = Record.of(while_held(self._backend, run, partial(look, self._backend, key)))
@@ -42,13 +43,13 @@ class RunningTimer:
             raise Superseded
 
     def before_own_changes(self, rows: Collection[Row]) -> None:
-        """A job that sets its own timer overwrites the row, but does not supersede itself."""
+        """Note the job's changes to its own timer, so that they do not count as superseding it."""
         if own := {row.change_id for row in rows if row.digest == self.digest}:
             self._is_superseded = self._is_superseded or self._supersedes(self._row())
             self._own_changes |= own
 
     def check_before_commit(self) -> None:
-        """Raises Superseded."""
+        """Raise Superseded if the timer was cancelled or replaced while the job was running."""
         if self._is_superseded or self._supersedes(self._row()):
             raise Superseded
 
@@ -63,4 +64,4 @@ class RunningTimer:
 
 
 running_timer: ContextVar[RunningTimer | None] = ContextVar("running_timer", default=None)
-"""The timer whose atomic job is being called in this thread or task."""
+"""The timer whose atomic job is running in this thread or task."""

@@ -1,6 +1,7 @@
-"""Checks the arguments of ``set``, ``set_many`` and ``cancel``, and returns their outbox rows.
+"""Validates the arguments of ``set``, ``set_many`` and ``cancel``, and builds their outbox rows.
 
-``timers`` is a set of either client.  Each function raises what its method would.
+``timers`` is a Timers object from the blocking or asyncio client.  Each function raises the same
+errors for invalid arguments as the corresponding Timers method.
 """
 
 from __future__ import annotations

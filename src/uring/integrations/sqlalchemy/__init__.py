@@ -1,4 +1,6 @@
-"""Timers, jobs and locks that commit with a SQLAlchemy session; see docs/guides/sqlalchemy.md::
+"""Timers, jobs and locks that commit with a SQLAlchemy session; see docs/guides/sqlalchemy.md.
+
+For example::
 
     database = Database(client, Session, Base.metadata)
     reminders = database.timers("reminders")
@@ -7,8 +9,8 @@
         session.add(order)
         reminders.set(session, f"order/{order.number}", after=3600)
 
-Start with ``blocking.py``.  It and ``asyncio.py`` are two interfaces to the same blocking code in
-``core.py``, which asyncio runs in a greenlet, as SQLAlchemy itself does.
+Start with ``blocking.py``.  Both ``blocking.py`` and ``asyncio.py`` wrap the blocking code in
+``core.py``.  The asyncio version runs that code in a greenlet, as SQLAlchemy itself does.
 """
 
 from uring.integrations.sqlalchemy.asyncio import AsyncDatabase, AsyncTimerSet

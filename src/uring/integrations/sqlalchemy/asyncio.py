@@ -1,4 +1,4 @@
-"""The integration for asyncio, such as FastAPI.  ``blocking.py`` documents the methods."""
+"""The SQLAlchemy integration for asyncio code, such as FastAPI applications."""
 
 from __future__ import annotations
 
@@ -33,7 +33,18 @@ F = TypeVar("F", bound=Callable[[Run, Any], Awaitable[object]])
 
 
 class AsyncDatabase:
-    """The asyncio version of :class:`Database`.  ``async with database:`` runs the worker."""
+    """Ties timers, jobs and locks to database transactions; the asyncio form of :class:`Database`.
+
+    Jobs must be ``async def`` functions.  To run the registered jobs, await :meth:`run`, or use
+    ``async with database:`` to run them in the background.
+
+    :param client: A client from :mod:`uring.client.asyncio`.
+    :param sessions: A session factory for PostgreSQL or SQLite, such as an ``async_sessionmaker``.
+    :param metadata: Your application's ``MetaData``.  uring adds two tables to it, which you create
+        like your own tables.
+    :param prefix: A prefix for the names of timer sets, schedules and locks, such as "staging.".
+    :param keep_days: How many days to keep the rows that record runs and locks.
+    """
 
     def __init__(
         self,
@@ -44,6 +55,7 @@ class AsyncDatabase:
         prefix: str = "",
         keep_days: int = KEEP_DAYS,
     ) -> None:
+        """Add uring's tables to ``metadata``, without connecting to the cluster or the database."""
         if not isinstance(client, Client):
             raise TypeError("AsyncDatabase needs uring.client.asyncio.Client; or use Database")
         self._core = Core(AsyncSessionBackend, client, sessions, metadata, prefix, keep_days)
@@ -53,6 +65,12 @@ class AsyncDatabase:
     def timers(
         self, name: str, *, ttl: float = TTL_SECONDS, keep: float | timedelta | None = None
     ) -> AsyncTimerSet:
+        """Return the :class:`AsyncTimerSet` called ``name``, whose changes commit with a session.
+
+        :param ttl: If this machine fails, its runs are retried elsewhere after this many seconds.
+        :param keep: How long to keep a history of attempts and cancellations, in seconds or as a
+            timedelta.  None leaves the stored setting unchanged, and 0 turns the history off.
+        """
         core = self._core
         make = partial(core.client.timers, core.prefixed(name), ttl=ttl, keep=keep)
         return AsyncTimerSet(self._jobs, make)
@@ -64,6 +82,15 @@ class AsyncDatabase:
         name: str | None = None,
         **options: Unpack[ScheduleOptions],
     ) -> Callable[[F], F]:
+        """Register the decorated ``function(run, session)`` as a scheduled job.
+
+        The session is committed when the function returns, so the function must not commit it.  The
+        same transaction records the run, so each run's changes are committed only once.
+
+        :param cron: A cron expression.  For a fixed interval, pass ``every`` instead.
+        :param name: The name of the schedule.  Defaults to the function's dotted path.
+        :param options: Any other options of :meth:`uring.client.Client.schedule`.
+        """
         return self._jobs.schedule(cron, name, options)
 
     @asynccontextmanager
@@ -76,6 +103,17 @@ class AsyncDatabase:
         ttl: float = TTL_SECONDS,
         witness: bool = False,
     ) -> AsyncIterator[Lock]:
+        """Hold the lock ``name``, and run the ``async with`` block in a savepoint of ``session``.
+
+        The next holder starts only after the session's transaction commits or rolls back.  Raises
+        LockTimeout if the wait times out, and LockLost if the lock is lost.  In both cases, the
+        block has no effect on the database.
+
+        :param wait: How many seconds to wait for the lock.  None waits forever.
+        :param ttl: If the holder dies, the lock is released within this many seconds.
+        :param witness: If True, a small helper process releases the lock as soon as this process
+            dies.
+        """
         block, locked = ExitStack(), self._core.lock(session, name, wait, ttl, witness)
         lock = await greenlet_spawn(block.enter_context, locked)
         try:
@@ -86,12 +124,22 @@ class AsyncDatabase:
         await greenlet_spawn(block.close)
 
     async def backlog(self) -> Backlog:
+        """Report the committed timer changes that have not reached the cluster yet.
+
+        Returns a named tuple with the number of pending changes as ``size``, and the age of the
+        oldest one in seconds as ``age``.
+        """
         return await greenlet_spawn(self._core.outbox.backlog)
 
     async def run(self) -> None:
+        """Run the registered jobs until SIGTERM or :meth:`stop`.
+
+        The worker also sends any leftover timer changes from the outbox table to the cluster.
+        """
         await greenlet_spawn(self._worker.run)
 
     def stop(self) -> None:
+        """Stop starting new runs in this process.  Jobs that are already running can finish."""
         self._worker.stop()
 
     async def __aenter__(self) -> Self:
@@ -109,14 +157,31 @@ class AsyncDatabase:
         data: Any = STORED,
         due: datetime | None = None,
     ) -> Any:
+        """Call a job immediately, as the worker would, and return its result.  Intended for tests.
+
+        :param function: A function registered with :meth:`schedule` or as a timer handler.
+        :param timer: For a timer handler, the name of the timer.  The timer is left unchanged.
+            Raises NotFound if the timer does not exist, unless you pass ``data``.
+        :param data: The value for ``run.data``.  Defaults to the timer's stored data.
+        :param due: The value for ``run.due``.  For a schedule, calls with the same ``due`` count as
+            attempts of the same run.
+        """
         return await greenlet_spawn(self._jobs.run_job, function, timer, data, due)
 
     async def apply_timer_changes(self) -> None:
+        """Send the timer changes in the outbox table to the cluster now.
+
+        Use this in tests whose transaction is never committed.
+        """
         await greenlet_spawn(self._core.outbox.flush_all)
 
 
 class AsyncTimerSet:
-    """The asyncio version of :class:`TimerSet`."""
+    """A named set of timers, returned by :meth:`AsyncDatabase.timers`.
+
+    Each change takes effect when the ``session`` that you pass commits.  If you pass None as the
+    session, the change takes effect immediately.
+    """
 
     def __init__(self, jobs: Jobs, make_timers: Callable[[], Timers]) -> None:
         self._jobs, self._core, self._make_timers = jobs, jobs.core, make_timers
@@ -125,6 +190,10 @@ class AsyncTimerSet:
     async def set(
         self, session: AsyncSession | None, name: str, **options: Unpack[TimerArguments]
     ) -> None:
+        """Create or replace the timer ``name`` when ``session`` commits, or now if it is None.
+
+        Takes the same options as :meth:`uring.client.Timers.set`, such as ``after`` and ``data``.
+        """
         await greenlet_spawn(self._core.set, self._make_timers(), session, name, options)
 
     async def set_many(
@@ -134,25 +203,55 @@ class AsyncTimerSet:
         *,
         replace: bool = True,
     ) -> None:
+        """Set many timers when ``session`` commits, or now if it is None.
+
+        ``timers`` maps each timer's name to its options for :meth:`set`.  With ``replace=False``,
+        existing timers are left unchanged.
+        """
         await greenlet_spawn(self._core.set_many, self._make_timers(), session, timers, replace)
 
     async def cancel(self, session: AsyncSession | None, name: str) -> None:
+        """Delete the timer ``name`` when ``session`` commits, or now if the session is None.
+
+        Cancelling a timer that does not exist is not an error.
+        """
         await greenlet_spawn(self._core.cancel, self._make_timers(), session, name)
 
     async def history(self, name: str) -> list[PastRun]:
+        """Return the recent attempts and cancellations of the timer ``name``, newest first.
+
+        The list is empty unless history has been enabled with the ``keep`` argument of
+        :meth:`AsyncDatabase.timers`.
+        """
         return await self._make_timers().history(name)
 
     async def get(self, name: str) -> Timer | None:
+        """Return the timer ``name``, or None if it does not exist.
+
+        The result does not reflect changes that are uncommitted or still in the outbox.
+        """
         return await self._make_timers().get(name)
 
     async def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer]:
+        """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name.
+
+        The result does not reflect changes that are uncommitted or still in the outbox.
+        """
         return await self._make_timers().list(prefix, limit=limit)
 
     async def retry(self, name: str) -> bool:
+        """Retry the timer ``name`` now if its run has failed, and return whether it was retried."""
         return await self._make_timers().retry(name)
 
     async def retry_failed(self, prefix: str = "") -> int:
+        """Retry all failed timers whose names start with ``prefix``, and return how many."""
         return await self._make_timers().retry_failed(prefix)
 
     def handler(self, **options: Unpack[HandlerOptions]) -> Callable[[F], F]:
+        """Register the decorated ``function(run, session)`` as the job for this set's timers.
+
+        The session is committed when the function returns, so the function must not commit it.  The
+        same transaction records the run, so each run's changes are committed only once.  Takes the
+        same options as :meth:`uring.client.Timers.run`, such as ``retries``.
+        """
         return self._jobs.handler(self._make_timers, options)

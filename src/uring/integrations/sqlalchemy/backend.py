@@ -1,4 +1,4 @@
-"""SQLAlchemy's sessions, for the rules in ``uring.integrations.sql``."""
+"""Adapts SQLAlchemy sessions to the interface in ``uring.integrations.sql``."""
 
 from __future__ import annotations
 

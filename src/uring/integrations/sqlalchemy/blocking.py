@@ -1,4 +1,4 @@
-"""The integration for blocking code, such as Flask."""
+"""The SQLAlchemy integration for blocking code, such as Flask applications."""
 
 from __future__ import annotations
 
@@ -30,9 +30,17 @@ F = TypeVar("F", bound="Callable[[Run, Any], JobResult]")
 
 
 class Database:
-    """A PostgreSQL or SQLite database whose transactions include timers, runs and locks.
+    """Ties timers, jobs and locks to the transactions of a PostgreSQL or SQLite database.
 
-    ``with database:`` runs the worker in the background.
+    To run the registered jobs, call :meth:`run`, or use ``with database:`` to run them in the
+    background.
+
+    :param client: A blocking uring client.
+    :param sessions: A session factory, such as a ``sessionmaker``.
+    :param metadata: Your application's ``MetaData``.  uring adds two tables to it, which you create
+        like your own tables.
+    :param prefix: A prefix for the names of timer sets, schedules and locks, such as "staging.".
+    :param keep_days: How many days to keep the rows that record runs and locks.
     """
 
     def __init__(
@@ -44,11 +52,7 @@ class Database:
         prefix: str = "",
         keep_days: int = KEEP_DAYS,
     ) -> None:
-        """Add two tables to ``metadata``; this needs neither the cluster nor the database.
-
-        ``prefix`` goes before the names of timer sets, schedules and locks.  Rows that record runs
-        and locks are deleted after ``keep_days``.
-        """
+        """Add uring's tables to ``metadata``, without connecting to the cluster or the database."""
         if not isinstance(client, Client):
             raise TypeError(
                 "Database needs uring.client.sync.Client; for asyncio, use AsyncDatabase"
@@ -60,7 +64,12 @@ class Database:
     def timers(
         self, name: str, *, ttl: float = TTL_SECONDS, keep: float | timedelta | None = None
     ) -> TimerSet:
-        """Return the set of timers ``name``; see :meth:`uring.client.sync.Client.timers`."""
+        """Return the :class:`TimerSet` called ``name``, whose changes commit with a session.
+
+        :param ttl: If this machine fails, its runs are retried elsewhere after this many seconds.
+        :param keep: How long to keep a history of attempts and cancellations, in seconds or as a
+            timedelta.  None leaves the stored setting unchanged, and 0 turns the history off.
+        """
         core = self._core
         make = partial(core.client.timers, core.prefixed(name), ttl=ttl, keep=keep)
         return TimerSet(self._jobs, make)
@@ -72,9 +81,14 @@ class Database:
         name: str | None = None,
         **options: Unpack[ScheduleOptions],
     ) -> Callable[[F], F]:
-        """Register ``function(run, session)`` as a scheduled job that commits once per run.
+        """Register the decorated ``function(run, session)`` as a scheduled job.
 
-        ``name`` defaults to the function's dotted path.
+        The session is committed when the function returns, so the function must not commit it.  The
+        same transaction records the run, so each run's changes are committed only once.
+
+        :param cron: A cron expression.  For a fixed interval, pass ``every`` instead.
+        :param name: The name of the schedule.  Defaults to the function's dotted path.
+        :param options: Any other options of :meth:`uring.client.sync.Client.schedule`.
         """
         return self._jobs.schedule(cron, name, options)
 
@@ -87,24 +101,36 @@ class Database:
         ttl: float = TTL_SECONDS,
         witness: bool = False,
     ) -> AbstractContextManager[Lock]:
-        """Hold the lock ``name``, and run the block in a savepoint of ``session``.
+        """Hold the lock ``name``, and run the ``with`` block in a savepoint of ``session``.
 
         The next holder starts only after the session's transaction commits or rolls back.  Raises
-        LockTimeout after waiting ``wait`` seconds, and LockLost if the lock was lost.  In both
-        cases, the block has no effect on the database.
+        LockTimeout if the wait times out, and LockLost if the lock is lost.  In both cases, the
+        block has no effect on the database.
+
+        :param wait: How many seconds to wait for the lock.  None waits forever.
+        :param ttl: If the holder dies, the lock is released within this many seconds.
+        :param witness: If True, a small helper process releases the lock as soon as this process
+            dies.
         """
         return self._core.lock(session, name, wait, ttl, witness)
 
     def backlog(self) -> Backlog:
-        """Return the ``size`` of the outbox, and its ``age`` in seconds."""
+        """Report the committed timer changes that have not reached the cluster yet.
+
+        Returns a named tuple with the number of pending changes as ``size``, and the age of the
+        oldest one in seconds as ``age``.
+        """
         return self._core.outbox.backlog()
 
     def run(self) -> None:
-        """Run the jobs and relay the outbox, until SIGTERM or :meth:`stop`."""
+        """Run the registered jobs until SIGTERM or :meth:`stop`.
+
+        The worker also sends any leftover timer changes from the outbox table to the cluster.
+        """
         self._worker.run()
 
     def stop(self) -> None:
-        """Stop starting new runs in this process."""
+        """Stop starting new runs in this process.  Jobs that are already running can finish."""
         self._worker.stop()
 
     def __enter__(self) -> Self:
@@ -122,23 +148,30 @@ class Database:
         data: Any = STORED,
         due: datetime | None = None,
     ) -> Any:
-        """For tests: call a job immediately, as the worker would, and return its result.
+        """Call a job immediately, as the worker would, and return its result.  Intended for tests.
 
-        For a timer handler, pass the name of a ``timer``.  The timer must exist unless you pass
-        ``data``, and is left unchanged.  For a schedule, calls with the same ``due`` count as
-        attempts of one run.
+        :param function: A function registered with :meth:`schedule` or as a timer handler.
+        :param timer: For a timer handler, the name of the timer.  The timer is left unchanged.
+            Raises NotFound if the timer does not exist, unless you pass ``data``.
+        :param data: The value for ``run.data``.  Defaults to the timer's stored data.
+        :param due: The value for ``run.due``.  For a schedule, calls with the same ``due`` count as
+            attempts of the same run.
         """
         return self._jobs.run_job(function, timer, data, due)
 
     def apply_timer_changes(self) -> None:
-        """Apply the timer changes in the outbox now, for tests whose transaction never commits."""
+        """Send the timer changes in the outbox table to the cluster now.
+
+        Use this in tests whose transaction is never committed.
+        """
         self._core.outbox.flush_all()
 
 
 class TimerSet:
     """A named set of timers, returned by :meth:`Database.timers`.
 
-    Each change commits with the ``session`` you pass, or takes effect immediately if that is None.
+    Each change takes effect when the ``session`` that you pass commits.  If you pass None as the
+    session, the change takes effect immediately.
     """
 
     def __init__(self, jobs: Jobs, make_timers: Callable[[], Timers]) -> None:
@@ -146,39 +179,54 @@ class TimerSet:
         self.name = make_timers().name
 
     def set(self, session: Session | None, name: str, **options: Unpack[TimerArguments]) -> None:
-        """Set or replace the timer ``name``; see :meth:`uring.client.sync.Timers.set`."""
+        """Create or replace the timer ``name`` when ``session`` commits, or now if it is None.
+
+        Takes the same options as :meth:`uring.client.sync.Timers.set`, such as ``after`` and
+        ``data``.
+        """
         self._core.set(self._make_timers(), session, name, options)
 
     def set_many(
         self, session: Session | None, timers: Mapping[str, TimerArguments], *, replace: bool = True
     ) -> None:
-        """Set any number of timers, each with the arguments of :meth:`set`."""
+        """Set many timers when ``session`` commits, or now if it is None.
+
+        ``timers`` maps each timer's name to its options for :meth:`set`.  With ``replace=False``,
+        existing timers are left unchanged.
+        """
         self._core.set_many(self._make_timers(), session, timers, replace)
 
     def cancel(self, session: Session | None, name: str) -> None:
-        """Delete the timer ``name``, if there is one."""
+        """Delete the timer ``name`` when ``session`` commits, or now if the session is None.
+
+        Cancelling a timer that does not exist is not an error.
+        """
         self._core.cancel(self._make_timers(), session, name)
 
     def history(self, name: str) -> list[PastRun]:
-        """Return the recent attempts and cancellations of the timer ``name``.
+        """Return the recent attempts and cancellations of the timer ``name``, newest first.
 
-        The list is empty unless the set's ``keep`` option turns the history on.
+        The list is empty unless history has been enabled with the ``keep`` argument of
+        :meth:`Database.timers`.
         """
         return self._make_timers().history(name)
 
     def get(self, name: str) -> Timer | None:
-        """Return the timer ``name``, ignoring changes that are still in the outbox."""
+        """Return the timer ``name``, or None if it does not exist.
+
+        The result does not reflect changes that are uncommitted or still in the outbox.
+        """
         return self._make_timers().get(name)
 
     def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer]:
-        """Return up to ``limit`` timers whose names begin with ``prefix``.
+        """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name.
 
-        Like :meth:`get`, this ignores changes that have not reached the cluster yet.
+        The result does not reflect changes that are uncommitted or still in the outbox.
         """
         return self._make_timers().list(prefix, limit=limit)
 
     def retry(self, name: str) -> bool:
-        """Retry the timer ``name`` now, or return False if it has no failed run."""
+        """Retry the timer ``name`` now if its run has failed, and return whether it was retried."""
         return self._make_timers().retry(name)
 
     def retry_failed(self, prefix: str = "") -> int:
@@ -186,5 +234,10 @@ class TimerSet:
         return self._make_timers().retry_failed(prefix)
 
     def handler(self, **options: Unpack[HandlerOptions]) -> Callable[[F], F]:
-        """Register ``function(run, session)`` for the worker to call on each due timer."""
+        """Register the decorated ``function(run, session)`` as the job for this set's timers.
+
+        The session is committed when the function returns, so the function must not commit it.  The
+        same transaction records the run, so each run's changes are committed only once.  Takes the
+        same options as :meth:`uring.client.sync.Timers.run`, such as ``retries``.
+        """
         return self._jobs.handler(self._make_timers, options)

@@ -1,4 +1,4 @@
-"""The jobs that a program declares, and the transaction in which each of them is called."""
+"""Registers an application's SQLAlchemy jobs, and calls each job in its own transaction."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Job:
     function: Callable[[Any, Any], Any]
     is_handler: bool
     make_service: Callable[[], Any]
-    """Returns a new schedule or set of timers of the client."""
+    """A factory that returns a new Schedule or Timers object for this job."""
     start_options: HandlerOptions
 
 
@@ -45,7 +45,7 @@ class Job:
 class Jobs:
     core: Core
     declared: dict[str, Job] = field(factory=dict, init=False)
-    """By their titles."""
+    """The registered jobs, keyed by the description used for them in messages."""
 
     def handler(self, make_timers: Callable[[], Any], options: HandlerOptions) -> Callable[[F], F]:
         check_handler_options(options)

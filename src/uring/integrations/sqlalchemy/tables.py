@@ -1,4 +1,4 @@
-"""The tables, as in the application for Django; ``uring.integrations.sql`` has their rules."""
+"""Defines uring's tables for SQLAlchemy.  They match the tables of the Django app."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ FENCE, OUTBOX = "uring_fence", "uring_outbox"
 
 
 def add_tables(metadata: MetaData) -> None:
-    """Add uring's tables to ``metadata``, unless another ``Database`` or reflection already has."""
+    """Add uring's tables to ``metadata``, unless they were already added or reflected."""
     existing = {each.name for each in metadata.tables.values() if each.schema == metadata.schema}
     if FENCE not in existing:
         Table(

@@ -1,7 +1,7 @@
-"""The scheduler of ``celery beat -S uring.database``, which needs django-celery-beat.
+"""The scheduler behind ``celery beat -S uring.database``, which requires django-celery-beat.
 
-Start with ``scheduler.py``, which sends the tasks of the rows while this beat is the active one.
-``election.py`` chooses that beat, and ``rows.py`` has the writes to the database.
+Start with ``scheduler.py``, which sends the tasks stored in the database while this beat is the
+active one.  ``election.py`` elects the active beat, and ``rows.py`` writes to the database.
 """
 
 from uring.integrations.celery.database.scheduler import DatabaseScheduler

@@ -22,7 +22,7 @@ from uring.runtime.threaded import process_loop, run
 
 HEARTBEAT_SECONDS = 5
 CHECK_SECONDS = 0.5
-"""How often the main thread checks whether the active beat hangs."""
+"""How often the main thread checks whether the active beat is hanging."""
 RETRY_SECONDS = 1.0
 
 log = logging.getLogger("celery.beat")
@@ -31,8 +31,8 @@ log = logging.getLogger("celery.beat")
 class Term:
     """A period during which this beat is the active one.
 
-    During its term, the beat runs a schedule whose job does nothing, so that the commands, the
-    dashboard and the alerts show which beat is active, or that none is.
+    During its term, the beat runs a heartbeat schedule whose job does nothing.  The command line,
+    dashboard and alerts use that schedule to show which beat is active, if any.
     """
 
     def __init__(

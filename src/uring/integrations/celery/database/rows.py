@@ -1,4 +1,4 @@
-"""Writes to django-celery-beat's rows, which must be harmless if their beat has been replaced."""
+"""Updates django-celery-beat's rows in ways that are safe even if another beat has taken over."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class RowEntry(ModelEntry):
         super().__init__(model, app)
 
     def task_id(self, prefix: str) -> str:
-        """Return the ID of the next task, which is the same in each beat."""
+        """Return the ID of the entry's next task.  Every beat computes the same ID."""
         model = self.model
         since = model.last_run_at if self._has_run else model.date_changed
         run = f"{prefix}{model.pk}/{model.total_run_count}/{since and since.timestamp()}"
@@ -62,10 +62,10 @@ class RowEntry(ModelEntry):
 
 
 def install(scheduler: Any, name: str, fields: Mapping[str, Any]) -> None:
-    """Create or update the row for an entry of ``beat_schedule``.
+    """Create or update the database row for an entry in ``beat_schedule``.
 
-    An entry that has never run counts from ``date_changed``.  So a row that is up to date must not
-    be saved, or each failover would postpone its first task.
+    The row is not saved if it is already up to date.  An entry that has never run measures its
+    interval from ``date_changed``, so saving it on every failover would postpone its first task.
     """
     row = _primary(scheduler.Model).filter(name=name)
 

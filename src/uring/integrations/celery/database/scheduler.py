@@ -1,7 +1,7 @@
-"""The scheduler of ``celery beat -S uring.database``.
+"""The scheduler behind ``celery beat -S uring.database``.
 
-django-celery-beat loads the rows, and decides when they are due.  Only Celery's ``tick`` is
-replaced, because that advances an entry before its task is sent, and ignores a failure.
+django-celery-beat still loads the rows and decides when they are due.  Only Celery's ``tick`` is
+replaced, because the original advances an entry before sending its task, and ignores failed sends.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ from uring.recipes.celery_names import ACTIVE_BEAT, SENT
 from uring.recipes.stored_json import decode
 
 CONNECTION_SECONDS = 5.0
-"""How long a database connection is kept at least, because connecting delays a task."""
+"""The minimum time to keep a database connection open, because reconnecting delays tasks."""
 INSTALL_SECONDS = 0.5
 RELOAD_SECONDS = 0.05
-"""The pause before a changed row is read again, perhaps from a replica that lags."""
+"""How long to wait before rereading a changed row, in case it comes from a lagging replica."""
 REMEMBERED_MAX = 1000
 _OUTAGES = (db.OperationalError, db.InterfaceError)
 

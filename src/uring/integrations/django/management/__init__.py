@@ -1,1 +1,1 @@
-"""Django looks here for the commands of ``manage.py``.  Start with ``commands``."""
+"""The package in which Django looks for management commands.  Start with ``commands``."""

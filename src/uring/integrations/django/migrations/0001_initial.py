@@ -1,4 +1,4 @@
-"""Creates the table of tokens and runs."""
+"""Creates the table that stores fencing tokens and committed runs."""
 
 from django.db import migrations, models
 

@@ -1,4 +1,4 @@
-"""Creates the outbox for timers."""
+"""Creates the outbox table for timer changes."""
 
 from django.db import migrations, models
 

@@ -1,1 +1,1 @@
-"""The migrations of the application's tables.  Start with ``0001_initial.py``."""
+"""The Django migrations for uring's tables.  Start with ``0001_initial.py``."""

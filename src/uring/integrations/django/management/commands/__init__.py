@@ -1,1 +1,1 @@
-"""The commands of ``manage.py``.  Start with ``uring_worker.py``."""
+"""uring's management commands.  Start with ``uring_worker.py``."""

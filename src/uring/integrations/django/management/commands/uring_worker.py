@@ -1,4 +1,4 @@
-"""``manage.py uring_worker``."""
+"""The ``manage.py uring_worker`` command, which runs the project's schedules and timers."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from uring.integrations.django.outbox import start_relay
 from uring.integrations.django.registry import add_job_hooks, jobs
 
 INTERRUPTED = 130
-"""The exit code that shells have for Ctrl-C."""
+"""The conventional exit code for a process stopped by Ctrl-C."""
 _LOOK_SECONDS = 1.0
 
 
