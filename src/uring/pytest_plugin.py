@@ -1,6 +1,7 @@
-"""The fixture ``uring_node`` for pytest; see docs/guides/testing.md.
+"""The pytest plugin that provides the ``uring_node`` fixture; see docs/guides/testing.md.
 
-pytest imports this module in every project that has uring installed, so it imports nothing else.
+pytest loads this module in every project that has uring installed, so the rest of uring is imported
+lazily.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ _NODE: pytest.StashKey[tuple[UringNode, ExitStack]] = pytest.StashKey()
 
 @pytest.fixture
 def uring_node(request: pytest.FixtureRequest) -> Iterator[UringNode]:
-    """A node of uring without any keys, which each ``Client()`` uses during the test."""
+    """An empty uring node.  During the test, every ``Client()`` without endpoints uses it."""
     from uring.client.endpoint_override import redirected_to
 
     node = _node_of(request.node)
@@ -29,7 +30,7 @@ def uring_node(request: pytest.FixtureRequest) -> Iterator[UringNode]:
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_setup(item: pytest.Item) -> Generator[None, object, None]:
-    """Create the node before all fixtures, which would otherwise reach the real cluster."""
+    """Start the node before any fixture runs, so that fixtures cannot reach the real cluster."""
     if "uring_node" in getattr(item, "fixturenames", ()):
         _node_of(item)
     yield
@@ -37,7 +38,7 @@ def pytest_runtest_setup(item: pytest.Item) -> Generator[None, object, None]:
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, object, None]:
-    """Remove the node after all fixtures."""
+    """Remove the node after all fixtures have been torn down."""
     yield
     if _NODE in item.stash:
         _, cleanup = item.stash[_NODE]

@@ -1,21 +1,21 @@
-"""A node in the process of a test, for programs that use uring or etcd.
+"""Runs a uring node inside the test process, for programs that use uring or etcd.
 
-Tests with Twisted's trial start it in their reactor::
+Tests that run under Twisted's trial start the node in their own reactor::
 
     class MyTests(TestCase):
         async def setUp(self):
             self.node = await start_node()
             self.addCleanup(self.node.stop)
 
-All other tests let it run in a thread, for example as a fixture of pytest::
+Other tests run the node in a background thread, for example in a pytest fixture::
 
     @pytest.fixture
     def etcd():
         with running_node() as node:
             yield node.etcd
 
-Each node is a cluster of its own, without any keys.  Each ``Client()`` without endpoints uses the
-newest node that runs.
+Each node is a separate single-node cluster that starts out empty.  A ``Client()`` created without
+endpoints connects to the most recently started node that is still running.
 """
 
 from __future__ import annotations
@@ -49,10 +49,14 @@ _MEMORY = "/dev/shm"
 
 @define(eq=False)
 class TestingNode:
+    """A node that runs in the test process, from :func:`start_node` or :func:`running_node`.
+
+    :ivar endpoint: The ``host:port`` for uring clients and the dashboard.
+    :ivar etcd: The ``host:port`` for etcd clients.
+    """
+
     endpoint: str
-    """The "host:port" for uring's clients and for browsers."""
     etcd: str
-    """The "host:port" for etcd's clients."""
     _service: EmbeddedNode
     _directory: TemporaryDirectory[str]
     _ports: ExitStack = field(factory=ExitStack)
@@ -63,14 +67,15 @@ class TestingNode:
 
     @property
     def engine(self) -> Engine:
+        """The node's storage engine, for tests of uring itself."""
         return self._service.engine
 
     async def suspend(self) -> None:
-        """Stop the node until :meth:`resume`, and keep its data."""
+        """Stop the node until :meth:`resume` is called, keeping its data."""
         await self._service.stopService()
 
     async def resume(self) -> None:
-        """Start the node again at the same addresses."""
+        """Restart a suspended node at the same addresses, and wait until it is ready."""
         self._service.startService()
         await self._service.wait_until_ready()
 
@@ -83,7 +88,11 @@ class TestingNode:
 
 
 async def start_node(*options: str) -> TestingNode:
-    """Start a node in the running reactor, with extra command-line ``options``."""
+    """Start an empty node in the running Twisted reactor, and return it once it is ready.
+
+    ``options`` are extra command-line options for the node.  Clients without endpoints use this
+    node until you call :meth:`TestingNode.stop`.
+    """
     node = await _start(options)
     node._redirection.enter_context(redirected_to(node.endpoint))
     return node
@@ -125,10 +134,13 @@ def _reserve_address(ports: ExitStack) -> str:
 
 @contextmanager
 def running_node(*options: str) -> Iterator[TestingNode]:
-    """Run a node in a thread, with extra command-line ``options``.
+    """Run an empty node in a background thread for the duration of a ``with`` block.
 
-    Twisted's reactor runs in that thread until the process exits, so tests that run the reactor
-    themselves must use :func:`start_node` instead.
+    Yields a :class:`TestingNode`, which clients without endpoints use inside the block.
+    ``options`` are extra command-line options for the node.
+
+    Twisted's reactor keeps running in that thread until the process exits.  Tests that run the
+    reactor themselves must use :func:`start_node` instead.
     """
     from twisted.internet import reactor as imported
 

@@ -1,4 +1,4 @@
-"""Nodes in a second process, for the tests of applications under any test runner.
+"""Runs nodes in a subprocess, so that applications can test against uring with any test runner.
 
-Start with ``node.py``, the object that tests get.
+Start with ``node.py``, which defines the object that tests receive.
 """

@@ -1,4 +1,4 @@
-"""Moves the clock of jobs, and waits for those that become due."""
+"""Moves the job clock forward in a test, and waits for the jobs that become due."""
 
 from __future__ import annotations
 

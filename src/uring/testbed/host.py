@@ -1,4 +1,4 @@
-"""The program that runs the nodes of ``uring_node``, and answers each line of its input."""
+"""The subprocess that runs nodes for ``uring_node``, controlled by commands on stdin."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The node of a test, as the test sees it, and the process that runs it."""
+"""The ``uring_node`` object that tests use, and the subprocess that runs the node behind it."""
 
 from __future__ import annotations
 
@@ -25,9 +25,10 @@ from uring.testbed.advance import advance
 
 
 class Host:
-    """A process that runs the nodes, one after the other.
+    """A subprocess that runs test nodes, one at a time.
 
-    In the process of the tests, the reactor would conflict with forks, gevent and other reactors.
+    The nodes cannot run in the test process, where Twisted's reactor would conflict with forks,
+    gevent and other reactors.
     """
 
     def __init__(self) -> None:
@@ -63,7 +64,7 @@ _idle_hosts: list[Host] = []
 
 @contextmanager
 def fresh_node() -> Iterator[UringNode]:
-    """Run a node without keys, which each ``Client()`` uses within the block."""
+    """Run an empty node for the duration of the block.  Clients without endpoints connect to it."""
     _idle_hosts[:] = [each for each in _idle_hosts if each.is_usable]
     host = _idle_hosts.pop() if _idle_hosts else Host()
     endpoint, etcd = host.ask("create")
@@ -80,17 +81,24 @@ def fresh_node() -> Iterator[UringNode]:
 
 @frozen
 class UringNode:
+    """An empty node for one test, which can also simulate elapsed time, lost locks and outages.
+
+    Get one from pytest's ``uring_node`` fixture, or from Django's ``UringMixin``.
+
+    :ivar endpoint: The ``host:port`` for uring clients.
+    :ivar etcd: The ``host:port`` for etcd clients.
+    """
+
     endpoint: str
-    """The "host:port" for uring's clients."""
     etcd: str
-    """The "host:port" for etcd's clients."""
     _host: Host
 
     def advance(self, delta: timedelta | float = 0, *, timeout: float = 30, **units: float) -> Any:
         """Advance the clock of this process's schedules and timers, and wait for due jobs to run.
 
-        Pass seconds, a ``timedelta``, or its arguments, as in ``advance(days=1)``.  In a coroutine,
-        await the result.  Raises TimeoutError if jobs are still due after ``timeout`` seconds.
+        Pass a number of seconds, a ``timedelta``, or timedelta's keyword arguments, as in
+        ``advance(days=1)``.  In an asyncio test, await the result.  Raises TimeoutError if jobs are
+        still due after ``timeout`` seconds.
         """
         seconds = delta.total_seconds() if isinstance(delta, timedelta) else delta
         seconds = check_seconds("the time to advance", seconds + timedelta(**units).total_seconds())
@@ -104,9 +112,9 @@ class UringNode:
         advance(self.endpoint, seconds, timeout)
 
     def take_away(self, lock_name: str) -> None:
-        """Simulate losing a lock or an election by revoking the holders' or leader's leases.
+        """Make the current holders of a lock, or the leader of an election, lose it.
 
-        Raises NotFound if there is no holder or leader.
+        This revokes their leases.  Raises NotFound if nobody holds ``lock_name``.
         """
         with Client(self.endpoint) as client:
             queue = queue_of(lock_name, client.keys(f"{lock_name}/"))
@@ -117,7 +125,10 @@ class UringNode:
 
     @contextmanager
     def unreachable(self) -> Iterator[None]:
-        """Simulate an outage: stop the node for the block, then restart it with its data."""
+        """Return a context manager that simulates an outage.
+
+        The node is stopped for the duration of the block, and then restarted with its data intact.
+        """
         self._host.ask("stop")
         try:
             yield
