@@ -1,15 +1,16 @@
 """The Python client: keys, watches, locks, elections, schedules, timers, settings and partitions.
 
-:mod:`uring.client.sync` has the ``Client`` for blocking code, :mod:`uring.client.asyncio` the one
-for asyncio, and this module the one for Twisted.  No other name here needs Twisted::
+Import ``Client`` from :mod:`uring.client.sync` for blocking code, from :mod:`uring.client.asyncio`
+for asyncio, or from this module for Twisted.  The other names in this module work without Twisted.
+For example::
 
     async with Client("127.0.0.1:8081") as client, client.lock("account-7") as lock:
         await lock.put("balance/7", "100")
 
-A call that fails raises one of :mod:`uring.errors`, whose attribute ``definite`` is false if the
-call may still take effect.
+A failed call raises an exception from :mod:`uring.errors`.  If the exception's ``definite``
+attribute is False, the call may still take effect.
 
-Start with ``base.py``, which has the methods that all three classes share.
+Start with ``base.py``, which defines the methods that all three clients share.
 """
 
 from __future__ import annotations

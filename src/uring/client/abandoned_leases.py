@@ -1,7 +1,7 @@
-"""Leases that this process has given up, but could not revoke.
+"""Tracks leases that this process has given up but could not revoke.
 
-A new leader gives each lease its whole TTL again.  After an outage, a process would therefore wait
-behind its own former keys, and so would all others.
+A new leader resets every lease to its full TTL.  Unless these leases are revoked after an outage,
+all processes, including this one, would have to wait for their keys to expire.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from uring.errors import OutcomeUnknown, Unavailable, UringError
 from uring.runtime.base import Runtime, Task
 
 LEASES_MAX = 1000
-"""Further leases are left to expire."""
+"""The maximum number of leases to track.  Any additional leases are left to expire."""
 
 
 class FormerLeases:
-    """Revokes leases as soon as the cluster answers, until the client is closed."""
+    """Revokes abandoned leases as soon as the cluster is reachable, until the client is closed."""
 
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
@@ -30,9 +30,11 @@ class FormerLeases:
         self._is_closed = False
 
     def add(self, calls: KeyCalls, lease: int, own_key: tuple[str, Value] | None) -> None:
-        """Revoke ``lease`` in the background; with ``own_key``, only if this key has its value.
+        """Revoke ``lease`` in the background.
 
-        A new cluster at the same address may have given the ID to another process.
+        If ``own_key`` is given as a (key, value) pair, the lease is revoked only if that key still
+        has that value.  A new cluster at the same address may have given the lease ID to another
+        process.
         """
         if self._is_closed or len(self._leases) >= LEASES_MAX:
             return
@@ -41,9 +43,9 @@ class FormerLeases:
             self._retrying = self._runtime.start(self._retry(calls))
 
     async def revoke(self, calls: KeyCalls) -> None:
-        """Revoke the leases now.  Raises Unavailable if the cluster does not answer.
+        """Revoke the abandoned leases now, or raise Unavailable if the cluster does not respond.
 
-        During an outage, this sends only one request, however many leases there are.
+        During an outage, only one request is sent, however many leases there are.
         """
         if not self._leases:
             return
@@ -55,7 +57,7 @@ class FormerLeases:
             await each.wait()
 
     async def close(self) -> None:
-        """Leave the remaining leases to expire."""
+        """Stop retrying, and leave the remaining leases to expire."""
         self._is_closed = True
         self._leases.clear()
         tasks = [each for each in (self._retrying, *self._revoking) if each is not None]
@@ -86,7 +88,7 @@ class FormerLeases:
 
 
 class LeaseCalls(KeyCalls):
-    """The calls for a lease that the client renews, and the place for it when it is given up."""
+    """Key and lease calls for the holder of a lease.  ``former`` takes over abandoned leases."""
 
     def __init__(self, transport: Transport, limits: Limits, former: FormerLeases) -> None:
         super().__init__(transport, limits)

@@ -1,4 +1,4 @@
-"""Deprecated: these names are in :mod:`uring.client` and :mod:`uring.client.errors`."""
+"""Deprecated: import these names from :mod:`uring.client` and :mod:`uring.client.errors`."""
 
 import warnings
 

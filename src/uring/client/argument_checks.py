@@ -1,4 +1,4 @@
-"""Checks of arguments, which are made before anything is sent or acquired."""
+"""Validates arguments before the client sends a request or acquires anything."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from uring.client.errors import InvalidType, InvalidValue
 from uring.client.transport import json_text
 
 TTL_SECONDS = 10.0
-"""The default time for which a lock outlives its holder."""
+"""The default TTL of leases, which is how long a lock stays held after its holder dies."""
 TTL_SECONDS_MIN, TTL_SECONDS_MAX = 1, 30 * 24 * 3600
 CONCURRENCY = 8
-"""The default number of jobs that a worker for timers runs at a time."""
+"""The default number of jobs that a timer worker runs at a time."""
 KEY_BYTES_MAX = 4096
 DATA_BYTES_MAX = 64 << 10
 _NEGATIONS = frozenset({"0", "f", "false", "n", "no", "none", "off"})
@@ -25,7 +25,7 @@ def check_text(name: str, value: Any) -> str:
 
 
 def check_length(what: str, name: str, added: int) -> str:
-    """Return ``name``, which must fit into keys that have ``added`` bytes more."""
+    """Return ``name``, which must fit in a key together with ``added`` extra bytes."""
     size, most = len(name.encode(errors="replace")), KEY_BYTES_MAX - added
     if size > most:
         raise InvalidValue(f"{what} can have at most {most} bytes, not {size}: {name[:40]!r}...")
@@ -33,7 +33,7 @@ def check_length(what: str, name: str, added: int) -> str:
 
 
 def check_name(what: str, name: str, most: int) -> str:
-    """Return ``name``, which must be a text of 1 to ``most`` bytes."""
+    """Return ``name``, which must be a string of 1 to ``most`` bytes."""
     if not check_text(what, name):
         raise InvalidValue(f"{what} must not be empty")
     if name.encode(errors="replace").decode() != name:
@@ -42,7 +42,10 @@ def check_name(what: str, name: str, most: int) -> str:
 
 
 def encode_data(data: Any) -> bytes:
-    """msgspec would accept dates, sets and NaN, which the job then gets as something else."""
+    """Encode a timer's or item's data as strict JSON, and enforce the size limit.
+
+    msgspec is not used, because it would silently convert dates, sets and NaN to other types.
+    """
     try:
         encoded = json_text.encode(data)
     except InvalidType:
@@ -59,14 +62,14 @@ def encode_data(data: Any) -> bytes:
 
 
 def check_flag(name: str, value: Any) -> bool:
-    """Return the truth of ``value``, which must not be a text that means the opposite."""
+    """Return ``bool(value)``, but reject strings such as "false", which would count as True."""
     if isinstance(value, str) and value.strip().lower() in _NEGATIONS:
         raise InvalidType(f"{name} must be True or False, not {value!r}")
     return bool(value)
 
 
 def check_seconds(name: str, value: Any, least: float = 0.0, most: float = float("inf")) -> float:
-    """Return ``value``, which must be a number of seconds within the limits."""
+    """Return ``value``, which must be a number of seconds from ``least`` to ``most``."""
     if isinstance(value, bool) or not isinstance(value, int | float):
         raise InvalidType(f"{name} must be a number of seconds, not {value!r}")
     if not least <= value <= most:
@@ -76,17 +79,17 @@ def check_seconds(name: str, value: Any, least: float = 0.0, most: float = float
 
 
 def check_timeout(name: str, value: Any) -> float | None:
-    """Return a time to wait, which is None if it has no limit."""
+    """Validate a timeout in seconds, and return it, or None if it is unlimited."""
     return None if value is None or check_seconds(name, value) == float("inf") else value
 
 
 def check_ttl(ttl: Any) -> float:
-    """Return ``ttl``, which must be allowed for a lease."""
+    """Return ``ttl``, which must be a valid lease TTL in seconds."""
     return check_seconds("ttl", ttl, TTL_SECONDS_MIN, TTL_SECONDS_MAX)
 
 
 def check_number(name: str, value: Any, least: int = 0, most: int = 2**63 - 1) -> int:
-    """Return ``value``, which must be an integer within the limits."""
+    """Return ``value``, which must be an integer from ``least`` to ``most``."""
     if isinstance(value, bool) or not isinstance(value, int):
         raise InvalidType(f"{name} must be an integer, not {value!r}")
     if not least <= value <= most:

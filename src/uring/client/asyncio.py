@@ -1,7 +1,7 @@
 """The client for asyncio, uvloop and anyio; see docs/reference/python-client.md.
 
-It imports no Twisted, and installs nothing global.  All names of :mod:`uring.client` can also be
-imported from here.
+This module does not import Twisted or install a reactor.  It also exports every public name in
+:mod:`uring.client`.
 """
 
 from __future__ import annotations
@@ -34,8 +34,11 @@ class ReactorInUse(RuntimeError):
 class Client(BaseClient):
     """A uring client for asyncio.
 
-    You can create it without a running event loop, and use it in any number of loops and threads.
-    Each loop has its own connection, and :meth:`close` affects only the current loop.
+    Takes the same arguments as :class:`uring.client.sync.Client`.  The additional arguments
+    ``patience`` and ``repeat`` are deprecated.
+
+    You can create the client without a running event loop, and share it between loops and threads.
+    Each loop gets its own connection, and :meth:`close` affects only the current loop.
     """
 
     def __init__(
@@ -52,10 +55,7 @@ class Client(BaseClient):
         patience: float | None = None,
         repeat: bool | None = None,
     ) -> None:
-        """Use the nodes at ``endpoints``; see :class:`uring.client.sync.Client`.
-
-        ``patience`` and ``repeat`` are deprecated.
-        """
+        """Configure the client without connecting.  The class docstring describes the arguments."""
         given = configure(
             endpoints,
             timeout,

@@ -45,11 +45,11 @@ Hook = TypeVar("Hook", bound=Callable[[Any], Any])
 
 
 class BaseClient(KeyCalls, ClusterCalls):
-    """A client that sends each call to any available node of a cluster.
+    """The methods shared by the blocking, asyncio and Twisted clients.
 
-    A failed call is retried, on other nodes too, for ``timeout`` seconds.  It then raises a
-    UringError: Unavailable if the call had no effect, or OutcomeUnknown if a write may have taken
-    effect.
+    A failed call is retried, on other nodes if necessary, until ``timeout`` expires.  The client
+    then raises Unavailable if the call had no effect, or OutcomeUnknown if a write may have been
+    applied.
     """
 
     def __init__(self, context: Context) -> None:
@@ -64,7 +64,7 @@ class BaseClient(KeyCalls, ClusterCalls):
 
     @property
     def timeout(self) -> float:
-        """The timeout of each call, in seconds."""
+        """The time limit for each call in seconds, including retries."""
         return self._context.timeout
 
     @timeout.setter
@@ -73,15 +73,15 @@ class BaseClient(KeyCalls, ClusterCalls):
 
     @property
     def address(self) -> str:
-        """The host:port of the node that gets the next request."""
+        """The ``host:port`` of the node that will receive the next request."""
         return self._transport.endpoint
 
     @property
     def witness(self) -> Witness | None:
         """The helper process that renews leases, and revokes them if this process dies.
 
-        It starts with the first lease that uses it.  Set this to None to disable it.  It is also
-        None under a simulated clock.
+        The helper starts when a lease first needs it.  Set this attribute to None to disable the
+        helper.  The attribute is always None when the client runs on a simulated clock.
         """
         return self._context.witness
 
@@ -99,36 +99,42 @@ class BaseClient(KeyCalls, ClusterCalls):
             await end_block(runtime, runtime.threadsafe(), self.close, kind, raised)
 
     async def close(self) -> None:
-        """Stop all partitions, schedules and elections, and close watches and connections.
+        """Stop this client's background work, and close its watches and connections.
 
-        Waits, up to the client's timeout, until other workers can take over the partitions.
+        Partition workers, schedules and elections all stop.  The call waits, for at most the
+        client's timeout, until other workers can take over the partitions.
 
-        Lock holders get LockLost.  Their locks become free once they release them or their leases
-        expire.
+        Code that still holds a lock gets LockLost.  The lock becomes free when that code releases
+        it, or when its lease expires.
         """
         await self._context.close()
 
     def follow_test_node(self) -> Self:
-        """Use the test node, whenever one is running, instead of the configured endpoints.
+        """Make this client use the test node whenever one is running, and return the client.
 
-        A client without endpoints always does this.  Returns the client.
+        The test node, such as pytest's ``uring_node`` fixture, then overrides the configured
+        endpoints.  Clients created without endpoints already behave this way.
         """
         self._context.follow_test_node()
         return self
 
     def move_on(self) -> None:
-        """Switch to the next endpoint."""
+        """Send future requests to the next endpoint in the list."""
         self._transport.move_on()
 
     async def connect_websocket(self) -> WebSocketSession:
-        """Open another WebSocket to the same node; raises Unavailable if that fails."""
+        """Open a separate WebSocket to the current node, for sending raw commands.
+
+        Returns a :class:`WebSocketSession`, which does not retry or fail over.  Raises Unavailable
+        if the connection cannot be opened.
+        """
         return await self._context.connect_websocket()
 
     async def backup(self, file: BinaryIO, progress: Callable[[int], None] | None = None) -> None:
-        """Write a backup of the cluster to ``file``.
+        """Write a backup of the cluster to ``file``, which must be open in binary mode.
 
-        ``progress`` is called with the size in bytes of each chunk that is written.  If this method
-        raises Unavailable, the file is incomplete and cannot be restored.
+        If given, ``progress`` is called with the size in bytes of each chunk written.  If this
+        method raises Unavailable, the backup is incomplete and cannot be restored.
         """
 
         def write(chunk: bytes) -> None:
@@ -146,12 +152,16 @@ class BaseClient(KeyCalls, ClusterCalls):
         start: int | None = None,
         snapshot: bool = False,
     ) -> Watch:
-        """Watch ``channel`` ("kv", "mring" or "uring") for changes to keys with ``prefix``.
+        """Return a :class:`Watch` that yields changes in the order in which they happened.
 
-        The watch begins at revision ``start``, or with the next change if ``start`` is None.  To
-        resume another watch, pass its ``next`` attribute as ``start``.  With ``snapshot``, the
-        current keys are delivered first.  If the connection is lost, the watch fails over to the
-        next endpoint.
+        If the connection is lost, the watch resumes on another node without missing a change.
+
+        :param channel: What to watch: "kv" for keys, "mring" for the ring, or "uring" for changes
+            to the node's role and the cluster's membership.
+        :param prefix: Only report keys that start with this prefix.
+        :param start: The first revision to report.  By default, the watch starts with the next
+            change.  To resume an earlier watch, pass its ``next`` attribute.
+        :param snapshot: If True, yield the existing keys first, as :class:`Snapshot` objects.
         """
         from uring.client.watches.watch import watch
 
@@ -170,17 +180,21 @@ class BaseClient(KeyCalls, ClusterCalls):
         limit: int | None = None,
         shared: bool = False,
     ) -> Lock:
-        """Return the lock ``name``.  To acquire it, use ``async with client.lock("jobs")``.
+        """Return a distributed :class:`Lock` called ``name``, without acquiring it.
 
-        If the holder dies, the lock is released after ``ttl`` seconds.  ``wait`` is the timeout for
-        acquiring it, and None waits forever.  ``value`` is stored in the lock's key, and defaults
-        to the host and process.  With ``witness``, a small helper process releases the lock as soon
-        as this process dies, and renews it while this process is blocked.  Raises ValueError or
-        TypeError for an invalid argument.
+        To acquire the lock, write ``async with client.lock("jobs")``.  Waiters get the lock in
+        order of arrival.  Raises ValueError or TypeError for an invalid argument.
 
-        With ``limit``, the lock is a semaphore for that many holders.  With ``shared``, it is a
-        read lock: any number of readers can hold it, but not together with an exclusive holder.
-        Waiters always get the lock in order of arrival.
+        :param ttl: If the holder dies, the lock is released within this many seconds.
+        :param wait: How many seconds to wait for the lock before raising LockTimeout.  None waits
+            forever.
+        :param value: Identifies the holder to other clients.  Defaults to the host name and process
+            ID.
+        :param witness: If True, a small helper process releases the lock as soon as this process
+            dies.  The helper also renews the lock while this process is blocked.
+        :param limit: Makes the lock a semaphore that allows this many holders at a time.
+        :param shared: If True, request a read lock.  Any number of readers can hold the lock
+            together, but never at the same time as an exclusive holder.
         """
         from uring.client.locks.lock import Lock
 
@@ -201,12 +215,15 @@ class BaseClient(KeyCalls, ClusterCalls):
         limit: int | None = None,
         shared: bool = False,
     ) -> Callable[[Callable[P, Coroutine[Any, Any, T]]], Callable[P, Coroutine[Any, Any, T]]]:
-        """Return a decorator that holds a lock during each call of the function.
+        """Return a decorator that holds a lock during each call to the decorated function.
 
-        Fields in ``name``, as in "customer/{customer}", are filled in from the call's arguments.
-        Takes the same options as :meth:`lock`.  Raises ValueError or TypeError for an invalid
-        argument.  The decorator raises them if ``name`` has an unknown field, or if it is applied
-        to the wrong kind of function.
+        ``name`` can contain format fields, as in "customer/{customer}", which are filled in from
+        the call's arguments.  The other options are the same as for :meth:`lock`.
+
+        Raises ValueError or TypeError for an invalid argument.  Applying the decorator raises
+        ValueError if a field in ``name`` is not one of the function's parameters.  It raises
+        TypeError for the wrong kind of function: the blocking client decorates plain functions, and
+        the other clients decorate ``async def`` functions.
         """
         from uring.client.locks.decorator import decorator
 
@@ -218,9 +235,11 @@ class BaseClient(KeyCalls, ClusterCalls):
     def election(
         self, name: str, ttl: float = TTL_SECONDS, *, witness: bool | None = None
     ) -> Election:
-        """Return the leader election ``name``.  Takes the same options as :meth:`lock`.
+        """Return the leader :class:`Election` called ``name``, without joining it.
 
-        By default, :meth:`Election.run` uses the witness, and :meth:`Election.campaign` does not.
+        :param ttl: If the leader dies, a new one is elected within this many seconds.
+        :param witness: If True, a small helper process resigns as soon as this process dies.  By
+            default, :meth:`Election.run` uses the helper and :meth:`Election.campaign` does not.
         """
         from uring.client.locks.elections import Election
 
@@ -242,18 +261,27 @@ class BaseClient(KeyCalls, ClusterCalls):
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
     ) -> Schedule:
-        """Return the schedule ``name``: a recurring job that runs in one process each time.
+        """Return a :class:`Schedule`: a recurring job that runs in only one process at a time.
 
-        The job is due according to the ``cron`` expression in the time ``zone``, or at intervals of
-        ``every`` seconds.  ``missed`` controls which missed runs still happen after downtime.  A
-        job that raises is retried up to ``retries`` times.  ``backoff=(5, 3600)`` waits 5, 10, 20
-        and at most 3600 seconds between attempts.  ``backoff`` can also be a function of the number
-        of failures.  If a machine fails, its runs are retried after ``ttl`` seconds.  You only need
-        the name to pause, resume, trigger or remove a schedule.
+        To run the job, pass either ``cron`` or ``every``, and call :meth:`Schedule.run`.  To pause,
+        resume, trigger or remove a schedule, you need only its ``name``.  Raises ValueError or
+        TypeError for an invalid argument.
 
-        A run that keeps crashing its process is given up after ``max_attempts``.  A run fails when
-        it exceeds ``time_limit`` seconds.  With ``on_stuck="kill"``, the process is killed if the
-        job still does not stop.  Raises ValueError or TypeError for an invalid argument.
+        :param cron: A cron expression, such as ``"0 3 * * *"``.
+        :param every: The interval between runs, in seconds or as a timedelta.
+        :param zone: The time zone in which ``cron`` is evaluated.
+        :param missed: Which missed runs to make up after downtime: "all", only the "last", or
+            "none".
+        :param retries: How many times to retry a run whose job raises an exception.
+        :param ttl: If this machine fails, its runs are retried elsewhere after this many seconds.
+        :param max_attempts: Give up on a run after this many attempts, including attempts that
+            crashed the process.  By default, crashed runs are retried indefinitely.
+        :param time_limit: How many seconds an attempt may take before it counts as failed.
+        :param on_stuck: Pass "kill" to kill the process if its job keeps running after exceeding
+            ``time_limit`` or losing the run.
+        :param backoff: The first and the longest delay between retries, in seconds.  For example,
+            ``(5, 3600)`` waits about 5, 10 and 20 seconds, and so on up to an hour.  You can also
+            pass a function that takes the number of failures and returns the delay.
         """
         from uring.client.jobs.retry_options import Options
         from uring.client.jobs.schedules.schedule import Schedule
@@ -264,30 +292,38 @@ class BaseClient(KeyCalls, ClusterCalls):
     def timers(
         self, name: str, *, ttl: float = TTL_SECONDS, keep: float | timedelta | None = None
     ) -> Timers:
-        """Return the timer set ``name``, whose timers any process can set, cancel and run.
+        """Return the set of :class:`Timers` called ``name``.
 
-        If a machine fails, its runs are retried after ``ttl`` seconds.  Attempts and cancellations
-        stay in the history for ``keep`` seconds.  ``keep`` is stored with the set: None leaves it
-        unchanged, and 0 turns the history off.
+        Any process can set, cancel or run the timers in the set.
+
+        :param ttl: If this machine fails, its runs are retried elsewhere after this many seconds.
+        :param keep: How long to keep a history of attempts and cancellations, in seconds or as a
+            timedelta.  This setting is stored in the cluster and applies to all processes.  None
+            leaves it unchanged, and 0 turns the history off.
         """
         from uring.client.jobs.timers.timers import Timers
 
         return Timers(self._context, name, ttl, keep)
 
     async def run_schedules(self) -> None:
-        """Wait for all schedules and timers that were started with ``start``.
+        """Wait until all schedules and timer sets running in the background have stopped.
 
-        Signals and cancellation have the same effect as in :meth:`Schedule.run`.
+        Call this after their ``start()`` methods to keep the process alive.  SIGTERM stops them
+        after their running jobs finish.  Cancellation or Ctrl-C interrupts the running jobs, which
+        other processes then retry.
         """
         from uring.client.jobs.lifecycle import run_all
 
         await run_all(self._context)
 
     def around_jobs(self, hook: Hook) -> Hook:
-        """Run each attempt of a schedule or timer within the context manager ``hook(run)``.
+        """Register a hook that wraps every job run by this client's schedules and timers.
 
-        Use this as a decorator.  The hook runs in the job's own thread or task, and sees its
-        exception, but cannot suppress it.  Hooks nest in the order in which they were added.
+        ``hook(run)`` must return a context manager, which is entered for each attempt in the job's
+        own thread or task.  The context manager sees any exception from the job, but cannot
+        suppress it.  The first hook registered is the outermost.
+
+        Returns ``hook``, so you can use this method as a decorator.
         """
         if (
             not callable(hook)
@@ -300,9 +336,9 @@ class BaseClient(KeyCalls, ClusterCalls):
         return hook
 
     def health(self) -> Health:
-        """Return the problems that this client has noticed, for a health check.
+        """Return a :class:`Health` that lists the problems this client has noticed.
 
-        This makes no request, and returns immediately.
+        This method sends no request and returns immediately, so it suits a health check endpoint.
         """
         from uring.client.health import check_health
 
@@ -311,10 +347,11 @@ class BaseClient(KeyCalls, ClusterCalls):
     def rate_limit(
         self, name: str, rate: float, per: float | timedelta = 1, *, burst: int = 1
     ) -> RateLimit:
-        """Return the rate limit ``name``, which all processes share.
+        """Return the :class:`RateLimit` called ``name``, which all processes share.
 
-        It allows ``rate`` calls every ``per`` seconds, and bursts of up to ``burst`` calls after an
-        idle period.  Raises ValueError or TypeError for an invalid argument.
+        The limit allows ``rate`` calls every ``per`` seconds.  After an idle period, up to
+        ``burst`` calls can proceed without waiting.  Use the same numbers in every process.  Raises
+        ValueError or TypeError for an invalid argument.
         """
         from uring.client.rate_limits.rate_limit import RateLimit
 
@@ -323,20 +360,27 @@ class BaseClient(KeyCalls, ClusterCalls):
     def settings(
         self, prefix: str, *, decode: Callable[[Any], Decoded] | None = None, lazy: bool = False
     ) -> Settings[Decoded]:
-        """Return a live mapping of the keys under ``prefix`` to their values.
+        """Return :class:`Settings`, a self-updating mapping of the keys under ``prefix``.
 
-        Use it as ``async with client.settings("config/") as config``.  ``decode``, such as
-        ``json.loads``, converts each value.  If it raises, the setting keeps its previous value.
-        In the blocking client, ``lazy`` settings need not be started.  Their first read connects,
-        and raises Unavailable if no node answers.  In the other clients, ``lazy`` settings start
-        even if the cluster is down, and reads raise Unavailable until the values are loaded.
+        Use it as ``async with client.settings("config/") as config``.
+
+        :param decode: A function that converts each stored value, such as ``json.loads``.  If the
+            function raises an exception, the setting keeps its previous value.
+        :param lazy: In the blocking client, True loads the settings on the first read, so you do
+            not have to start them.  In the other clients, True lets the settings start while the
+            cluster is down.  Either way, reads raise Unavailable if no values could be loaded yet.
         """
         from uring.client.live_settings import Settings
 
         return Settings(self._context, prefix, decode, check_flag("lazy", lazy))
 
     def group(self, name: str, ttl: float = TTL_SECONDS, *, witness: bool = True) -> Group:
-        """Return the group ``name``, for service discovery.  Takes the same options as a lock."""
+        """Return the :class:`Group` called ``name``, for service discovery.
+
+        :param ttl: How many seconds a member stays listed after its machine fails.
+        :param witness: If True, a small helper process removes the member as soon as this process
+            dies.
+        """
         from uring.client.groups import Group
 
         return Group(self._context, name, ttl, witness)
@@ -356,11 +400,15 @@ class BaseClient(KeyCalls, ClusterCalls):
         silent_for: float | None = None,
         on_stuck: Literal["kill"] | None = None,
     ) -> Assignments:
-        """Return the item set named ``assignments``, which gives each item to one worker.
+        """Return :class:`Assignments`, a set of named items that are divided among workers.
 
-        The items are spread over ``count`` partitions, rounded up to a power of two.  The other
-        options describe this worker, as in :meth:`partitions`.  Raises ValueError or TypeError for
-        an invalid argument.
+        Each item is owned by one worker at a time.  The keyword arguments describe this worker, and
+        are the same as for :meth:`partitions`.  Raises ValueError or TypeError for an invalid
+        argument.
+
+        :param assignments: The name of the set.
+        :param count: How many partitions to spread the items over, rounded up to a power of two.
+            At most this many workers can be busy.
         """
         from uring.client.assignments.assignments import Assignments
         from uring.client.partitions.worker_options import WorkerOptions
@@ -385,16 +433,31 @@ class BaseClient(KeyCalls, ClusterCalls):
         on_stuck: Literal["kill"] | None = None,
         balance: Literal["count", "load"] = "count",
     ) -> Partitions:
-        """Return the partition set named ``partitions``, which divides work among workers.
+        """Return :class:`Partitions`, which divides work into numbered shares among workers.
 
-        The first worker sets the ``count``.  After a graceful stop, a worker with a ``name`` has
-        ``grace`` seconds to return before its partitions move.  If its machine fails, other workers
-        take over after ``ttl`` seconds.  Each worker's share is proportional to its ``weight``.
-        With ``balance="load"``, shares are measured in the load reported to
-        :meth:`Partition.add_load`.  Other clients can read ``value`` and ``zone`` with
-        :meth:`Partitions.owner`.  With ``keep_on``, work continues while no node is reachable.  See
-        docs/reference/partitions.md for ``silent_for`` and ``on_stuck``.  Raises ValueError or
-        TypeError for an invalid argument.
+        Each partition is owned by one worker at a time.  Raises ValueError or TypeError for an
+        invalid argument.
+
+        :param partitions: The name of the partition set.
+        :param count: The number of partitions.  It is used only if the set does not exist yet.
+        :param name: This worker's name.  A named worker keeps its partitions across a restart.
+        :param grace: How many seconds a named worker has to come back after a graceful stop, before
+            its partitions move to other workers.
+        :param ttl: If this machine fails, its partitions move to other workers after this many
+            seconds.
+        :param weight: The size of this worker's share, relative to other workers.
+        :param zone: This worker's location, which other clients can read with
+            :meth:`Partitions.owner`.
+        :param value: Any string, such as this worker's address, which other clients can read with
+            :meth:`Partitions.owner`.
+        :param keep_on: If True, work continues while no node is reachable.  This is safe only if
+            every write is protected by the partition's fencing token.
+        :param silent_for: How many seconds the event loop may be blocked before this worker's lease
+            stops being renewed.  By default, there is no limit.
+        :param on_stuck: Pass "kill" to kill this process if it is still working when its lease is
+            about to expire.
+        :param balance: "count" balances the number of partitions per worker.  "load" balances the
+            load that workers report with :meth:`Partition.add_load`.
         """
         from uring.client.partitions.partitions import Partitions
         from uring.client.partitions.worker_options import WorkerOptions

@@ -1,4 +1,7 @@
-"""Calls for the cluster, its members and tokens, the ring, and the lists of recipes."""
+"""The client's methods for administering the cluster, its members, access tokens and the ring.
+
+This module also has the methods that list all locks, leases, schedules, timers and partitions.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ _READ_STAMP = Operation("Stamp", {}, accepts=NotFound.status)
 
 
 class ClusterCalls:
-    """Turns each call into an operation, for the transport."""
+    """The client's administrative methods, which send operations through the transport."""
 
     _transport: Transport
     _limits: Limits
@@ -27,12 +30,16 @@ class ClusterCalls:
     async def batch(
         self, commands: Sequence[tuple[str, Mapping[str, Any]]], *, stale: bool = False
     ) -> list[Reply]:
-        """Send several key-value commands in one request, up to the ``batch_commands`` limit.
+        """Send several key-value commands in one request, and return a :class:`Reply` for each.
 
-        ``commands`` are (name, fields) pairs, such as ("Put", {"key": "k", "store": "v"}), where
-        the name is Get, Put, Delete or Cas.  Returns the replies in the same order.  Any reply may
-        be an error.  A batch is not a transaction.  If its outcome is unknown, it is retried only
-        if every command is a Get.
+        A batch is not a transaction: each command succeeds or fails on its own, so check every
+        reply.  If the response is lost, the batch is retried only if every command is a Get.
+
+        :param commands: A list of (name, fields) pairs, such as
+            ``("Put", {"key": "k", "store": "v"})``.  The name is Get, Put, Delete or Cas.  By
+            default, a node accepts up to 1024 commands per batch.
+        :param stale: If True, the node reads from its local copy of the data, which may be out of
+            date.
         """
         from uring.client.results import Reply
 
@@ -46,11 +53,11 @@ class ClusterCalls:
             ]
 
     async def status(self) -> dict[str, Any]:
-        """Return the node's status, including its id, role, term, leader and members."""
+        """Return the connected node's status, including its ID, role, term, leader and members."""
         return await self._do("Status")
 
     async def timeline(self, last: int = 86_400) -> dict[str, Any]:
-        """Return the events that the node has seen in the past ``last`` seconds."""
+        """Return the cluster events that the node has seen in the past ``last`` seconds."""
         return await self._do("GetTimeline", {"last": last})
 
     async def warnings(self, last: int = 86_400) -> dict[str, Any]:
@@ -62,11 +69,14 @@ class ClusterCalls:
         return await self._do("GetFindings")
 
     async def cluster(self) -> list[dict[str, Any]]:
-        """Return every member with its status, which is about a second old."""
+        """Return the status of every member of the cluster, as of about a second ago."""
         return await self._do("GetCluster")
 
     async def checks(self) -> str:
-        """Return the results of the /readyz health checks, one per line.  No token is needed."""
+        """Return the results of the node's /readyz health checks, one per line.
+
+        This call does not need an access token.
+        """
         return str((await self._ask("GetChecks", accepts=503)).expect(200, 503).data)
 
     async def probe_disk(self) -> list[float]:
@@ -75,6 +85,7 @@ class ClusterCalls:
         return [float(each) for each in field(found, "writes_ms")]
 
     async def version(self) -> str:
+        """Return the version of uring that the connected node is running."""
         return str(await self._do("Version"))
 
     async def members(self) -> dict[int, str]:
@@ -84,13 +95,15 @@ class ClusterCalls:
             return {int(each["id"]): str(each["address"]) for each in found}
 
     async def is_member(self, node_id: int) -> bool:
+        """Return whether the node with the ID ``node_id`` is a member of the cluster."""
         return (await self._ask("GetMember", {"id": int(node_id)})).expect(200, 404).code == 200
 
     async def add_member(self, node_id: int, address: str | None = None) -> None:
-        """Add a member, and wait until it becomes a voter.
+        """Add the node ``node_id`` to the cluster, and wait until it becomes a voting member.
 
-        ``address`` is required if the new node has not connected to the cluster yet.  If this
-        raises StillLearning, the member becomes a voter automatically once it has caught up.
+        ``address`` is required if the new node has not connected to the cluster yet.  Raises
+        StillLearning if the node was added but is still catching up.  In that case, the node
+        becomes a voter automatically once it has caught up.
         """
         more = {} if address is None else {"address": address}
         answer = await self._ask("AddMember", {"id": int(node_id), **more})
@@ -100,26 +113,32 @@ class ClusterCalls:
     register = add_member
 
     async def remove_member(self, node_id: int, force: bool = False) -> None:
-        """Remove a member.  Pass ``force`` if the cluster would lose its quorum as a result."""
+        """Remove the node ``node_id`` from the cluster.
+
+        The request is rejected if the cluster would lose its quorum, unless ``force`` is True.
+        """
         await self._remove(
             "RemoveMember", {"id": int(node_id)} | ({"force": True} if force else {})
         )
 
     async def transfer(self, node_id: int) -> None:
-        """Make ``node_id`` the leader."""
+        """Transfer leadership of the cluster to the node ``node_id``."""
         await self._do("TransferLeader", {"id": int(node_id)})
 
     async def add_token(
         self, role: str, name: str = "", prefixes: Sequence[str] = (), certificate: bool = False
     ) -> dict[str, Any]:
-        """Create a token and return its fields, including the secret, which is shown only once.
+        """Create an access token, and return its fields as a dictionary.
 
-        The secret is in the ``token`` field.  ``role`` is read, write or admin, and ``prefixes``
-        restricts the token to certain keys.  Raises Conflict if the first token is not an admin
-        token.  After OutcomeUnknown, the secret is lost: find the token by name and remove it.
+        The secret is in the ``token`` field, and cannot be retrieved again.  If this call raises
+        OutcomeUnknown, the token may exist but its secret is lost, so look it up by name and remove
+        it.  Raises Conflict if the cluster's first token is not an admin token.
 
-        With ``certificate``, there is no secret: the role goes to clients whose certificate has the
-        common name ``name``.
+        :param role: "read", "write" or "admin".
+        :param name: A label that identifies the token.
+        :param prefixes: Restrict the token to keys that start with one of these prefixes.
+        :param certificate: If True, create no secret.  Instead, grant the role to clients whose TLS
+            certificate has ``name`` as its common name.
         """
         body: dict[str, Any] = {"role": role, "name": name, "prefixes": list(prefixes)}
         if certificate:  # earlier releases refuse the field
@@ -127,45 +146,49 @@ class ClusterCalls:
         return await self._do("AddToken", body, repeatable=False)
 
     async def tokens(self) -> list[dict[str, Any]]:
-        """Return all tokens, without their secrets."""
+        """Return all access tokens, without their secrets."""
         return await self._do("GetTokens")
 
     async def remove_token(self, token_id: str) -> None:
         """Remove the access token with the ID ``token_id``.
 
-        Raises NotFound if it does not exist, or Conflict if it is the last admin token.
+        Raises NotFound if the token does not exist, or Conflict if it is the last admin token.
         """
         await self._remove("RemoveToken", {"id": token_id})
 
     async def ring_size(self) -> int | None:
-        """Return the number of vnodes, or None if it has not been set."""
+        """Return the number of vnodes (shares of data) in the ring, or None if it is not set."""
         answer = (await self._ask("GetSize")).expect(200, 404)
         if answer.code == 404:
             return None
         return int(field(answer.data, "size") if answer.rid is None else answer.data)
 
     async def set_ring_size(self, size: int, hold: bool | None = None) -> None:
-        """Set the ring's number of vnodes, or raise Conflict if it already has another size.
+        """Set the number of vnodes (shares of data) in the ring.
 
-        With ``hold``, the vnodes of a worker that has exited wait for it to return.  Otherwise,
-        they move to other workers without their data.  ``hold`` can be changed later.
+        Raises Conflict if the ring already has a different size.
+
+        :param hold: If True, a worker that exits keeps its vnodes until it returns.  Otherwise, its
+            vnodes move to other workers without their data.  You can change this setting later by
+            calling the method again with the same size.
         """
         await self._do("SetSize", {"size": size, "hold": hold})
 
     async def ring_nodes(self) -> list[RingNode]:
+        """Return a :class:`RingNode` for each worker in the ring."""
         return _ring(await self._do("GetNodes"))
 
     async def add_ring_node(self, node: str) -> list[RingNode]:
-        """Add a worker to the ring, and return the ring's nodes.
+        """Add the worker named ``node`` to the ring, and return the updated list of ring nodes.
 
-        Raises PreconditionFailed if the ring has no size yet.
+        Raises PreconditionFailed if :meth:`set_ring_size` has not been called yet.
         """
         return _ring(await self._do("AddNode", {"node": node}))
 
     async def remove_ring_node(self, node: str) -> list[RingNode]:
-        """Remove a worker from the ring, and return the remaining nodes.
+        """Remove the worker named ``node`` from the ring, and return the remaining ring nodes.
 
-        Raises NotFound if the ring has no such node.
+        Raises NotFound if that worker is not in the ring.
         """
         if node == "":
             raise NotFound("the name of the node is missing")
@@ -179,18 +202,23 @@ class ClusterCalls:
         weights: Mapping[str, int] | None = None,
         zones: Mapping[str, str] | None = None,
     ) -> dict[str, Any]:
-        """Preview adding or removing ring nodes, or changing their weights or zones.
+        """Return a preview of a change to the ring, without applying it.
 
         To apply the change, pass the result's "plan" field to :meth:`commit_ring`.
+
+        :param add: The ring nodes to add.
+        :param remove: The names of the ring nodes to remove.
+        :param weights: New weights, by node name.
+        :param zones: New zones, by node name.
         """
         body: dict[str, Any] = {"add": list(add), "remove": list(remove), "format": "ranges"}
         body |= {"weights": dict(weights or {}), "zones": dict(zones or {})}
         return await self._do("Plan", body, changes=False)
 
     async def commit_ring(self, plan: dict[str, Any]) -> list[RingNode]:
-        """Apply a ``plan`` from :meth:`plan_ring`, and return the ring's nodes.
+        """Apply a ``plan`` from :meth:`plan_ring`, and return the updated list of ring nodes.
 
-        Raises Conflict if the plan is outdated.
+        Raises Conflict if the ring has changed since the plan was made.
         """
         answer = await self._ask("Commit", {"plan": plan})
         if answer.is_repeated and answer.code == Conflict.status:
@@ -198,22 +226,30 @@ class ClusterCalls:
         return _ring(answer.expect(200).data)
 
     async def ring_vnode(self, vnode: int) -> dict[str, Any]:
-        """Return the owner, target, state and replicas of a vnode."""
+        """Return the current owner, intended owner, state and replicas of the given vnode."""
         return await self._do("GetVnode", {"vnode": vnode})
 
     async def ring_handoffs(self, start: int = 0) -> dict[str, Any]:
-        """Return the handoff limits, the participating nodes, and the pending handoffs.
+        """Return the pending handoffs (transfers of vnodes between workers) in the ring.
 
-        The list of handoffs begins at the vnode number ``start``.
+        The list starts at vnode number ``start``.  The result also includes the participating
+        workers and the limits on concurrent handoffs.
         """
         return await self._do("GetHandoffs", {"start": start})
 
     async def abandon_ring_node(self, node: str) -> int:
-        """Reassign the vnodes of a worker that is gone for good, and return how many moved."""
+        """Reassign the vnodes of a worker that will never return, and return how many moved.
+
+        The new owners do not receive the worker's data.
+        """
         return int(field(await self._do("Abandon", {"node": node}), "vnodes"))
 
     async def all_locks(self, prefix: str = "", stale: bool = False) -> list[dict[str, Any]]:
-        """Return all held locks and elections by name, with their holders and waiters."""
+        """Return all held locks and elections with their holders and waiters, sorted by name.
+
+        Pass ``prefix`` to list only the names that start with it.  With ``stale=True``, the result
+        may be out of date, because the node uses its local copy of the data.
+        """
         pages = await self._pages("ListLocks", "locks", stale, prefix=prefix)
         found = {str(each["name"]): each for each in pages}  # a lock can be on several pages
         return [found[name] for name in sorted(found)]
@@ -226,17 +262,21 @@ class ClusterCalls:
         return found[0] if found else None
 
     async def break_lock(self, name: str, token: int | None = None) -> dict[str, Any]:
-        """Remove all holders of a lock, or only the holder or waiter with this fencing token.
+        """Forcibly take the lock ``name`` away from its holders, and return who was removed.
 
-        Returns the holders and waiters that were removed.  Their leases are revoked, which deletes
-        all attached keys.  Raises NotFound if there is nobody to remove.
+        If ``token`` is given, only the holder or waiter with that fencing token is removed.  Each
+        removed holder's lease is revoked, which deletes all keys attached to the lease.  Raises
+        NotFound if there is nobody to remove.
         """
         body = {"name": check_text("the name", name), "token": token}
         # A repetition would take the lock from its next holder.
         return await self._do("BreakLock", body, repeatable=False)
 
     async def all_leases(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all leases, each with its purpose and its first keys."""
+        """Return all leases, each with what it is used for and its first few keys.
+
+        With ``stale=True``, the node uses its local copy of the data, which may be out of date.
+        """
         return await self._pages("ListLeases", "leases", stale, limit=1000)
 
     async def _pages(self, operation: str, name: str, stale: bool, **fields: Any) -> list[Any]:
@@ -250,25 +290,37 @@ class ClusterCalls:
         return found
 
     async def all_schedules(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return a list of all schedules, with their last and next runs."""
+        """Return all schedules, each with its last and next run.
+
+        With ``stale=True``, the node uses its local copy of the data, which may be out of date.
+        """
         return await self._do("GetSchedules", stale=stale)
 
     async def all_timers(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all timer sets by name, with counts of waiting, late and failed timers."""
+        """Return all timer sets, each with its number of waiting, late and failed timers.
+
+        With ``stale=True``, the node uses its local copy of the data, which may be out of date.
+        """
         try:
             return await self._do("GetAllTimers", stale=stale)
         except NotFound:
             raise NotFound("this node has an older release, which cannot count timers") from None
 
     async def all_assignments(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all item sets by name, with counts of items, errors and workers."""
+        """Return all assignment sets, each with its number of items, errors and workers.
+
+        With ``stale=True``, the node uses its local copy of the data, which may be out of date.
+        """
         try:
             return await self._do("GetAllAssignments", stale=stale)
         except NotFound:
             raise NotFound("this node has an older release, which cannot count items") from None
 
     async def all_partitions(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all partition sets by name, with their workers and unserved partitions."""
+        """Return all partition sets, each with its workers and any partitions not being served.
+
+        With ``stale=True``, the node uses its local copy of the data, which may be out of date.
+        """
         return await self._do("GetAllPartitions", stale=stale)
 
     async def _do(self, name: str, fields: Any = None, **options: Any) -> Any:

@@ -20,10 +20,11 @@ TRUST_VARIABLE = "URING_TRUST_CLOCK"
 
 
 async def read_origin(context: Context) -> float | None:
-    """Return the cluster's time when ``runtime.seconds()`` was zero; None to use the own clock.
+    """Return the offset to add to ``runtime.seconds()`` to get the cluster's time.
 
-    The median keeps one node with a wrong clock from misleading clients.  Raises UringError if no
-    node answers.
+    Returns None if the process should use its own clock.  The cluster's time is the median of the
+    nodes' clocks, so that one wrong clock cannot mislead clients.  Raises UringError if no node
+    responds.
     """
     if trusts_own_clock(context):
         return None

@@ -1,4 +1,4 @@
-"""The arguments of a client, completed from the environment as on the command line."""
+"""Validates a client's arguments, and fills in defaults from environment variables."""
 
 from __future__ import annotations
 
@@ -19,29 +19,31 @@ from uring.inputs.units import parse_duration
 from uring.runtime.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
 
 TIMEOUT_SECONDS = 10.0
-"""Longer than the election of a leader, and than the time-outs of a node."""
+"""The default timeout, which outlasts both a leader election and a node's own timeouts."""
 _TIMEOUT_SECONDS_MIN = 0.001
 TESTING_VARIABLE = "URING_TESTING"
-"""Set while a test has a node; see ``endpoint_override.py``."""
+"""The variable that is set while a test node is running; see ``endpoint_override.py``."""
 
 
 class Configuration(NamedTuple):
+    """A client's validated settings."""
+
     endpoints: tuple[str, ...]
     etcd: str | None
-    """The address of an etcd cluster; the endpoints are then not used."""
+    """The address of an etcd cluster.  If it is set, ``endpoints`` is ignored."""
     timeout: float
     limits: Limits
     ca: str | None
     token: str | None
     certificate: tuple[str, str] | None = None
-    """The files of the client's own certificate and its key."""
+    """The paths of the client certificate and its private key."""
     on_wait: Callable[[], None] | None = None
-    """Called once, when no node can answer, before all of them are tried again."""
+    """Called once when no node is available, before the client tries them all again."""
     follows_tests: bool = False
-    """Whether the node of a test replaces the cluster."""
+    """Whether a running test node overrides the configured endpoints."""
 
     def in_effect(self) -> Configuration:
-        """Return a copy with the address of the test's node, if that applies now."""
+        """Return a copy of these settings, pointed at the test node if the client should use it."""
         if not (self.follows_tests and getenv(TESTING_VARIABLE)):
             return self._replace()
         nodes, etcd = _addresses(_variable("URING_ENDPOINTS"))
@@ -61,7 +63,7 @@ def configure(
     cert: Any = None,
     key: Any = None,
 ) -> Configuration:
-    """Check the arguments of a client.  Raises ValueError or TypeError."""
+    """Build a Configuration from a client's arguments, or raise ValueError or TypeError."""
     named = endpoints or _variable("URING_ENDPOINTS")
     nodes, etcd = _addresses(named)
     if not named:
@@ -104,7 +106,11 @@ def _certificate(cert: Any, key: Any) -> tuple[str, str] | None:
 
 
 def patient_limits(timeout: float, patience: float, repeat: bool, endpoints: int) -> Limits:
-    """Return the limits of ``patience``: ``timeout`` is for one attempt, and all nodes get one."""
+    """Convert the deprecated ``patience`` and ``repeat`` arguments into Limits.
+
+    With those arguments, ``timeout`` applies to each attempt, and every node is tried at least
+    once.
+    """
     total = check_seconds("patience", patience) + timeout * endpoints
     return Limits(total, timeout, repeat, True, patience)
 
@@ -178,10 +184,10 @@ def _default_token(local_file: str | None) -> str | None:
 
 
 def has_token_variable() -> bool:
-    """Tell whether the environment chooses the token.
+    """Return whether URING_TOKEN or URING_TOKEN_FILE is set, even to an empty string.
 
-    An empty variable counts: a secret that failed to load must not be replaced by a stored token,
-    which is usually an admin's.
+    An empty value may mean that a secret failed to load.  The client must not fall back to a stored
+    token in that case, because stored tokens usually have admin rights.
     """
     return "URING_TOKEN" in os.environ or "URING_TOKEN_FILE" in os.environ
 
@@ -192,7 +198,7 @@ def token_in_environment() -> str | None:
 
 
 def read_token(file: str, source: str) -> str:
-    """Return the token in a file, which errors call ``source``.  Raises InputError."""
+    """Read an access token from ``file``, or raise an InputError that mentions ``source``."""
     return _bare_token(read_secret(file, source))
 
 

@@ -1,4 +1,4 @@
-"""The runtime, transport and witness of one client, which its calls and recipes share."""
+"""The state that a client's calls and recipes share: its runtime, transport and witness."""
 
 from __future__ import annotations
 
@@ -27,20 +27,20 @@ T = TypeVar("T")
 
 
 class Stoppable(Protocol):
-    """Runs the user's work, which :meth:`Context.close` stops first, and waits for."""
+    """A worker that runs the user's code.  :meth:`Context.close` stops these first, and waits."""
 
     def stop(self) -> None: ...
     async def _until_stopped(self) -> None: ...
 
 
 class Resource(Protocol):
-    """Uses the connection in the background, until :meth:`Context.close` ends that."""
+    """A background user of the connection, which :meth:`Context.close` shuts down."""
 
     async def _abandon(self) -> None: ...
 
 
 class LoopState:
-    """Everything that a client has in one event loop, or in one process if it blocks."""
+    """A client's state in one event loop, or in one process for the blocking client."""
 
     def __init__(self, transport: Transport, runtime: Runtime) -> None:
         self.transport, self.calls = transport, KeyCalls(transport)
@@ -48,22 +48,22 @@ class LoopState:
         self.workers: WeakKeyDictionary[Stoppable, None] = WeakKeyDictionary()
         self.resources: WeakKeyDictionary[Resource, None] = WeakKeyDictionary()
         self.failures: dict[str, str] = {}
-        """The errors that have stopped schedules and timers, by their titles."""
+        """The errors that have stopped schedules and timer sets, keyed by their titles."""
         self._shared: dict[type, dict[Hashable, Any]] = {}
         self.former_leases = FormerLeases(runtime)
         self.disconnect = partial(_disconnect, self.former_leases, transport)
         self._closes_connections = runtime.at_end(self.disconnect)
 
     def shared(self, kind: type[T]) -> dict[Hashable, T]:
-        """Return the objects of one class that recipes share, by keys of their choice."""
+        """Return the dictionary in which recipes keep shared instances of the class ``kind``."""
         return self._shared.setdefault(kind, {})
 
 
 class Context:
-    """Each client has one context, and passes it to its recipes.
+    """A client's configuration and connections, which it passes to each recipe it creates.
 
-    Connections belong to one event loop, so each loop has a transport and a state of its own.
-    ``http`` replaces the HTTP client, and then carries all calls.
+    A connection belongs to one event loop, so each loop gets its own transport and LoopState.  If
+    ``http`` is given, all calls are sent through that HTTP client.
     """
 
     def __init__(
@@ -78,7 +78,7 @@ class Context:
     def _configure(self, own: Configuration) -> None:
         self._own = own
         self.configuration = given = own.in_effect()
-        """This becomes another object whenever the node of a test changes."""
+        """The configuration in effect, which is replaced whenever the test node changes."""
         self._open_etcd = _prepare_etcd(self.runtime, given) if given.etcd else None
         self._states: dict[Hashable, LoopState] = {}
         if own.follows_tests:
@@ -97,7 +97,7 @@ class Context:
                 self.reconfigure()
 
     def reconfigure(self) -> None:
-        """Close the client in all loops, and continue with the configuration that applies now."""
+        """Close the client in every event loop, and switch to the configuration now in effect."""
         for loop, state in list(self._states.items()):
             if not self.runtime.has_ended(loop):
                 self.runtime.run_in(loop, partial(self.close, state))
@@ -110,7 +110,7 @@ class Context:
 
     @property
     def states(self) -> list[LoopState]:
-        """The states of all loops that are running."""
+        """The client's state in each event loop that is still running."""
         return [it for loop, it in list(self._states.items()) if not self.runtime.has_ended(loop)]
 
     @property
@@ -119,22 +119,22 @@ class Context:
 
     @property
     def etcd(self) -> EtcdTransport | None:
-        """The transport, if the data is in etcd."""
+        """The transport if the client uses an ``etcd://`` address, and otherwise None."""
         return None if self._open_etcd is None else cast("EtcdTransport", self.transport)
 
     @property
     def calls(self) -> KeyCalls:
-        """The calls for keys, with the limits of the client."""
+        """The key and lease calls, using the client's own timeouts."""
         return self.state.calls
 
     def lease_calls(self, ttl: float) -> LeaseCalls:
-        """Return calls that can be repeated before a lease of this TTL ends."""
+        """Return calls whose timeouts leave time to retry before a lease with this TTL expires."""
         state = self.state
         return LeaseCalls(state.transport, state.transport.lease_limits(ttl), state.former_leases)
 
     @property
     def witness(self) -> Witness | None:
-        """The witness of the leases; None if it is turned off, or if time is only simulated."""
+        """The helper process that guards leases, or None if it is disabled or time is simulated."""
         if not self.uses_witness:
             return None
         state, given = self.state, self.configuration
@@ -158,7 +158,7 @@ class Context:
         return await connect(self.runtime, self.transport, self.timeout)
 
     async def close(self, state: LoopState | None = None) -> None:
-        """Stop the workers, then the resources, and then the transport and the witness."""
+        """Stop the workers, then the resources, and finally the transport and the witness."""
         runtime, state = self.runtime, state or self.state
         workers = list(state.workers)
         for worker in workers:
@@ -230,5 +230,5 @@ async def _until_stopped(workers: list[Stoppable]) -> None:
 
 
 def process_name() -> str:
-    """Return the host and the ID of this process, which tell people who holds something."""
+    """Return the host name and process ID, which identify this process as a holder or worker."""
     return f"{socket.gethostname()} {os.getpid()}"

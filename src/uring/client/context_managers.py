@@ -1,4 +1,4 @@
-"""The end of an ``async with`` block, also in a generator or coroutine that is closed."""
+"""Cleans up after an ``async with`` block, even if its generator or coroutine is being closed."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any, TypeAlias
 from uring.runtime.base import Runtime
 
 InLoop: TypeAlias = Callable[[Callable[[], object]], None]
-"""A result of :meth:`Runtime.threadsafe`."""
+"""A thread-safe function that schedules a call in an event loop; see :meth:`Runtime.threadsafe`."""
 
 
 async def end_block(
@@ -31,10 +31,11 @@ async def end_block(
 
 
 def can_await(kind: Any, raised: tuple[Any, ...]) -> bool:
-    """Tell whether a block that ends with this exception may still await something.
+    """Return whether a block that is exiting with this exception may still await.
 
-    After GeneratorExit, a coroutine must not.  An asynchronous generator may within ``aclose()``,
-    but that is certain only under an event loop that also finalizes generators by it.
+    A coroutine must not await after GeneratorExit.  An asynchronous generator may await inside
+    ``aclose()``, but only an event loop with a finalizer hook guarantees that it is closed that
+    way.
     """
     if kind is not GeneratorExit:
         return True

@@ -1,7 +1,7 @@
-"""Lets the clients of a program use the node of a test, instead of their own cluster.
+"""Redirects a program's clients to the test node, instead of their usual cluster.
 
-Child processes learn of the node from two variables: URING_ENDPOINTS has its address, and
-URING_TESTING says that this address also replaces those from the settings of the program.
+Child processes find the test node through two environment variables.  URING_ENDPOINTS holds its
+address, and URING_TESTING says that this address overrides the endpoints in the program's settings.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ class Follower(Protocol):
 
 
 followers: WeakSet[Follower] = WeakSet()
-"""The contexts of the clients that follow the node of a test."""
+"""The contexts of all clients that switch to the test node when one is running."""
 
 
 class _Redirection:
@@ -37,7 +37,7 @@ _active: list[_Redirection] = []
 
 @contextmanager
 def redirected_to(endpoint: str) -> Iterator[None]:
-    """Let the clients use ``endpoint`` within the block.  Blocks can end in any order."""
+    """Redirect clients to ``endpoint`` inside the block.  Blocks can exit in any order."""
     own, before = _Redirection(endpoint), _present_endpoint()
     _active.append(own)
     try:
@@ -55,7 +55,7 @@ def redirected_to(endpoint: str) -> Iterator[None]:
 
 
 def is_active() -> bool:
-    """Return whether a test in this process has a node."""
+    """Return whether a test in this process is currently using a test node."""
     return bool(_active)
 
 

@@ -1,4 +1,4 @@
-"""Errors that the client itself raises; those that nodes send are in :mod:`uring.errors`."""
+"""Errors raised by the client itself.  Errors sent by nodes are in :mod:`uring.errors`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from uring.runtime.errors import Unreachable as Unreachable
 from uring.runtime.errors import WrongCertificate as WrongCertificate
 
 RETRY_SECONDS = 0.25
-"""The pause after a transient error."""
+"""How long to wait before retrying after a transient error."""
 
 
 class InvalidType(BadRequest, TypeError):
@@ -32,10 +32,11 @@ class ProtocolError(UringError):
 
 
 def error_from(status: int, answer: Any) -> UringError:
-    """Return the exception for an answer of 400 or more.
+    """Return the exception for a response with a status of 400 or higher.
 
-    ``answer`` is the problem details object of the node (RFC 9457), which REST has as its body and
-    the WebSocket as ``error``; anything else comes from another program, such as a proxy.
+    ``answer`` is normally the node's RFC 9457 problem details object, taken from the REST body or
+    from the WebSocket reply's ``error`` field.  Any other content is assumed to come from another
+    program, such as a proxy.
     """
     problem = answer if isinstance(answer, Mapping) else {}
     code, detail, wait = (problem.get(name) for name in ("code", "detail", "retry_after"))
@@ -53,7 +54,7 @@ def error_from(status: int, answer: Any) -> UringError:
 
 @contextmanager
 def parsing(answer: object, expected: str) -> Iterator[None]:
-    """Raise ProtocolError if ``answer``, which the block reads, is not what was expected."""
+    """Convert errors raised while the block parses ``answer`` into ProtocolError."""
     try:
         yield
     except (AttributeError, KeyError, TypeError, ValueError) as error:
@@ -61,11 +62,11 @@ def parsing(answer: object, expected: str) -> Iterator[None]:
 
 
 def field(found: Any, name: str) -> Any:
-    """Return a field of a JSON object; raises ProtocolError if it is missing."""
+    """Return a field of a JSON object, or raise ProtocolError if the field is missing."""
     with parsing(found, f"an object with {name!r}"):
         return found[name]
 
 
 def is_transient(error: UringError) -> bool:
-    """Tell whether a request may succeed later, without a change of the program or its token."""
+    """Return whether the request that raised ``error`` might succeed if retried unchanged."""
     return not isinstance(error, BadRequest | Forbidden | Unauthorized)

@@ -1,4 +1,7 @@
-"""Fencing for locks, partitions and runs: the token is the create revision of the holder's key."""
+"""The base class that gives locks, partitions and runs their fencing tokens and guarded writes.
+
+A holder's fencing token is the revision at which its key was created.
+"""
 
 from __future__ import annotations
 
@@ -21,15 +24,18 @@ T = TypeVar("T")
 
 
 class LockLost(Conflict):
-    """Another process may hold the lock or partition now; a fenced write had no effect."""
+    """This process no longer holds its lock, partition or run, so another process may hold it.
+
+    If ``put`` or ``txn`` raises this error, nothing was written.
+    """
 
 
 @define(eq=False)
 class FencedKey:
-    """The base of locks and partitions."""
+    """The base class for resources that are held through a key, such as locks and partitions."""
 
     token: int = field(default=0, init=False)
-    """The fencing token, which is greater than any previous holder's, or 0 if not held."""
+    """The fencing token: a number greater than any previous holder's, or 0 if not held."""
     _calls: KeyCalls = field(init=False)
     _runtime: Runtime = field(init=False)
     _changed: Condition = field(init=False)
@@ -39,29 +45,35 @@ class FencedKey:
 
     @property
     def is_held(self) -> bool:
-        """Whether the key is certainly held now."""
+        """Whether this process is certain that it still holds the resource."""
         raise NotImplementedError
 
     @property
     def key(self) -> str:
-        """The key that only the holder has."""
+        """The key that represents this holder in the cluster."""
         raise NotImplementedError
 
     @property
     def title(self) -> str:
-        """The name of the lock or partition in messages."""
+        """A description of the resource, for use in log and error messages."""
         raise NotImplementedError
 
     @property
     def fence(self) -> dict[str, Any]:
-        """A comparison that makes a transaction fail unless this process is still the holder."""
+        """A transaction condition that holds only while this process is still the holder.
+
+        Add it to the ``compare`` list of the client's ``txn`` to guard your own transactions.
+        """
         return compare(self.key, "created", self.token)
 
     def _fences(self) -> list[dict[str, Any]]:
         return [self.fence]
 
     def when_lost(self) -> Awaitable[LockLost]:
-        """Return a Deferred or future that fires if the key may be lost, but not on release."""
+        """Return a future or Deferred that fires when the lock, partition or run is lost.
+
+        Its result is a LockLost instance.  It does not fire on a normal release.
+        """
         return self._when_lost()
 
     def _when_lost(self) -> Future[LockLost]:
@@ -74,9 +86,10 @@ class FencedKey:
         return waiter
 
     async def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait up to ``timeout`` seconds for the lock, partition or run to be lost or released.
+        """Wait until this process no longer holds the lock, partition or run.
 
-        Returns True if this process no longer holds it, in which case the work must stop.
+        Returns True once it is lost or released, in which case your work must stop.  Returns False
+        if it is still held after ``timeout`` seconds.  By default, there is no timeout.
         """
         timeout = check_timeout("timeout", timeout)
         return await self._changed.until(lambda: not self.is_held, timeout)
@@ -86,10 +99,12 @@ class FencedKey:
         compare: Sequence[Mapping[str, Any]] = (),
         then: Sequence[Mapping[str, Any]] = (),
     ) -> TxnResult:
-        """Run the operations in ``then`` if all comparisons in ``compare`` succeed.
+        """Run a transaction, provided that this process is still the holder.
 
-        Raises LockLost and changes nothing if this process is no longer the holder.  For a
-        transaction with an else branch, pass :attr:`fence` to the client's ``txn``.
+        The operations in ``then`` run if all conditions in ``compare`` hold.  Returns a
+        :class:`TxnResult`.  Raises LockLost, and writes nothing, if this process is no longer the
+        holder.  If you need an ``otherwise`` branch, call the client's ``txn`` and include
+        :attr:`fence` in its conditions.
         """
         if not self.token:
             raise LockLost(f"{self.title} is not held")
@@ -104,14 +119,19 @@ class FencedKey:
         return TxnResult(False, done.revision, ())
 
     async def put(self, key: str, value: Value) -> int:
-        """Store ``value`` under ``key``, and return the new revision.
+        """Store ``value`` under ``key``, provided that this process is still the holder.
 
-        Raises LockLost and stores nothing if this process is no longer the holder.
+        Returns the new revision.  Raises LockLost, and writes nothing, if this process is no longer
+        the holder.
         """
         return (await self.txn(then=[put_op(key, value)])).revision
 
     async def run(self, work: Awaitable[T]) -> T:
-        """Await ``work``; if the key is lost, cancel the work and raise LockLost."""
+        """Await the coroutine ``work``, and return its result.
+
+        If the lock, partition or run is lost in the meantime, this method cancels ``work`` and
+        raises LockLost.
+        """
         if not hasattr(work, "__await__"):
             raise TypeError(f"run() needs a coroutine, as in run(work()), and not {work!r}")
         running = self._runtime.start(self._begin(work) if isinstance(work, Coroutine) else work)
@@ -141,11 +161,11 @@ class FencedKey:
         return await work
 
     async def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        """Call blocking code in a separate thread, and return its result.
+        """Call the blocking ``function`` in a separate thread, and return its result.
 
-        Threads cannot be cancelled, so this always waits for the thread to finish.  The blocking
-        code should check :attr:`is_held` regularly.  Raises LockLost if this process is no longer
-        the holder.
+        Raises LockLost if this process is no longer the holder.  Threads cannot be cancelled, so
+        this method always waits for the thread to finish.  ``function`` should therefore check
+        :attr:`is_held` regularly, and return once it is False.
         """
         self._runtime.check_blocking(function)
         self._require_held()

@@ -1,4 +1,4 @@
-"""Groups: the running processes of a service, each with a value such as its address."""
+"""Groups for service discovery, in which each process publishes a value such as its address."""
 
 from __future__ import annotations
 
@@ -51,7 +51,8 @@ class _GroupSession(Session):
 class Member:
     """This process's membership in a group, returned by :meth:`Group.join`.
 
-    The ``async with`` block joins and leaves the group.  If the member's lease expires, it rejoins.
+    Use ``async with`` to join and leave the group, or call :meth:`start` and :meth:`close`.  If the
+    member's lease expires, for example during an outage, it rejoins automatically.
     """
 
     def __init__(
@@ -66,12 +67,12 @@ class Member:
 
     @property
     def key(self) -> str:
-        """This member's current key, or an empty string if it has none."""
+        """The key that represents this member in the cluster, or "" if there is none."""
         return "" if self._session is None else self._session.key
 
     @property
     def is_current(self) -> bool:
-        """Whether this process is in the group now, as far as it knows."""
+        """Whether this process is currently in the group, as far as it knows."""
         session = self._session
         lease = session.lease if session is not None and session.registered_at else None
         return lease is not None and lease.seconds_left > 0
@@ -83,7 +84,10 @@ class Member:
         await end_block(self._runtime, self._in_loop, self.close, kind, raised)
 
     async def start(self) -> Self:
-        """Join the group, and stay in it until :meth:`close`.  Raises UringError on failure."""
+        """Join the group, and stay in it until :meth:`close` is called.
+
+        Returns this member.  Raises UringError if it cannot join.
+        """
         if self._session is not None and self._session.error is None:
             raise RuntimeError("this member is in the group already; call join() again")
         session = self._session = self._new_session()
@@ -106,9 +110,10 @@ class Member:
 
 
 class Group:
-    """A group of processes for service discovery; see :meth:`uring.client.Client.group`."""
+    """A group of processes for service discovery, returned by :meth:`uring.client.Client.group`."""
 
     name: str
+    """The name of the group."""
 
     def __init__(self, context: Context, name: str, ttl: float, witness: bool) -> None:
         check_length(
@@ -119,9 +124,10 @@ class Group:
         self._folder = GROUPS_PREFIX + name
 
     def join(self, value: Value) -> Member:
-        """Return a context manager that makes this process a member and publishes ``value``.
+        """Return a :class:`Member`, a context manager that adds this process to the group.
 
-        Use it as ``async with group.join("10.0.0.7:9000")``.
+        Other processes see ``value`` in :meth:`members`.  For example,
+        ``async with group.join("10.0.0.7:9000")`` publishes this process's address.
         """
         return Member(self._context, self._folder, value, self._ttl, self._uses_witness)
 
@@ -131,7 +137,7 @@ class Group:
         return [item.value for item in queue]
 
     async def observe(self) -> AsyncIterator[list[Value]]:
-        """Yield the current result of :meth:`members`, and a new one after each change."""
+        """Yield the list of the members' values, initially and after each change."""
         last = None
         async with FollowedQueue(self._context, self._folder) as queues:
             async for queue in queues:

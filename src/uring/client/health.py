@@ -14,18 +14,24 @@ if TYPE_CHECKING:
     from uring.client.context import Context, LoopState
 
 OUTAGE_SECONDS = 30
-"""A failed call is forgotten after this time, because a process that is not ready makes no more."""
+"""How long a failed call counts as a problem.
+
+The problem has to expire, because an unready process gets no traffic and so makes no new calls.
+"""
 
 
 @frozen
 class Health:
-    """The result of :meth:`uring.client.Client.health`; true if there is no problem."""
+    """The result of :meth:`uring.client.Client.health`, which is truthy if there are no problems.
+
+    :ivar problems: A one-sentence description of each problem.
+    """
 
     problems: list[str]
-    """One sentence for each problem."""
 
     @property
     def ok(self) -> bool:
+        """Whether the client has noticed no problems."""
         return not self.problems
 
     def __bool__(self) -> bool:

@@ -1,6 +1,6 @@
-"""Calls for keys, transactions and leases.
+"""The client's methods for keys, transactions and leases.
 
-The classes of results are imported when they are needed, because attrs takes long to import.
+The result classes are imported lazily, because importing attrs is slow.
 """
 
 from __future__ import annotations
@@ -26,10 +26,11 @@ _READ_STAMP = Command("Stamp", {})
 
 
 class KeyCalls:
-    """Turns each call into a command for the transport.  ``limits`` replace the transport's own.
+    """The client's methods for keys, transactions and leases.
 
-    With ``retry``, every write of keys carries an idempotency key, so that it can be sent again, to
-    another node if need be, when its outcome is unknown.
+    Each method sends a command through the transport.  If given, ``limits`` overrides the
+    transport's timeouts and retry settings.  When retries are enabled, every write carries an
+    idempotency key, so a write with an unknown outcome can safely be resent to any node.
     """
 
     def __init__(self, transport: Transport, limits: Limits | None = None) -> None:
@@ -51,10 +52,14 @@ class KeyCalls:
     ) -> Value | Item | None:
         """Return the value of ``key``, or None if the key does not exist.
 
-        A value that is not valid UTF-8 is returned as bytes.  With ``detail``, return an
-        :class:`Item`, which includes the revisions and the lease.  With ``stale``, the node answers
-        immediately from its own copy, which may be out of date.  With ``revision``, return the
-        value at that revision, or raise Compacted if it is too old.
+        The value is a string, or bytes if it is not valid UTF-8.
+
+        :param stale: If True, the node responds immediately from its local copy of the data, which
+            may be out of date.
+        :param revision: Read the value as it was at this revision.  Raises Compacted if the cluster
+            has already discarded that revision.
+        :param detail: If True, return an :class:`Item`, which also has the key's revisions and
+            lease.
         """
         fields: dict[str, Any] = {"key": check_text("key", key)}
         if revision:
@@ -84,8 +89,12 @@ class KeyCalls:
     ) -> int:
         """Store ``value``, a string or bytes, under ``key``, and return the new revision.
 
-        Raises PreconditionFailed if the key is not at ``revision``, or if it exists and ``absent``
-        is set.  The key is deleted when ``lease`` expires or is revoked.
+        Raises PreconditionFailed if the ``revision`` or ``absent`` condition is not met.
+
+        :param revision: Store the value only if the key was last modified at this revision.
+        :param absent: If True, store the value only if the key does not exist.
+        :param lease: The ID of a lease from :meth:`grant`.  The key is deleted when that lease
+            expires or is revoked.
         """
         fields: dict[str, Any] = {
             "key": check_text("key", key),
@@ -103,7 +112,8 @@ class KeyCalls:
     async def delete(self, key: str, *, revision: int | None = None) -> Value | None:
         """Delete ``key``, and return its previous value, or None if it did not exist.
 
-        Raises PreconditionFailed if the key is not at ``revision``.
+        If ``revision`` is given, the key is deleted only if it was last modified at that revision.
+        Otherwise, the call raises PreconditionFailed.
         """
         fields: dict[str, Any] = {"key": check_text("key", key)}
         if revision is not None:
@@ -114,7 +124,8 @@ class KeyCalls:
     async def cas(self, key: str, check: Value | None, store: Value) -> Swap:
         """Compare and swap: set ``key`` to ``store`` if its current value is ``check``.
 
-        With ``check=None``, the key is set only if it does not exist.
+        With ``check=None``, the key is set only if it does not exist.  Returns a :class:`Swap`,
+        whose ``stored`` attribute says whether the value was written.
         """
         from uring.client.results import Swap
 
@@ -126,7 +137,7 @@ class KeyCalls:
         return Swap(stored=False, current=None if answer.data is None else from_json(answer.data))
 
     async def look(self, key: str, *, stale: bool = False, revision: int = 0) -> Item | None:
-        """An alias for :meth:`get` with ``detail=True``."""
+        """Return ``key`` as an :class:`Item`, or None; an alias for ``get(key, detail=True)``."""
         return await self.get(key, stale=stale, revision=revision, detail=True)
 
     async def store(
@@ -138,20 +149,22 @@ class KeyCalls:
         absent: bool = False,
         lease: int = 0,
     ) -> int:
-        """An alias for :meth:`put`."""
+        """Store ``value`` under ``key``, and return the new revision; an alias for :meth:`put`."""
         return await self.put(key, value, revision=revision, absent=absent, lease=lease)
 
     async def remove(self, key: str, *, revision: int | None = None) -> Value | None:
-        """An alias for :meth:`delete`."""
+        """Delete ``key``, and return its previous value or None; an alias for :meth:`delete`."""
         return await self.delete(key, revision=revision)
 
     async def page(
         self, prefix: str = "", cursor: str | None = None, limit: int = 100, revision: int = 0
     ) -> Page:
-        """Return up to ``limit`` keys that start with ``prefix``, in order.
+        """Return one :class:`Page` of the keys that start with ``prefix``, sorted by key.
 
-        With ``revision``, return the keys as of that revision.  See docs/reference/limits.md for
-        the maximum page size.
+        :param cursor: The previous page's ``cursor``, or None for the first page.
+        :param limit: The maximum number of keys to return.  A page never holds more than 1000.
+        :param revision: List the keys as they were at this revision.  Raises Compacted if the
+            cluster has already discarded that revision.
         """
         from uring.client.results import Page, parse_item
 
@@ -166,9 +179,10 @@ class KeyCalls:
             return Page(items, int(found["revision"]), found.get("cursor"))
 
     async def keys(self, prefix: str = "", *, revision: int = 0) -> AsyncIterator[Item]:
-        """Iterate over all keys that begin with ``prefix``, in order, page by page.
+        """Yield an :class:`Item` for each key that starts with ``prefix``, sorted by key.
 
-        With ``revision``, all pages show the same state.
+        The keys are fetched one page at a time, so later pages can reflect later writes.  For a
+        consistent view, pass the ``revision`` to read at.
         """
         cursor = None
         while cursor != "":
@@ -185,11 +199,15 @@ class KeyCalls:
         *,
         repeatable: bool | None = None,
     ) -> TxnResult:
-        """Run the operations in ``then`` if all comparisons succeed, or else ``otherwise``.
+        """Run an atomic transaction, and return a :class:`TxnResult`.
 
-        Build the comparisons with :func:`compare`.  Pass ``repeatable`` if the transaction is
-        idempotent.  That option only matters when the data is stored in etcd, where a large
-        transaction leaves no room for the marker that detects duplicates.
+        :param compare: The conditions to check, each built with :func:`compare`.
+        :param then: The operations to run if every condition holds, each built with :func:`put_op`,
+            :func:`get_op` or :func:`delete_op`.
+        :param otherwise: The operations to run if any condition fails.
+        :param repeatable: Pass True if running the transaction twice is harmless, so that the
+            client can always retry it.  This matters only for large transactions on etcd, which
+            have no room for the marker that uring uses to detect duplicates.
         """
         from uring.client.results import parse_txn
 
@@ -213,7 +231,11 @@ class KeyCalls:
         return (await self._write("Txn", fields, repeatable, encode)).expect(200).data
 
     async def grant(self, ttl: float) -> int:
-        """Create a lease that lasts ``ttl`` seconds (at least 1), and return its ID."""
+        """Create a lease, and return its ID.
+
+        The lease expires after ``ttl`` seconds (at least 1) unless you renew it with
+        :meth:`keep_alive`.  When it expires, the keys attached to it are deleted.
+        """
         answer = await self._run_once(Command("Grant", {"ttl": check_ttl(ttl)}, self._limits.retry))
         return int(field(answer.expect(200, 201).data, "id"))
 
@@ -222,7 +244,7 @@ class KeyCalls:
         return float(field(await self._on_lease("KeepAlive", lease), "ttl"))
 
     async def revoke(self, lease: int) -> None:
-        """Revoke ``lease`` and delete its keys, or raise NotFound if the lease is gone."""
+        """Revoke ``lease`` and delete its keys, or raise NotFound if the lease does not exist."""
         await self._on_lease("Revoke", lease)
 
     async def lease_keys(self, lease: int) -> list[str]:

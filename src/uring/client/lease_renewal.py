@@ -1,4 +1,4 @@
-"""Leases that are renewed as long as this process needs them, if necessary by a witness."""
+"""Renews leases for as long as this process needs them, with help from the witness process."""
 
 from __future__ import annotations
 
@@ -19,20 +19,20 @@ if TYPE_CHECKING:
     from uring.client.witness.launcher import WatchedLease, Witness
 
 RENEWALS = 3
-"""The number of renewals within the TTL of a lease, of which two may fail."""
+"""How many times a lease is renewed per TTL.  Two consecutive renewals can fail harmlessly."""
 
 
 @define(eq=False)
 class HeldLease:
-    """One lease of ``ttl`` seconds, which is renewed from :meth:`begin` to :meth:`end`.
+    """A lease with a TTL of ``ttl`` seconds, which is renewed from :meth:`begin` until :meth:`end`.
 
-    The leader counts the TTL from a grant or renewal, so that the lease is certainly valid for
-    ``ttl`` seconds after the request was sent.  ``on_lost`` is called with the reason a tenth of
-    the TTL before the end of that time.
+    The leader starts the TTL when it processes a grant or renewal, so the lease is certain to be
+    valid for ``ttl`` seconds after the request was sent.  If no renewal succeeds within 90% of that
+    time, ``on_lost`` is called with the reason.
 
-    With a ``witness``, the lease is revoked as soon as this process is gone, and is also renewed
-    while the event loop is blocked, for at most ``silent_for`` seconds.  With ``on_stuck="kill"``,
-    this process is killed if it still uses the lease shortly before the lease can end.
+    A ``witness`` revokes the lease as soon as this process dies.  It also renews the lease while
+    the event loop is blocked, for up to ``silent_for`` seconds.  With ``on_stuck="kill"``, this
+    process is killed if it is still using the lease just before the lease can expire.
     """
 
     calls: LeaseCalls
@@ -44,7 +44,7 @@ class HeldLease:
     on_stuck: Literal["kill"] | None = None
     id: int = field(default=0, init=False)
     own_key: tuple[str, Value] | None = field(default=None, init=False)
-    """A key of the lease and its value, which tell it from one with this ID in another cluster."""
+    """A (key, value) pair that identifies this lease even if a new cluster reuses its ID."""
     is_lost: bool = field(default=False, init=False)
     _times: MutableSequence[float] = field(factory=lambda: [0.0] * 3, init=False)
     """The deadlines that the witness shares; see :data:`uring.client.witness.program.BY_WORKER`."""
@@ -57,28 +57,36 @@ class HeldLease:
 
     @property
     def seconds_left(self) -> float:
-        """The time for which the lease is certainly valid, unless it is revoked.
+        """How much longer the lease is certain to be valid, unless it is revoked.
 
-        It can be read from any thread, and is correct even if the event loop is blocked.
+        This property can be read from any thread, and is accurate even if the event loop is
+        blocked.
         """
         times = self._times
         valid_until = times[BY_WORKER] and max(times[BY_WORKER], times[BY_WITNESS])
         return max(0.0, valid_until - self.runtime.seconds())
 
     async def begin(self) -> None:
-        """Create the lease, after revoking the former ones.  Raises UringError."""
+        """Revoke any abandoned leases, then create this lease and start renewing it.
+
+        Raises UringError if a request fails.
+        """
         await self.calls.former.revoke(self.calls)
         sent_at = self.runtime.seconds()
         self.id = await self.calls.grant(self.ttl)
         self.keep(sent_at)
 
     def keep(self, sent_at: float) -> None:
-        """Begin to renew the lease :attr:`id`, which was asked for at the time ``sent_at``."""
+        """Start renewing the lease :attr:`id`, which was requested at the time ``sent_at``."""
         self._renewed(sent_at)
         self._renew_after(self.ttl / RENEWALS - (self.runtime.seconds() - sent_at))
 
     async def end(self) -> None:
-        """Revoke the lease with all its keys.  After UringError or a cancellation, do it later."""
+        """Revoke the lease, which deletes its keys.
+
+        If the request fails or is cancelled, it is retried in the background, and the exception
+        propagates.
+        """
         self.give_up()
         try:
             if self.id:
@@ -92,9 +100,9 @@ class HeldLease:
             self.stop()
 
     def discard(self) -> None:
-        """Revoke the lease in the background, as soon as the cluster answers.
+        """Revoke the lease in the background, as soon as the cluster is reachable.
 
-        Work that relies on it must have ended, or be within :meth:`in_use`.
+        Any work that relies on the lease must have finished, or be inside an :meth:`in_use` block.
         """
         self.stop()
         self._is_discarded = True
@@ -103,7 +111,7 @@ class HeldLease:
 
     @contextmanager
     def in_use(self) -> Iterator[None]:
-        """Let :meth:`discard` revoke the lease only after the block."""
+        """Prevent :meth:`discard` from revoking the lease until the block exits."""
         self._users += 1
         try:
             yield
@@ -113,7 +121,7 @@ class HeldLease:
                 self.discard()
 
     def stop(self) -> None:
-        """Stop renewing: the lease expires."""
+        """Stop renewing the lease and detach the witness, so that the lease expires."""
         self.give_up()
         watched, self._watched = self._watched, None
         if watched is not None:
@@ -122,7 +130,7 @@ class HeldLease:
 
     @contextmanager
     def killed_after(self, seconds: float) -> Iterator[None]:
-        """Let the witness kill this process if the block takes longer than ``seconds``."""
+        """Have the witness kill this process if the block takes longer than ``seconds``."""
         kill_at = self.runtime.seconds() + seconds
         insort(self._kill_times, kill_at)
         self._set_kill_time()
@@ -153,7 +161,7 @@ class HeldLease:
                 self._times = self._watched.times
 
     def check(self) -> None:
-        """Report a loss whose timer has not fired yet, because the event loop was blocked."""
+        """Report the lease as lost if it ran out while the event loop was blocked."""
         if self._renewing is not None and not self.seconds_left:
             self._lose(self._not_renewed)
 

@@ -1,4 +1,4 @@
-"""Settings: the keys with a prefix as a mapping that is kept up to date."""
+"""Live settings: a self-updating mapping of the keys under a prefix."""
 
 from __future__ import annotations
 
@@ -29,17 +29,18 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 REFRESH_SECONDS = 3.0
-"""The time for which reads in a forked child wait for new values, before they get the old ones."""
+"""How long a forked child waits for fresh values before falling back to its parent's."""
 START_SECONDS = 1.0
-"""How long the start of lazy settings waits for their values in an event loop."""
+"""How long ``start`` waits for the values of lazy settings in asyncio and Twisted."""
 _MISSING: Any = object()
 
 
 class Settings(Mapping[str, Decoded]):
-    """A live mapping of the keys under a prefix; see :meth:`uring.client.Client.settings`.
+    """A read-only, self-updating mapping, returned by :meth:`uring.client.Client.settings`.
 
-    The ``async with`` block loads the values and keeps them up to date, so reading one sends no
-    request.  Names do not include the prefix.
+    The mapping holds the keys under a prefix, with that prefix removed from their names.  Use
+    ``async with`` or :meth:`start` to load the values.  A watch then keeps them up to date, so
+    reading a setting sends no request.
     """
 
     _can_fork = True
@@ -80,19 +81,22 @@ class Settings(Mapping[str, Decoded]):
         return len(self.snapshot())
 
     def keys(self) -> KeysView[str]:
-        """Return the names of all settings, from one :meth:`snapshot`."""
+        """Return the names of all settings, as of a single revision."""
         return self.snapshot().keys()
 
     def values(self) -> ValuesView[Decoded]:
-        """Return the values of all settings, from one :meth:`snapshot`."""
+        """Return the values of all settings, as of a single revision."""
         return self.snapshot().values()
 
     def items(self) -> ItemsView[str, Decoded]:
-        """Return the (name, value) pairs of all settings, from one :meth:`snapshot`."""
+        """Return the (name, value) pairs of all settings, as of a single revision."""
         return self.snapshot().items()
 
     def snapshot(self) -> Mapping[str, Decoded]:
-        """Return an immutable mapping of all values, as of a single revision."""
+        """Return an immutable mapping of all settings, as of a single revision.
+
+        Use this to read several related settings without a change slipping in between the reads.
+        """
         self._follow_again()
         if not self._is_filled:
             raise self._not_loaded()
@@ -113,14 +117,17 @@ class Settings(Mapping[str, Decoded]):
 
     @property
     def invalid(self) -> frozenset[str]:
-        """The names whose stored value cannot be decoded.  They keep any previous value."""
+        """The names of the settings whose stored value cannot be decoded.
+
+        Each of these settings keeps its last valid value, if it had one.
+        """
         return self._invalid
 
     async def changes(self) -> AsyncIterator[set[str]]:
-        """Yield each set of names that changed, until the settings are closed.
+        """Yield the names of the changed settings after each update, until :meth:`close`.
 
-        The first set holds the names that changed since the values were last read.  If you iterate
-        slowly, several transactions are merged into one set.
+        Each result is a set.  The first one covers all changes since you last read the values.  If
+        you iterate slowly, several updates are merged into one set.
         """
         reader, seen = object(), self._seen
         values = self._values if self._is_loading() else self.snapshot()
@@ -147,9 +154,9 @@ class Settings(Mapping[str, Decoded]):
         await self.close()
 
     async def start(self) -> Self:
-        """Load the values, and keep them up to date until :meth:`close`.
+        """Load the values, and keep them up to date until :meth:`close` is called.
 
-        Raises UringError if they cannot be loaded.
+        Returns this object.  Raises UringError if the values cannot be loaded.
         """
         if self._following is not None:
             raise RuntimeError("this object is in use; call client.settings() again")

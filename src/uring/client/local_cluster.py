@@ -1,7 +1,8 @@
-"""Finds the cluster that ``uring up`` runs on this machine.
+"""Finds the cluster that ``uring up`` is running on this machine.
 
-``uring up`` holds a lock on a small file while its cluster runs.  The file is in a directory of the
-user below /tmp, so that all shells of the user find it.  URING_UP_DIR names another directory.
+While its cluster is running, ``uring up`` holds a lock on a small file that describes the cluster.
+The file is in a per-user directory under /tmp, so that every shell of that user can find it.  Set
+URING_UP_DIR to use another directory.
 """
 
 from __future__ import annotations
@@ -23,14 +24,14 @@ DIRECTORY = Path(getenv("URING_UP_DIR") or f"/tmp/uring-{os.getuid()}")
 
 
 class Access(NamedTuple):
-    """The files that clients of a cluster need; None if it has no TLS or no tokens."""
+    """The CA file and token file for a cluster.  Each is None if the cluster does not need it."""
 
     ca: str | None = None
     token_file: str | None = None
 
 
 class LocalCluster(NamedTuple):
-    """A cluster that ``uring up`` runs."""
+    """A cluster started by ``uring up``."""
 
     endpoints: tuple[str, ...]
     data: str
@@ -54,7 +55,10 @@ def _create_directory() -> None:
 
 
 def lock_ports() -> int:
-    """Return a descriptor; until it is closed, no other ``uring up`` looks for free ports."""
+    """Stop other ``uring up`` processes from choosing ports, and return the lock's descriptor.
+
+    Close the descriptor to release the lock.
+    """
     _create_directory()
     descriptor = os.open(DIRECTORY, os.O_RDONLY)
     fcntl.flock(descriptor, fcntl.LOCK_EX)
@@ -63,7 +67,10 @@ def lock_ports() -> int:
 
 @contextmanager
 def announced(endpoints: Sequence[str], data: Path, access: Access | None = None) -> Iterator[None]:
-    """Let :func:`running` find a cluster while the context lasts.  Raises OSError."""
+    """Make a cluster discoverable by :func:`running` for the duration of the block.
+
+    Raises OSError if the cluster's file cannot be written.
+    """
     _create_directory()
     path = DIRECTORY / f"{os.getpid()}.json"
     with path.with_suffix(".new").open("wb") as file:
@@ -79,7 +86,7 @@ def announced(endpoints: Sequence[str], data: Path, access: Access | None = None
 
 
 def clusters() -> list[LocalCluster]:
-    """Return the running clusters: first those that were started in this folder, newest first."""
+    """Return the running clusters, newest first, with those started in this directory on top."""
     found = sorted(
         _announcements(),
         key=lambda each: (os.path.dirname(each[1]["data"]) == os.getcwd(), each[0]),
@@ -92,13 +99,16 @@ def clusters() -> list[LocalCluster]:
 
 
 def running(data: Path | None = None) -> tuple[str, ...]:
-    """Return the endpoints of the first cluster, or of that with this data directory, or none."""
+    """Return the endpoints of the first running cluster, or an empty tuple if there is none.
+
+    If ``data`` is given, only the cluster with that data directory is considered.
+    """
     found = (each.endpoints for each in clusters() if data is None or str(data) == each.data)
     return next(found, ())
 
 
 def access_to(endpoints: Sequence[str]) -> Access:
-    """Return the files for these endpoints, if they belong to ``uring up --secure``."""
+    """Return the CA and token files for ``endpoints``, if ``uring up --secure`` started them."""
     found = (each for each in clusters() if tuple(endpoints) == each.endpoints)
     return next((Access(each.ca, each.token_file) for each in found), Access())
 
@@ -121,7 +131,7 @@ def _announcements() -> Iterator[tuple[float, dict[str, Any]]]:
 
 
 def default_node() -> tuple[str, ...]:
-    """Return the default endpoint if something listens there, otherwise none."""
+    """Return the default endpoint in a tuple if a server is listening there, or an empty tuple."""
     host, _, port = DEFAULT_ENDPOINT.rpartition(":")
     try:
         socket.create_connection((host, int(port)), timeout=1.0).close()

@@ -1,4 +1,4 @@
-"""The names that the clients for Twisted and asyncio share; only type checkers read this."""
+"""The names that both the Twisted and asyncio clients export.  Only type checkers import this."""
 
 from uring.client.assignments.assignment import Assignment as Assignment
 from uring.client.assignments.assignments import AssignmentInfo as AssignmentInfo

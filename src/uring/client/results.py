@@ -1,4 +1,4 @@
-"""The results of calls.  Import them only when they are needed: attrs takes long to import."""
+"""The classes that client methods return.  Import them lazily, because attrs is slow to load."""
 
 from __future__ import annotations
 
@@ -13,10 +13,14 @@ from uring.client.values import Value, from_json, key_from_json
 
 @frozen
 class Item:
-    """A key with its value, its first and latest revisions, and its ``lease`` (0 if none).
+    """A key with its value and metadata.
 
-    etcd clients can store keys that are not UTF-8.  Like file names, these are decoded with
-    ``surrogateescape``, and can be used in transactions.
+    :ivar key: The key.  etcd clients can store keys that are not valid UTF-8.  Such keys are
+        decoded with ``surrogateescape``, like file names, and can be used in transactions.
+    :ivar value: A string, or bytes if the value is not valid UTF-8.
+    :ivar created: The revision at which the key was created.
+    :ivar revision: The revision at which the key was last modified.
+    :ivar lease: The ID of the lease that the key is attached to, or 0 if there is none.
     """
 
     key: str
@@ -28,7 +32,12 @@ class Item:
 
 @frozen
 class Page:
-    """A page of keys as of ``revision``; ``cursor`` fetches the next, and is None on the last."""
+    """One page of keys, returned by :meth:`uring.client.Client.page`.
+
+    :ivar items: An :class:`Item` for each key, sorted by key.
+    :ivar revision: The revision at which the keys were read.
+    :ivar cursor: The value to pass as ``cursor`` to get the next page, or None on the last page.
+    """
 
     items: tuple[Item, ...]
     revision: int
@@ -37,7 +46,11 @@ class Page:
 
 @frozen
 class Swap:
-    """The result of a compare-and-swap; if it failed, ``current`` is the value that was found."""
+    """The result of a compare-and-swap, returned by :meth:`uring.client.Client.cas`.
+
+    :ivar stored: Whether the comparison succeeded and the new value was stored.
+    :ivar current: If the comparison failed, the key's actual value, or None if the key is missing.
+    """
 
     stored: bool
     current: Value | None = None
@@ -45,7 +58,13 @@ class Swap:
 
 @frozen
 class TxnResult:
-    """Whether a transaction's comparisons succeeded, and the result of each operation it ran."""
+    """The result of a transaction.
+
+    :ivar succeeded: Whether all comparisons held, so that the ``then`` operations ran.
+    :ivar revision: The cluster's revision after the transaction.
+    :ivar results: For each operation that ran, the :class:`Item` as it was before that operation,
+        or None if the key did not exist.
+    """
 
     succeeded: bool
     revision: int
@@ -53,7 +72,7 @@ class TxnResult:
 
 
 def parse_item(found: Any) -> Item:
-    """Return a key that is given as JSON.  Raises ProtocolError."""
+    """Build an Item from decoded JSON, or raise ProtocolError if the data is malformed."""
     with parsing(found, "a key"):
         return Item(
             key_from_json(found["key"]),
@@ -65,7 +84,7 @@ def parse_item(found: Any) -> Item:
 
 
 def parse_txn(found: Any) -> TxnResult:
-    """Return the result of a transaction that is given as JSON.  Raises ProtocolError."""
+    """Build a TxnResult from decoded JSON, or raise ProtocolError if the data is malformed."""
     with parsing(found, "the result of a transaction"):
         results = tuple(None if each is None else parse_item(each) for each in found["results"])
         return TxnResult(bool(found["succeeded"]), int(found["revision"]), results)
@@ -73,7 +92,13 @@ def parse_txn(found: Any) -> TxnResult:
 
 @define(unsafe_hash=True)  # one is made for each command, and a frozen class would be slower
 class Reply(Status):
-    """A reply to a command: ``code`` is an HTTP status, and ``error`` describes any failure."""
+    """A node's reply to one command.
+
+    :ivar rid: The ID of the request, or None if the command had no ID of its own.
+    :ivar code: An HTTP status code.
+    :ivar data: The command's result.
+    :ivar error: The details of the error, or None if the command succeeded.
+    """
 
     rid: int | None
     code: int
@@ -83,13 +108,20 @@ class Reply(Status):
 
 @frozen
 class RingNode:
-    """One node of the ring and the vnodes it owns."""
+    """A worker in the ring.
+
+    :ivar id: The worker's name.
+    :ivar vnodes: The numbers of the vnodes (shares of data) that the worker owns.
+    """
 
     id: str
     vnodes: tuple[int, ...]
 
 
 def parse_ring(answer: Any) -> list[RingNode]:
-    """Return the nodes of a ring, in the order of adding.  Raises ProtocolError."""
+    """Build a list of RingNodes from decoded JSON, in the order in which they were added.
+
+    Raises ProtocolError if the data is malformed.
+    """
     with parsing(answer, "a ring"):
         return [RingNode(str(node["id"]), tuple(map(int, node["vnodes"]))) for node in answer]

@@ -1,4 +1,4 @@
-"""A key that shows that this process is running, and is registered again after a lease is lost."""
+"""Maintains a key that shows this process is alive, and recreates the key if its lease is lost."""
 
 from __future__ import annotations
 
@@ -22,9 +22,10 @@ if TYPE_CHECKING:
 
 
 class Session:
-    """Keeps a key in ``folder`` under a lease, from :meth:`open` to :meth:`close`.
+    """Keeps a leased key in ``folder`` from :meth:`open` until :meth:`close`.
 
-    The witness renews the lease of a blocked event loop for at least ``silent_for`` seconds.
+    If the event loop is blocked, the witness keeps renewing the lease for at least ``silent_for``
+    seconds.
     """
 
     def __init__(
@@ -43,7 +44,7 @@ class Session:
         """The keys that :meth:`_follow` has seen, as of :attr:`revision`."""
         self.revision = 0
         self.error: BaseException | None = None
-        """Why the session is closed."""
+        """The exception that closed the session, or None while it is open."""
         self._context, self._state, self._folder = context, context.state, folder.removesuffix("/")
         self._silent_for = silent_for and silent_for + ttl / RENEWALS  # since the last renewal
         self._uses_witness, self._is_published = uses_witness, False
@@ -52,7 +53,7 @@ class Session:
 
     @property
     def key(self) -> str:
-        """The key of this process; empty while it has no lease."""
+        """This process's key, or an empty string while it has no lease."""
         return "" if self.lease is None else self.key_of(self.lease.id)
 
     def key_of(self, lease: int) -> str:
@@ -81,14 +82,17 @@ class Session:
     # -- opening and closing ---------------------------------------------------------------------
 
     def open(self, *tasks: Awaitable[None]) -> None:
-        """Register in the background.  The session is closed if one of ``tasks`` exits."""
+        """Register this process in the background, and start ``tasks``.
+
+        The session closes if any of the tasks exits.
+        """
         self._state.resources[self] = None
         for task in (*tasks, self._stay_registered()):
             self._tasks.append(self.runtime.start(task, self._check_tasks))
         self._check_tasks()
 
     async def close(self) -> None:
-        """Revoke the lease; in the background, if no node answers."""
+        """Close the session and revoke its lease, retrying in the background if necessary."""
         lease = self.lease
         self.fail(self.runtime.Cancelled())
         if lease is not None:
@@ -100,7 +104,7 @@ class Session:
         self.fail(self.runtime.Cancelled())
 
     def fail(self, error: BaseException) -> None:
-        """Close the session, and let the lease expire."""
+        """Close the session because of ``error``, and let its lease expire."""
         if self.error is not None:
             return
         self.error = error
@@ -136,7 +140,7 @@ class Session:
             await self.runtime.sleep(RETRY_SECONDS)
 
     async def publish(self) -> None:
-        """Store the key, with a new lease if there is none.  Raises UringError."""
+        """Store the session's key, first creating a lease if necessary, or raise UringError."""
         lease = self.lease
         if lease is None:
             witness = self._context.witness if self._uses_witness else None
@@ -166,7 +170,7 @@ class Session:
         self._changed.notify()
 
     def lose_lease(self, reason: str) -> None:
-        """Give the lease up, so that other processes take over what it holds."""
+        """Give up the lease, so that other processes can take over this process's work."""
         lease, self.lease, self.registered_at = self.lease, None, 0
         if lease is not None:
             if self.error is None:

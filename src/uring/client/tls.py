@@ -1,4 +1,4 @@
-"""Deprecated: the argument ``trust`` of a ``RingMember`` that is created without a client."""
+"""Deprecated: the type of the ``trust`` argument in the old ``RingMember`` signature."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from uring.runtime.tls_contexts import authorities
 
 @define
 class TlsTrust:
-    """The files for TLS.  Raises ValueError if one of them cannot be used."""
+    """The files that a client uses for TLS.  Raises ValueError if any of them is unusable."""
 
     file: str | None = None
-    """The trusted authorities; None for those of the operating system."""
+    """The path of the CA file, or None to use the operating system's trust store."""
     certificate: tuple[str, str] | None = None
-    """The client's own certificate, with its chain, and its key."""
+    """The paths of the client's certificate chain and private key."""
 
     def __attrs_post_init__(self) -> None:
         if self.file is not None or self.certificate is not None:

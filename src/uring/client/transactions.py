@@ -1,4 +1,4 @@
-"""The comparisons and operations of a transaction."""
+"""Functions that build the comparisons and operations of a transaction."""
 
 from __future__ import annotations
 
@@ -16,17 +16,25 @@ _OPERATORS = {"=": operator.eq, "!=": operator.ne, "<": operator.lt, ">": operat
 
 
 def compare(key: str, target: str, to: Value | int, op: str = "=") -> dict[str, Any]:
-    """Build a comparison for a transaction.
+    """Build a condition for the ``compare`` list of a transaction.
 
-    It tests the "revision", "created" revision, "lease" or "value" of ``key``.  A missing key has 0
-    for its revisions and lease.
+    For example, ``compare("a", "created", 0)`` holds if the key "a" does not exist.
+
+    :param target: Which property of ``key`` to test: its "value", its "lease", the "revision" of
+        its last change, or the revision at which it was "created".  For a missing key, the last
+        three are 0.
+    :param to: The value to compare the property with.
+    :param op: The operator: "=", "!=", "<" or ">".
     """
     value = to if isinstance(to, int) else to_json(to)
     return {"key": key_to_json(key), "target": target, "op": op, "to": value}
 
 
 def put_op(key: str, value: Value, lease: int = 0) -> dict[str, Any]:
-    """Build a transaction operation that stores ``value``."""
+    """Build a transaction operation that stores ``value`` under ``key``.
+
+    If ``lease`` is given, the key is deleted when that lease expires or is revoked.
+    """
     return {"Put": {"key": key_to_json(key), "store": to_json(value), "lease": lease}}
 
 
@@ -41,7 +49,7 @@ def delete_op(key: str) -> dict[str, Any]:
 
 
 def holds(comparison: Mapping[str, Any], item: Item | None) -> bool:
-    """Evaluate a result of :func:`compare` for its key, as a node would."""
+    """Evaluate a comparison from :func:`compare` against ``item`` locally, as a node would."""
     target, test = comparison["target"], _OPERATORS[comparison["op"]]
     if target != "value":
         return test(getattr(item, target, 0), comparison["to"])
@@ -49,7 +57,10 @@ def holds(comparison: Mapping[str, Any], item: Item | None) -> bool:
 
 
 def as_list(name: str, elements: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
-    """Return the comparisons or operations of a transaction.  Raises InvalidType."""
+    """Return a transaction's comparisons or operations as a list.
+
+    Raises InvalidType if the caller passed a single element instead of a sequence.
+    """
     if isinstance(elements, dict | str):
         raise InvalidType(f"{name} must be a list; write {name}=[...] also for one element")
     return list(elements)

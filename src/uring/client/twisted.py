@@ -20,9 +20,16 @@ except ModuleNotFoundError as error:
 class Client(BaseClient):
     """A uring client for Twisted.
 
-    Calls are retried, with failover to other nodes, until ``timeout`` expires.  They then raise a
-    UringError: Unavailable if the call had no effect, or OutcomeUnknown if a write may have taken
-    effect.
+    Takes the same arguments as :class:`uring.client.sync.Client`, plus those listed below.
+
+    A failed call is retried, on other nodes if necessary, until ``timeout`` expires.  The client
+    then raises Unavailable if the call had no effect, or OutcomeUnknown if a write may have been
+    applied.
+
+    :param reactor: The reactor to use; defaults to the global one.  Tests can pass a ``Clock``.
+    :param http: A treq client.  If given, all calls go through it to the REST API.
+    :param patience: Deprecated; use ``timeout`` and ``attempt_timeout`` instead.
+    :param repeat: Deprecated; use ``retry`` instead.
     """
 
     reactor: Any = None
@@ -43,11 +50,7 @@ class Client(BaseClient):
         patience: float | None = None,
         repeat: bool | None = None,
     ) -> None:
-        """Use the nodes at ``endpoints``; see :class:`uring.client.sync.Client`.
-
-        In tests, ``reactor`` can be a Clock.  ``http`` is a client of treq, which then sends all
-        calls to the REST API.  ``patience`` and ``repeat`` are deprecated.
-        """
+        """Configure the client without connecting.  The class docstring describes the arguments."""
         given = configure(
             endpoints,
             timeout,

@@ -1,4 +1,4 @@
-"""Keys and values, and their form in JSON."""
+"""Converts keys and values to and from their JSON representation."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from uring.client.errors import InvalidType
 
 Value = str | bytes
-"""A text, or bytes that are not UTF-8."""
+"""A stored value: a string, or bytes if the value is not valid UTF-8."""
 
 if TYPE_CHECKING:  # the TypeVar of Python 3.11 has no default
     import typing_extensions
@@ -20,7 +20,7 @@ else:
 
 
 def check_value(value: Any) -> Any:
-    """Return ``value``.  Raises InvalidType unless it is a text or bytes."""
+    """Return ``value``, or raise InvalidType if it is neither a string nor bytes."""
     if not isinstance(value, str | bytes | bytearray | memoryview):
         raise InvalidType(
             f"a value must be str or bytes, not {type(value).__name__}; convert it, for example "
@@ -30,14 +30,14 @@ def check_value(value: Any) -> Any:
 
 
 def to_json(value: Value) -> Any:
-    """Return a value as it is in JSON: a text, or {"base64": ...} for bytes."""
+    """Return the JSON form of a value: the string itself, or ``{"base64": ...}`` for bytes."""
     if isinstance(value, str):
         return value
     return {"base64": b64encode(check_value(value)).decode()}
 
 
 def from_json(found: Any) -> Value:
-    """Return the value that :func:`to_json` was given."""
+    """Convert a value from its JSON form; the inverse of :func:`to_json`."""
     return b64decode(found["base64"]) if isinstance(found, dict) else str(found)
 
 
@@ -47,12 +47,12 @@ def value_bytes(value: Value) -> bytes:
 
 
 def key_bytes(key: str) -> bytes:
-    """Return the bytes of a key; :class:`uring.client.Item` describes those that are not UTF-8."""
+    """Encode a key as bytes, restoring any invalid UTF-8 from its surrogate escapes."""
     return key.encode(errors="surrogateescape")
 
 
 def key_to_json(key: str) -> Any:
-    """Return a key as it is in JSON.  An invalid one is left to the checks of the request."""
+    """Return the JSON form of a key.  An invalid key is passed through, to be rejected later."""
     if isinstance(key, str) and not key.isascii():
         try:
             key_bytes(key).decode()
@@ -64,6 +64,6 @@ def key_to_json(key: str) -> Any:
 
 
 def key_from_json(found: Any) -> str:
-    """Return the key that :func:`key_to_json` was given."""
+    """Convert a key from its JSON form; the inverse of :func:`key_to_json`."""
     key = from_json(found)
     return key if isinstance(key, str) else key.decode(errors="surrogateescape")

@@ -1,4 +1,4 @@
-"""A WebSocket of the program's own, from ``connect_websocket()``: commands and subscriptions."""
+"""A dedicated WebSocket for raw commands and subscriptions, opened by ``connect_websocket()``."""
 
 from __future__ import annotations
 
@@ -39,9 +39,11 @@ def _as_runtime(given: Any) -> Runtime:
 
 @define(eq=False, slots=False)
 class WebSocketSession:
-    """A session on one WebSocket, which it controls through ``send_text`` and ``hang_up``.
+    """A WebSocket for raw commands, returned by :meth:`uring.client.Client.connect_websocket`.
 
-    Its futures are Deferreds under Twisted, and asyncio futures under asyncio.
+    Unlike the client, a session never retries a command or switches to another node.  The futures
+    that it returns are Deferreds under Twisted, and asyncio futures under asyncio.  See
+    docs/reference/websocket.md for the commands.
     """
 
     _runtime: Runtime = field(converter=_as_runtime)
@@ -51,7 +53,7 @@ class WebSocketSession:
     _abort: Callable[[], None] | None = None
     _close_waiters: list[Future[None]] = field(factory=list, init=False)
     observer: Callable[[dict[str, Any]], None] | None = field(default=None, init=False)
-    """Gets every message instead of the session: a watch has its own protocol."""
+    """An optional callback that receives every message in place of the session."""
     _rids: Iterator[int] = field(factory=lambda: itertools.count(1), init=False)
     _waiting: dict[int, Callable[[Reply | UringError], None]] = field(factory=dict, init=False)
     _listeners: dict[str, list[EventListener]] = field(factory=dict, init=False)
@@ -87,36 +89,40 @@ class WebSocketSession:
             self.closed.add_done_callback(lambda _: liveness.stop())
 
     def send(self, message: dict[str, Any] | list[dict[str, Any]]) -> None:
-        """Send a message; raises Unavailable if the connection is closed."""
+        """Send a raw message without waiting for a reply.
+
+        Raises Unavailable if the connection is closed.
+        """
         if self._close_reason is not None:
             raise Unavailable(f"the connection is closed ({self._close_reason})")
         self._send_text(encode(message))
 
     async def close(self) -> None:
+        """Close the connection gracefully, and wait until it is closed."""
         if self._close_reason is None:
             self._hang_up()
             await self.closed
 
     async def select(self, protocol: str) -> None:
-        """Choose the protocol ("KV", "MRing", ...) of the commands that follow."""
+        """Select the protocol, such as "KV" or "MRing", for subsequent commands."""
         (await self.request("Select", protocol=protocol)).expect(200)
 
     def request(self, command: str, **fields: Any) -> Future[Reply]:
-        """Send one command of the selected protocol; the future fires with its reply.
+        """Send a command in the selected protocol, and return a future for its :class:`Reply`.
 
-        Fails with OutcomeUnknown if the connection is lost, or if no reply comes in time.
+        The future fails with OutcomeUnknown if the connection is lost or the reply times out.
         """
         rid = next(self._rids)
         return self._ask({command: {"rid": rid, **fields}}, [rid])
 
     def request_as(self, protocol: str, command: str, **fields: Any) -> Future[Reply]:
-        """Send one command of ``protocol``, regardless of which protocol is selected."""
+        """Like :meth:`request`, but use ``protocol`` instead of the selected protocol."""
         rid = next(self._rids)
         message = {command: {"rid": rid, **fields}}
         return self._ask({"As": {"protocol": protocol, "cmd": message}}, [rid])
 
     async def execute_as(self, protocol: str, command: str, **fields: Any) -> Any:
-        """Send one command of ``protocol``, and return the reply's data or raise its error."""
+        """Send a command in ``protocol``, and return the reply's data or raise its error."""
         return (await self.request_as(protocol, command, **fields)).expect(200, 201).data
 
     async def get(self, key: str) -> str | None:
@@ -124,19 +130,20 @@ class WebSocketSession:
         return (await self.request_as("KV", "Get", key=key)).expect(200, 404).data
 
     async def put(self, key: str, value: str) -> str | None:
-        """Store ``value`` under ``key``; return the value it replaced."""
+        """Store ``value`` under ``key``, and return the previous value or None."""
         return await self.execute_as("KV", "Put", key=key, store=value)
 
     async def delete(self, key: str) -> str | None:
-        """Remove ``key``; return the value it had."""
+        """Delete ``key``, and return its previous value, or None if it did not exist."""
         return (await self.request_as("KV", "Delete", key=key)).expect(200, 404).data
 
     def batch(self, commands: Sequence[tuple[str, Mapping[str, Any]]]) -> Future[list[Reply]]:
-        """Send up to ``BATCH_COMMANDS_MAX`` commands of the selected protocol in one message.
+        """Send up to 1024 commands in one message, using the selected protocol.
 
-        ``commands`` are (name, fields) pairs, such as ("Put", {"key": "k", "store": "v"}).  The
-        future fires with the replies in the same order.  Any reply may be an error.  A batch is not
-        a transaction.
+        ``commands`` is a list of (name, fields) pairs, such as
+        ``("Put", {"key": "k", "store": "v"})``.  Returns a future for the list of replies, in the
+        same order.  A batch is not a transaction: each command succeeds or fails on its own, so
+        check every reply.
         """
         if not 0 < len(commands) <= BATCH_COMMANDS_MAX:
             raise ValueError(f"a batch must have 1 to {BATCH_COMMANDS_MAX} commands")
@@ -175,20 +182,20 @@ class WebSocketSession:
         return future
 
     def listen(self, channel: str, listener: EventListener) -> None:
-        """Subscribe to "kv", "mring", or "uring"; ``listener`` is called with each event."""
+        """Call ``listener`` with each event on ``channel``, which is "kv", "mring" or "uring"."""
         if channel not in self._listeners:
             self.send({"Subscribe": {"channel": channel}})
         self._listeners.setdefault(channel, []).append(listener)
 
     def subscribe(self, channel: str) -> Subscription[dict[str, Any]]:
-        """Subscribe to a channel; iterate over its events with ``async for``."""
+        """Subscribe to ``channel``, and return a :class:`Subscription` that yields its events."""
         subscription = Subscription[dict[str, Any]](Condition(self._runtime), channel)
         self.listen(channel, subscription._add)
         self.closed.add_done_callback(lambda _: subscription._finish())
         return subscription
 
     def text_received(self, payload: bytes) -> None:
-        """Handle one message from the server."""
+        """Handle a message from the node.  Called by the transport, not by applications."""
         found = json_or_text(payload)
         for message in found if isinstance(found, list) else [found]:
             match message:
@@ -210,7 +217,7 @@ class WebSocketSession:
                 self._runtime.log.failure("a listener of {channel} failed", channel=channel)
 
     def connection_lost(self, reason: str) -> None:
-        """Fail all pending requests, and close the subscriptions."""
+        """Fail all pending requests, and end the subscriptions.  Called by the transport."""
         if self._close_reason is None:
             self._close_reason = reason
             waiting, self._waiting = self._waiting, {}
@@ -222,10 +229,10 @@ class WebSocketSession:
 
 
 async def connect(runtime: Runtime, transport: Transport, timeout: float) -> WebSocketSession:
-    """Open a WebSocket to the present endpoint.
+    """Open a WebSocket to the current node, and return its session.
 
-    Raises Unavailable if that fails or takes longer than ``timeout`` seconds, and Unauthorized if
-    the node does not accept the token.
+    Raises Unavailable if connecting fails or takes longer than ``timeout`` seconds.  Raises
+    Unauthorized if the node rejects the access token.
     """
 
     def send_text(text: bytes) -> None:

@@ -1,6 +1,7 @@
-"""One owner for each named item; see :meth:`uring.client.Client.assignments`.
+"""Assigns each named item to one worker; see :meth:`uring.client.Client.assignments`.
 
-Start with ``assignments.py``, the public class.  Leases, placement and takeover are those of
-partitions.  For each partition of a worker, ``follower.py`` watches the items, and starts a
-``runner.py`` for each, which calls the user's work with an ``assignment.py``.
+Start with ``assignments.py``, which defines the public class.  Leases, placement and failover are
+provided by partitions.  ``follower.py`` watches the items in each partition that a worker owns, and
+starts a runner for each item.  ``runner.py`` calls the user's function, passing it the Assignment
+defined in ``assignment.py``.
 """

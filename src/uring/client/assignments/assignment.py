@@ -1,4 +1,4 @@
-"""An item that a worker holds."""
+"""An item that is assigned to this worker."""
 
 from __future__ import annotations
 
@@ -13,13 +13,14 @@ from uring.runtime.base import Condition
 
 
 class Assignment(FencedKey):
-    """An item that is assigned to this worker.
+    """An item that this worker owns, passed to the ``work`` function of :meth:`Assignments.run`.
 
-    ``is_held``, ``wait_lost`` and ``txn`` work as they do on a lock.  The worker loses the item
-    when the item is removed, gets new data, or moves to another worker.
+    The worker loses the item when the item is removed, gets new data, or moves to another worker.
+    Use :attr:`is_held` or :meth:`wait_lost` to find out when to stop working on it.
     """
 
     name: str
+    """The name of the item."""
     data: Any
     """The JSON data with which the item was added."""
 
@@ -36,31 +37,34 @@ class Assignment(FencedKey):
 
     @property
     def key(self) -> str:
-        """The item's key."""
+        """The key under which the item is stored."""
         return self._stored.key
 
     @property
     def title(self) -> str:
-        """The item's name, as shown in messages."""
+        """A description of the item, for use in log and error messages."""
         return f"item {self.name!r} of {self.key.split('/')[1]!r}"
 
     @property
     def is_held(self) -> bool:
         """Whether this worker still owns the item.
 
-        This turns False before another worker can own the item.  The worker notices a removal or a
-        change after a short delay, but :meth:`txn` fails immediately.
+        The value becomes False before any other worker can own the item.  If the item is removed or
+        changed, the value becomes False after a short delay, but :meth:`txn` fails immediately.
         """
         return self._loss is None and self._part.is_held
 
     @property
     def fences(self) -> list[dict[str, Any]]:
-        """Comparisons that make a transaction fail unless this worker still holds the item."""
+        """The transaction conditions that hold only while this worker still owns the item.
+
+        Add them to the ``compare`` list of the client's ``txn`` to guard your own transactions.
+        """
         return self._fences()
 
     @property
     def fence(self) -> dict[str, Any]:
-        """Raise AttributeError, because an item needs two comparisons.  Use :attr:`fences`."""
+        """Not available on an item, which needs two conditions.  Use :attr:`fences` instead."""
         raise AttributeError("an item needs two comparisons; use `fences` instead of `fence`")
 
     def _fences(self) -> list[dict[str, Any]]:

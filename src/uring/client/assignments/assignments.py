@@ -1,4 +1,4 @@
-"""A set of items, which any process can change, and any number of workers serve."""
+"""A set of named items that any process can edit, and that workers divide among themselves."""
 
 from __future__ import annotations
 
@@ -42,19 +42,28 @@ if TYPE_CHECKING:
 
 @frozen
 class AssignmentInfo:
-    """A stored item, whether or not a worker is running it."""
+    """A stored item, returned by :meth:`Assignments.get` and :meth:`Assignments.list`.
+
+    :ivar name: The name of the item.
+    :ivar data: The JSON data with which the item was added.
+    :ivar error: The last error from the item's work, or None.  The error is cleared once the work
+        has run for 30 seconds without failing.
+    """
 
     name: str
     data: Any
     error: str | None
-    """The last error of the item's work; cleared after 30 seconds without errors."""
 
 
 class Assignments:
-    """A set of items that workers share; see :meth:`uring.client.Client.assignments`."""
+    """A set of items divided among workers, returned by :meth:`uring.client.Client.assignments`.
+
+    Any process can add and remove items.  A process becomes a worker by calling :meth:`run`.
+    """
 
     _can_fork = True
     name: str
+    """The name of the set."""
 
     def __init__(
         self, context: Context, name: str, count: int, worker: WorkerOptions, grace: float
@@ -80,7 +89,7 @@ class Assignments:
 
     @property
     def partitions(self) -> Partitions:
-        """The underlying partition set, whose ``drain``, ``number`` and ``resize`` you can call."""
+        """The underlying :class:`Partitions`, which you can use to drain this worker or resize."""
         if self._is_running and self._context.runtime.has_ended(self._running_in):  # after a fork
             self._partitions, self._is_running = self._new_partitions(), False
         return self._partitions
@@ -88,11 +97,11 @@ class Assignments:
     # -- from any process ------------------------------------------------------------------------
 
     async def add(self, name: str, data: Any = None) -> bool:
-        """Add the item ``name``, or replace its ``data``, which restarts its work.
+        """Add the item ``name``, or replace its ``data`` and restart its work if it exists.
 
-        Returns False, and leaves the work running, if the item already exists with the same data.
-        ``data`` is JSON of a limited size (docs/reference/limits.md).  Raises ValueError or
-        TypeError for an invalid argument.
+        Returns True if anything changed.  If the item already has the same data, its work keeps
+        running and the result is False.  ``data`` can be any JSON-serializable value of up to 64
+        KiB.  Raises ValueError or TypeError for an invalid argument.
         """
         key, record = self._keys.item(_check_name(name)), _encode(data)
         store = [put_op(key, record), delete_op(self._keys.error(name))]
@@ -100,9 +109,10 @@ class Assignments:
         return not done.succeeded
 
     async def remove(self, name: str) -> bool:
-        """Remove the item ``name``, and return whether there was one.
+        """Remove the item ``name``, and return whether it existed.
 
-        This does not wait for its work to stop, but the work's ``txn`` fails from now on.
+        This method does not wait for the item's work to stop.  However, any further ``put`` or
+        ``txn`` on the worker's :class:`Assignment` raises LockLost.
         """
         key = self._keys.item(_check_name(name))
         delete = [delete_op(key), delete_op(self._keys.error(name))]
@@ -110,7 +120,7 @@ class Assignments:
         return done.succeeded
 
     async def get(self, name: str) -> AssignmentInfo | None:
-        """Return the item ``name``, or None if it does not exist."""
+        """Return an :class:`AssignmentInfo` for the item ``name``, or None if it does not exist."""
         calls = self._context.calls
         item = await calls.get(self._keys.item(_check_name(name)), detail=True)
         if item is None:
@@ -118,9 +128,10 @@ class Assignments:
         return _as_info(name, item, await calls.get(self._keys.error(name), detail=True))
 
     async def list(self, prefix: str = "", *, failing: bool = False) -> list[AssignmentInfo]:
-        """Return the items whose names start with ``prefix``, sorted by name.
+        """Return an :class:`AssignmentInfo` for each item whose name starts with ``prefix``.
 
-        With ``failing``, return only those that have an error.
+        The list is sorted by name.  With ``failing=True``, it includes only items that have an
+        error.
         """
         check_text("prefix", prefix)
         check_flag("failing", failing)
@@ -134,7 +145,7 @@ class Assignments:
         return {name: each async for each in stored if (name := self._keys.name_in(each.key))}
 
     async def owner(self, name: str) -> Owner | None:
-        """Return the owner of the item ``name``, or None if the item is unowned or missing."""
+        """Return the :class:`Owner` of the item ``name``, or None if it is unowned or missing."""
         item = await self._context.calls.get(self._keys.item(_check_name(name)), detail=True)
         with suppress(NotFound):  # no worker has started yet
             if item is not None and (owner := await self.partitions.owner(name)):
@@ -150,12 +161,17 @@ class Assignments:
         *,
         max_items: int | None = None,
     ) -> None:
-        """Run ``work(item)`` for each item that this worker owns, until SIGTERM or :meth:`stop`.
+        """Join as a worker, and call ``work(item)`` for each item that this worker is assigned.
 
-        Work that returns or raises is restarted with backoff.  When an item is removed, changed or
-        moved, its work is told to stop.  If stopping takes longer than ``stop_within`` seconds,
-        this process is killed.  Items beyond ``max_items`` get an error, and wait until there is
-        room.  See docs/reference/limits.md for the default of ``max_items``.
+        Runs until SIGTERM or :meth:`stop`.  If ``work`` returns or raises an exception, it is
+        restarted with backoff.  When an item is removed, changed or moved, its work is told to
+        stop: a coroutine is cancelled, and blocking code must check ``item.is_held``.
+
+        :param stop_within: If given, this process is killed when work takes longer than this many
+            seconds to stop.
+        :param max_items: The most items that this worker runs at a time.  Additional items are
+            marked with an error, and wait until there is room.  Defaults to 2000 in the blocking
+            client, and 50,000 in asyncio and Twisted.
         """
         runtime = self._context.runtime
         runtime.check_work(work)

@@ -1,4 +1,4 @@
-"""Stores the last errors of the items of one partition, where other processes can see them."""
+"""Stores the last error of each item in a partition, so that other processes can see it."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ RETRY_SECONDS = 1.0
 
 
 class ErrorStore:
-    """Writes one error at a time, so that many failing items cannot delay the worker's lease."""
+    """Writes item errors one at a time, so that a flood of errors cannot delay lease renewals."""
 
     def __init__(self, keys: Keys, part: Partition) -> None:
         self._keys, self._part = keys, part
@@ -28,7 +28,7 @@ class ErrorStore:
         self._writing: Cancellable | None = None
 
     def report(self, name: str, item: Item, error: str | None) -> None:
-        """Store or delete the error of ``item``, unless the item has changed by then."""
+        """Store the error for ``item``, or clear it if None, unless the item changes first."""
         self._pending[self._keys.error(name)] = item, error
         self._changed.notify()
 

@@ -1,4 +1,4 @@
-"""Follows the items of one partition, and keeps one runner for each."""
+"""Watches the items in one partition, and keeps a runner going for each item."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Follower:
         self._changed = Condition(self._runtime)
 
     async def serve(self) -> None:
-        """Serve the items until this is cancelled, and return only when all work has finished."""
+        """Run the partition's items until cancelled, then wait for all of their work to finish."""
         try:
             await self._follow()
         except (Exception, self._runtime.Cancelled):  # after GeneratorExit, nothing can be awaited

@@ -19,11 +19,11 @@ from uring.recipes.assignments import Record
 from uring.runtime.base import Runtime
 
 THREADS_MAX, TASKS_MAX = 2000, 50_000
-"""The default ``max_items`` for blocking work, and for coroutines."""
+"""The default ``max_items`` for blocking work and for coroutines, respectively."""
 RECOVERED_SECONDS = PAUSE_SECONDS_MAX
 """Work that has run for this long has recovered from its errors."""
 STUCK_SECONDS = 3.0
-"""Work that continues for this long after its loss is reported."""
+"""Work that is still running this long after losing its item is reported as stuck."""
 RETURNED = "the work has returned, although it still holds the item"
 STUCK = "the work does not stop, although it has lost the item"
 
@@ -34,7 +34,7 @@ class _NoRoom(Exception):
 
 @define(eq=False)
 class Work:
-    """The user's function, which all items of a worker share."""
+    """The user's work function and its concurrency limit, shared by all of a worker's items."""
 
     runtime: Runtime
     function: Callable[[Assignment], Any]
@@ -65,7 +65,10 @@ class Work:
 
 
 class Runner:
-    """Serves one revision of an item.  ``report`` gets its last error, or None after a recovery."""
+    """Runs the work for one revision of an item.
+
+    ``report`` is called with each new error, and with None once the work has recovered.
+    """
 
     def __init__(
         self,
@@ -107,7 +110,7 @@ class Runner:
             await item._changed.until(lambda: item._loss, backoff)
 
     def close(self) -> None:
-        """Clean up after :meth:`serve`, which may have been cancelled before it began."""
+        """Clean up after :meth:`serve`, even if it was cancelled before it started."""
         self.item._lose("the worker stops")
         self._stop_limits.close()
 

@@ -1,6 +1,8 @@
-"""The client without nodes: for an ``etcd://`` address, an engine runs in the client's own loop.
+"""Lets the client use etcd directly, without uring nodes, when given an ``etcd://`` address.
 
-Start with ``transport.py``.  ``connection.py`` passes commands to the engine, ``operations.py``
-the other calls, and ``engine.py`` starts and stops it.  Only this part of the client imports
-packages of the node, so it needs the whole package uring.
+The engine that a node would normally run then runs in the client's own event loop.  This is the
+only part of the client that imports server code, so it needs the full uring package.
+
+Start with ``transport.py``.  ``connection.py`` passes key-value commands to the engine, and
+``operations.py`` handles the remaining calls.  ``engine.py`` starts and stops the engine.
 """

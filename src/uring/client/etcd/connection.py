@@ -1,4 +1,4 @@
-"""Commands for the engine in this process, which the same session as on a node carries out."""
+"""Passes commands to the in-process engine, using the same session class as a node does."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ from uring.etcd_engine.reactor_adapter import await_in
 from uring.runtime.base import Cancellable, Condition
 
 UNGATHERED_MAX = 2
-"""The number of unanswered commands from which on further ones are gathered."""
+"""Once this many commands are in flight, further commands are batched."""
 GATHER_SECONDS = 0.005
-"""The longest time for which they wait for the answers to earlier ones."""
+"""The longest that batched commands wait for the replies to earlier commands."""
 
 
 class _DirectSession(Session):
@@ -47,7 +47,7 @@ def _arguments(name: str, fields: dict[str, Any]) -> Any:
 
 
 class DirectConnection(Multiplexer):
-    """The conversation that all calls, watches and locks of a client share."""
+    """The connection to the in-process engine that all calls, watches and locks share."""
 
     socket: Conversation
 
@@ -60,7 +60,7 @@ class DirectConnection(Multiplexer):
 
 
 class Conversation:
-    """A :class:`~uring.client.transport.multiplexer.Channel` to a session."""
+    """An in-process :class:`~uring.client.transport.multiplexer.Channel` to an engine session."""
 
     _session: Session
     _timer: Cancellable
@@ -78,7 +78,10 @@ class Conversation:
         self._changed = Condition(engines.host)
 
     async def open(self, is_shared: bool) -> None:
-        """Raises UringError.  Unless it ``is_shared``, its messages are the WebSocket's JSON."""
+        """Open a session with the engine, or raise UringError.
+
+        A shared session exchanges Python objects.  Any other session uses the WebSocket's JSON.
+        """
         running = self._engines.enter(self)
         try:
             guard = await await_in(self._engines.host, running.guard())
@@ -101,9 +104,10 @@ class Conversation:
         self.is_open = self.is_connected = True
 
     def send(self, *messages: Any) -> None:
-        """Carry out commands.  Behind others, they wait for more, to share a request to etcd.
+        """Execute commands.  If others are in flight, wait briefly to batch them into one request.
 
-        The tasks of one loop send their commands together anyway.  Threads do not.
+        This mainly helps threads, because tasks in one event loop already send their commands
+        together.
         """
         if not self.is_open:
             return

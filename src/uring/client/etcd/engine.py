@@ -1,4 +1,4 @@
-"""The engine in the event loop of a client: it starts with the first call, and stops at the end."""
+"""Runs the etcd engine in a client's event loop, from the first call until the client is closed."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from uring.runtime.base import Runtime, Task
 
 
 class RunningEngine:
-    """An engine, from its first request until the client is closed."""
+    """A started etcd engine, which runs until the client is closed."""
 
     def __init__(self, host: Runtime, address: EtcdAddress, given: Configuration) -> None:
         runtime, limits = runtime_in(host), given.limits
@@ -40,7 +40,7 @@ class RunningEngine:
         self.engine.start()
 
     async def guard(self) -> Guard:
-        """Return the engine with the permissions of the client's token.  Raises UringError."""
+        """Return the engine, restricted to what the client's token allows, or raise UringError."""
         if not self.engine.is_current() or self.engine.access.required:
             try:
                 await self.engine.catch_up()
@@ -58,7 +58,7 @@ class RunningEngine:
 
 
 class EngineHost:
-    """The engine of one event loop, and its users."""
+    """Owns the engine for one event loop, and tracks the calls and connections that use it."""
 
     def __init__(self, host: Runtime, address: EtcdAddress, given: Configuration) -> None:
         self.host, self._address, self._given = host, address, given
@@ -109,7 +109,7 @@ class EngineHost:
             watched.release()
 
     async def close(self) -> None:
-        """Stop the engine when the calls have ended.  A later call starts one for itself."""
+        """Stop the engine once all calls have finished.  A later call starts a temporary engine."""
         self._is_closed = True
         self._stop_if_unused()
         if self._stopping is not None:

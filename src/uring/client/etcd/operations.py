@@ -1,4 +1,4 @@
-"""The operations of a client, carried out by the same tasks as behind the routes of a node."""
+"""Runs the client's administrative calls in-process, using a node's own REST handlers."""
 
 from __future__ import annotations
 
@@ -63,7 +63,10 @@ TASKS = (
 
 
 async def carry_out(running: RunningEngine, operation: Operation) -> Answer:
-    """Return the answer that a node would give.  Raises UringError if etcd cannot be used."""
+    """Run ``operation`` locally, and return the response that a node would have sent.
+
+    Raises UringError if etcd is unavailable or rejects the client.
+    """
     engine, name = running.engine, operation.name
     is_about_engine = name in _ABOUT_THE_ENGINE or name in _PUBLIC
     # Without a leader, this takes as long as the attempt to read the tokens.

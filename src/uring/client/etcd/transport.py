@@ -1,4 +1,4 @@
-"""The transport without nodes: its calls go straight to an engine in its own event loop."""
+"""The transport for ``etcd://`` addresses, which sends calls to an in-process engine."""
 
 from __future__ import annotations
 
@@ -27,7 +27,10 @@ from uring.runtime.tls_contexts import authorities
 
 
 def prepare(runtime: Runtime, given: Configuration) -> Callable[[], EtcdTransport]:
-    """Return what makes the transport of a loop.  Raises ValueError for an unusable address."""
+    """Return a factory that creates a transport for each event loop.
+
+    Raises ValueError if the etcd address is invalid.
+    """
     assert given.etcd is not None
     address = parse(given.etcd).with_defaults(given.ca, given.certificate)
     if address.ca or address.certificate:
@@ -38,7 +41,7 @@ def prepare(runtime: Runtime, given: Configuration) -> Callable[[], EtcdTranspor
 
 
 class EtcdTransport(failover.Transport):
-    """Has the retries of every transport.  The engine chooses among the members of etcd."""
+    """A transport with the usual retries, which leaves the choice of etcd member to the engine."""
 
     def __init__(self, host: Runtime, address: EtcdAddress, given: Configuration) -> None:
         super().__init__(host, address.endpoints[:1], given.limits, given.token)
@@ -74,7 +77,7 @@ class EtcdTransport(failover.Transport):
         await self._engines.close()
 
     async def fetch(self, path: str, write: object, limit: float | None = None) -> None:
-        """Only a backup is fetched, because watches have their connection."""
+        """Raise an error, because the only download is a backup, which needs uring nodes."""
         WithoutMembers().begin_backup()
 
     async def connection(self) -> DirectConnection:

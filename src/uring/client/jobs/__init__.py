@@ -1,7 +1,7 @@
-"""The job engine, which runs each due job in one process.
+"""The job engine, which runs each due job in exactly one process.
 
-Start with ``claim.py``, by which a process gets a run and records its outcome, and
-``execution.py``, which calls the user's function.  The retry rules are in
-:mod:`uring.recipes.retry_rules`, because the nodes use them too.  ``schedules`` and ``timers`` only
-decide what is due, and what is stored.
+Start with ``claim.py``, in which a process claims a run and records its outcome.  ``execution.py``
+calls the user's function.  The retry rules are in :mod:`uring.recipes.retry_rules`, because nodes
+use them too.  The ``schedules`` and ``timers`` packages only decide which jobs are due and how they
+are stored.
 """

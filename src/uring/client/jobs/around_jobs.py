@@ -1,6 +1,6 @@
-"""Calls a job within the context managers of ``client.around_jobs``.
+"""Calls a job inside the hooks registered with ``client.around_jobs``.
 
-A hook only observes: it can neither turn a failure into a success, nor a success into a failure.
+Once the job has run, a hook cannot change its outcome from failure to success, or vice versa.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from uring.client.jobs.run import RUN, Run
 
 
 def call_blocking(function: Callable[[Any], Any], run: Run, presented: Any) -> None:
-    """``presented`` is the run in the form that the blocking client shows."""
+    """Call a blocking job inside the hooks.  ``presented`` is the blocking wrapper for ``run``."""
     token = current_job.set((run.name, run.timer, run.id, run.attempt))
     try:
         if not run._context.job_hooks:
@@ -32,7 +32,11 @@ def call_blocking(function: Callable[[Any], Any], run: Run, presented: Any) -> N
 
 
 async def call_async(function: Callable[[Run], Any], run: Run) -> None:
-    """This must run in a task of its own, whose context keeps the current job."""
+    """Await a job inside the hooks.
+
+    Run this in its own task, because it sets the ``current_job`` context variable and never resets
+    it.
+    """
     current_job.set((run.name, run.timer, run.id, run.attempt))
     if not run._context.job_hooks:
         await _await_job(function, run)

@@ -1,4 +1,4 @@
-"""Sends the writes of many runs in few transactions, because many are due at the same time."""
+"""Batches the writes of many runs into a few transactions, since runs are often due together."""
 
 from __future__ import annotations
 
@@ -19,22 +19,24 @@ from uring.errors import Unavailable, UringError
 from uring.runtime.base import Condition, Future, Runtime, Task, resolve
 
 OPERATIONS_MAX = 128
-"""The comparisons, and the changes, that a transaction can have at our nodes and in etcd."""
+"""The maximum number of comparisons, and of operations, in a uring or etcd transaction."""
 CHARACTERS_MAX = 1 << 18
-"""The length of all values, which is then within etcd's limit for a request."""
+"""The maximum total length of a batch's values, which keeps it within etcd's request limit."""
 LINGER_SECONDS = 0.005
-"""The longest wait for the writes that follow from a transaction."""
+"""How long to wait after a transaction for follow-up writes to join the next batch."""
 _CLOSED = "the client was closed"
 
 
 class Outcome(NamedTuple):
+    """The result of one batched write."""
+
     revision: int
-    """The revision of the changes; 0 if a comparison has failed."""
+    """The revision of the write, or 0 if a comparison failed."""
     found: dict[str, Item]
-    """The existing keys among those that were read, or after a failure were compared."""
+    """The keys that the write read, or on failure the keys that it compared, if they exist."""
 
     def holds(self, comparisons: Sequence[dict[str, Any]]) -> bool:
-        """Tell after a failure whether these comparisons have held."""
+        """Return whether ``comparisons`` hold for the keys that were read after a failure."""
         return all(holds(each, self.found.get(each["key"])) for each in comparisons)
 
 
@@ -57,7 +59,7 @@ class _RepeatableCalls(KeyCalls):
 
 
 class Writer:
-    """Has one transaction under way at a time; the writes that come meanwhile share the next."""
+    """Sends one transaction at a time, and batches writes that arrive meanwhile into the next."""
 
     def __init__(self, calls: KeyCalls, runtime: Runtime) -> None:
         self._calls, self._runtime = calls, runtime
@@ -76,10 +78,11 @@ class Writer:
         changes: Sequence[dict[str, Any]],
         once: bool = False,
     ) -> Outcome:
-        """Change keys of one schedule or timer if the comparisons hold.  Raises UringError.
+        """Apply ``changes`` to the keys of one schedule or timer if ``comparisons`` hold.
 
-        They must compare revisions for equality.  Unless they fail after the changes, so that a
-        request can be repeated, it needs an idempotency key: ``once``.
+        The comparisons must test revisions for equality.  Normally they no longer hold once the
+        changes are applied, which makes the request safe to retry.  If they would still hold, pass
+        ``once=True`` to send an idempotency key.  Raises UringError if the request fails.
         """
         if self._is_closed:
             raise Unavailable(_CLOSED)

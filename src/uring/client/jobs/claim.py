@@ -1,6 +1,7 @@
 """Claims a run for this process, and records its outcome.
 
-Any request can get lost or arrive twice, so each transaction compares what it has read.
+Any request can be lost or delivered twice, so each transaction checks that the keys it depends on
+have not changed.
 """
 
 from __future__ import annotations
@@ -25,11 +26,11 @@ if TYPE_CHECKING:
 Operations: TypeAlias = Sequence[dict[str, Any]]
 """Comparisons or changes of a transaction."""
 Records: TypeAlias = Mapping[str, Item | None]
-"""Keys by their names; None for one that does not exist."""
+"""Stored items by key, with None for a key that does not exist."""
 
 
 class JobSession(Session):
-    """The session of a process that runs jobs, with its clock and its batches of writes."""
+    """The session of a process that runs jobs, which adds a job clock and a batching writer."""
 
     def __init__(self, context: Context, folder: str, ttl: float, silent_for: float | None) -> None:
         super().__init__(context, folder, ttl, silent_for)
@@ -48,7 +49,10 @@ class JobSession(Session):
 
 @define(eq=False)
 class Claim:
-    """The ``key`` that exists during one attempt of the schedule or timer ``name``."""
+    """The exclusive right to run one attempt of the schedule or timer ``name``.
+
+    The claim is represented by ``key``, which exists only during the attempt.
+    """
 
     session: JobSession
     name: str
@@ -65,10 +69,11 @@ class Claim:
         is_leased: bool = True,
         replaces: int = 0,
     ) -> Outcome | None:
-        """Store the key with a unique ``value``, together with ``changes``.
+        """Create the claim's key with a unique ``value``, and apply ``changes`` atomically.
 
-        The outcome's revision is the token, or 0 if another process was faster.  None means that
-        the lease was lost.  ``replaces`` is the revision of a claim that this one takes over.
+        Returns an Outcome whose revision is the fencing token, or 0 if another process won the
+        claim.  Returns None if the lease was lost.  To take over an existing claim, pass its
+        revision as ``replaces``.
         """
         is_free = compare(self.key, "revision", replaces)
         put = put_op(self.key, value, lease.id if is_leased else 0)
@@ -86,10 +91,11 @@ class Claim:
         changes: Callable[[Records], Operations | None],
         lease: HeldLease | None = None,
     ) -> bool:
-        """Delete the key and make ``changes(records)``; return whether this call has done so.
+        """Delete the claim's key and apply ``changes(records)``; return whether that succeeded.
 
-        ``records`` is the job's stored state as last seen.  If that has changed, as by a pause or a
-        new ``set``, ``changes`` is called again.  It returns None to leave everything as it is.
+        ``records`` is the job's stored state as last seen.  If the state has changed since, for
+        example because the job was paused, ``changes`` is called again with the new state.
+        ``changes`` can return None to write nothing.
         """
         while (wanted := changes(records)) is not None:
             are_same = [
@@ -109,10 +115,11 @@ class Claim:
         lease: HeldLease | None = None,
         once: bool = False,
     ) -> Outcome | None:
-        """Retry a transaction until it has an outcome; return None if that no longer matters.
+        """Retry a transaction until its outcome is known, or return None after giving up.
 
-        With a ``lease``, it matters only while that lasts.  A process that is stopping retries for
-        one TTL, and then gives up its lease, under which the run would stay claimed for ever.
+        If ``lease`` is given, retries stop when that lease is lost.  A process that is shutting
+        down retries for one TTL.  It then drops its lease, because the run would otherwise stay
+        claimed forever.
         """
         session, runtime = self.session, self.session.runtime
         give_up_at, first = runtime.seconds() + session.ttl, session.lease

@@ -1,4 +1,4 @@
-"""The time by which a worker starts jobs."""
+"""The clock that a worker uses to decide when jobs are due."""
 
 from __future__ import annotations
 
@@ -15,19 +15,19 @@ if TYPE_CHECKING:
 
 AHEAD_SECONDS_MAX = 60
 CHECK_SECONDS, RECHECK_SECONDS, RETRY_SECONDS = 3600, 10, 1
-"""The interval between comparisons of the clocks: normally, while they differ, after an error."""
+"""How often to compare clocks: normally, while they disagree, and after an error, respectively."""
 
 
 class JobClock:
-    """The wall clock, or the cluster's time while the wall clock is far ahead of it.
+    """The local wall clock, replaced by the cluster's time while the local clock is far ahead.
 
-    The cluster's time is extrapolated with the monotonic clock, so a jump of the wall clock is
-    noticed without a request.  ``on_change`` is called when :attr:`ahead` has changed.
+    The cluster's time is extrapolated from the monotonic clock, so a jump in the wall clock is
+    detected without a request.  ``on_change`` is called whenever :attr:`ahead` changes.
     """
 
     def __init__(self, context: Context, on_change: Callable[[], None]) -> None:
         self.ahead = 0
-        """The seconds by which the wall clock is ahead; 0 if that is within the tolerance."""
+        """How many seconds the wall clock is ahead, or 0 if it is within the tolerance."""
         self._context, self._runtime, self._on_change = context, context.runtime, on_change
         self._origin: float | None = None
         """The cluster's time when the monotonic clock was zero."""
@@ -42,22 +42,23 @@ class JobClock:
         return is_wrong
 
     def now_ms(self) -> int:
-        """Return the milliseconds since 1970."""
+        """Return the current time in milliseconds since the Unix epoch."""
         now = job_time(self._runtime)  # first, in case the clock jumps during this call
         if self._origin is not None and self.is_wrong():
             now = self._origin + self._runtime.seconds()
         return int(now * 1000)
 
     async def compare(self, timeout: float) -> None:
-        """Compare the clocks again, and wait for the first comparison.
+        """Request a new clock comparison, and wait until at least one has completed.
 
-        The wait is limited, because a proxy may let only the WebSocket through.
+        The wait is limited to ``timeout`` seconds, because a proxy may block everything but the
+        WebSocket.
         """
         self._request_comparison()
         await self._changed.until(lambda: self._was_compared, timeout)
 
     async def follow(self) -> None:
-        """Make the comparisons, until this is cancelled."""
+        """Compare the local clock with the cluster's periodically, until cancelled."""
         await self._changed.until(lambda: self._is_wanted)
         while True:
             try:

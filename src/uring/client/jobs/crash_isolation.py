@@ -1,4 +1,4 @@
-"""Separates the jobs that keep crashing from the other jobs of a client, which crash with them."""
+"""Runs jobs that keep crashing in isolation, so that they do not take other jobs down with them."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 Mark: TypeAlias = Callable[[bool], Awaitable[object]]
-"""Stores in the cluster whether an attempt is the only one of its client."""
+"""A callback that records in the cluster whether an attempt is its client's only running job."""
 DRAIN_SECONDS = 10.0
-"""The longest time that an isolated job waits for the jobs that are running already."""
+"""The longest that an isolated job waits for already running jobs to finish."""
 
 
 class CrashIsolation:
@@ -42,7 +42,11 @@ class CrashIsolation:
         return self._isolated is None
 
     def acquire(self, crashes: int, wake: Callable[[], None]) -> bool:
-        """Return whether a job that has crashed so often may be claimed; then :meth:`release`."""
+        """Return whether a job that has crashed ``crashes`` times may be claimed now.
+
+        After a True result, call :meth:`release` once the attempt is over.  After a False result,
+        ``wake`` is called when it is worth asking again.
+        """
         if crashes < SUSPECT_CRASHES:
             return True
         if self._has_suspect:
@@ -64,7 +68,7 @@ class CrashIsolation:
     # -- during an attempt -----------------------------------------------------------------------
 
     async def enter(self, run: object, mark: Mark | None, isolation_seconds: float) -> None:
-        """Wait until a job may start.  It has a ``mark`` if its crash can give its run up."""
+        """Wait until a job may start.  Pass ``mark`` if another crash would abandon the run."""
         if isolation_seconds:
             self._end_isolation()
             self._isolated = run, self._runtime.call_later(isolation_seconds, self._end_isolation)
@@ -74,7 +78,7 @@ class CrashIsolation:
             await self._update_marks()
 
     def keep(self, run: object) -> None:
-        """Count a job that is still running after its attempt is over."""
+        """Keep counting a stuck job as running, although its attempt is over."""
         self._runs[run] = None
 
     def leave(self, run: object) -> None:

@@ -1,4 +1,4 @@
-"""The arguments of a schedule or a timer that say when it is due."""
+"""Validates the arguments that say when a schedule or timer is due."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ _RANGE_TO_SUNDAY = re.compile(r"(?i)\b(MON|TUE|WED|THU|FRI|SAT|[1-7])-(?:SUN|0)\
 
 
 def now_ms(runtime: Runtime) -> int:
-    """Return the time of jobs, in milliseconds since 1970."""
+    """Return the job clock's current time, in milliseconds since the Unix epoch."""
     return int(job_time(runtime) * 1000)
 
 
 def check_time(name: str, time: datetime) -> int:
-    """Return the milliseconds since 1970, rounded up."""
+    """Validate an aware datetime, and return it as Unix milliseconds, rounded up."""
     if not isinstance(time, datetime):
         raise InvalidType(f"{name} must be a datetime, not {time!r}")
     if time.utcoffset() is None:
@@ -48,7 +48,7 @@ def check_time(name: str, time: datetime) -> int:
 
 
 def check_zone(zone: str | ZoneInfo) -> str:
-    """Return the name of a time zone that this machine knows."""
+    """Return the canonical name of ``zone``, or raise ValueError if the zone is unknown."""
     name = check_text("zone", zone.key if isinstance(zone, ZoneInfo) else zone)
     if not is_known_zone(name):
         name = _zones_by_lowercase_name().get(name.lower(), name)
@@ -64,7 +64,7 @@ def _zones_by_lowercase_name() -> dict[str, str]:
 def make_timetable(
     cron: str | None, every: float | timedelta | None, zone: str | ZoneInfo, now: int
 ) -> Timetable:
-    """Return the timetable for the arguments of a user.  Raises ValueError or TypeError."""
+    """Build a Timetable from the user's arguments, or raise ValueError or TypeError."""
     if (cron is None) == (every is None):
         raise InvalidValue('a schedule needs either cron, as in cron="0 3 * * *", or every=SECONDS')
     name = check_zone(zone)

@@ -1,4 +1,4 @@
-"""The texts that are stored about a job's exception."""
+"""Formats a job's exception and traceback for storage."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ ERROR_LENGTH, TRACEBACK_LENGTH = 500, 4000
 
 
 def describe_error(error: BaseException | None) -> str | None:
-    """Return one short text, or None if the job has succeeded."""
+    """Return a short description of ``error``, or None if the job succeeded."""
     if error is None or (isinstance(error, SystemExit) and not error.code):
         return None
     try:
@@ -20,7 +20,7 @@ def describe_error(error: BaseException | None) -> str | None:
 
 
 def describe_traceback(error: BaseException) -> str:
-    """Return the end of the traceback, from the job's own frames on, without local variables."""
+    """Format the traceback, omitting uring's leading frames and truncating it to its last part."""
     frames = error.__traceback__
     while frames and frames.tb_next and _is_own(frames.tb_frame):
         frames = frames.tb_next

@@ -1,4 +1,4 @@
-"""Calls the job of a schedule or a timer, within its time limit."""
+"""Calls the job of a schedule or timer, and enforces its time limit."""
 
 from __future__ import annotations
 
@@ -26,15 +26,15 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 GRACE_SECONDS = 0.5
-"""The time in which a job must end after its time limit.  After that, it is stuck."""
+"""How long a job may keep running past its time limit before it counts as stuck."""
 RECORD_SECONDS = 1.0
-"""The time for recording a stuck job, before its process is killed."""
+"""The time allowed for recording a stuck job's failure before its process is killed."""
 STUCK_MAX = 8
-"""The number of stuck calls of a job that a process leaves behind, before it waits for them."""
+"""How many stuck calls of a job a process abandons before it waits for them to finish."""
 
 
 class Progress(NamedTuple):
-    """The attempts of a run so far, and how many of them failed or crashed."""
+    """How many attempts a run has had so far, and how many of them failed or crashed."""
 
     attempts: int
     """The attempts that count towards ``max_attempts``, including the current one."""
@@ -43,14 +43,14 @@ class Progress(NamedTuple):
 
 
 class Result(NamedTuple):
-    """How a job has returned, raised, or passed its time limit."""
+    """The outcome of one call to a job, which either returned, raised or timed out."""
 
     seconds: float
     error: str | None
     exits: bool = False
-    """Whether the process exits or is killed because of it, which counts as a crash."""
+    """Whether this outcome makes the process exit or get killed, which counts as a crash."""
     retry_in: int | None = None
-    """The milliseconds until the next attempt; None if the run is over."""
+    """The delay in milliseconds until the next attempt, or None if there will be none."""
     traceback: str | None = None
 
     @property
@@ -62,10 +62,10 @@ Record: TypeAlias = Callable[[Result | None], Awaitable[None]]
 
 
 class Job:
-    """A function of the user.
+    """Wraps the user's job function, and runs its attempts.
 
-    ``on_exit`` gets its SystemExit or KeyboardInterrupt, after that was recorded.  ``on_free`` is
-    called when a call that was stuck has ended.
+    If the function raises SystemExit or KeyboardInterrupt, the outcome is recorded and the
+    exception is passed to ``on_exit``.  ``on_free`` is called when a stuck call finally returns.
     """
 
     def __init__(
@@ -81,20 +81,20 @@ class Job:
             raise TypeError(f"{function!r} cannot be a job, because it contains `yield`")
         self.options, self.isolation = options, CrashIsolation.of(context)
         self.runs: dict[Run, None] = {}
-        """The runs for which the job is being called."""
+        """The runs that are currently in progress."""
         self.stuck = 0
         self.is_stopping = self._is_interrupted = False
         self._context, self._runtime, self._function = context, context.runtime, function
         self._on_exit, self._on_free = on_exit, on_free
 
     def interrupt(self) -> None:
-        """Tell the job to stop, now and in attempts that were claimed already."""
+        """Tell all running attempts to stop, including those claimed but not yet started."""
         self._is_interrupted = True
         for run in list(self.runs):
             run._lose("its process is stopping")
 
     async def attempt(self, run: Run, progress: Progress, mark: Mark, record: Record) -> None:
-        """Call the job, and then ``record``; with None if the run was lost and must be retried."""
+        """Call the job, and pass its result to ``record``, or None if the run was lost."""
         assert run._lease is not None
         rules = self.options.rules
         run.is_last_attempt = not rules.allows_retry(progress.failures + 1, progress.attempts)

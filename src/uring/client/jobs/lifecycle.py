@@ -1,4 +1,4 @@
-"""Starts and stops the work of a process for a schedule, or for a set of timers."""
+"""Starts and stops the worker that runs a schedule or a set of timers in this process."""
 
 from __future__ import annotations
 
@@ -17,15 +17,16 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 LOOK_SECONDS = 30.0
-"""The longest wait without a look at the clock, which may have been set."""
+"""The longest that a worker sleeps without checking the clock, which may have been adjusted."""
 HURRY_SECONDS = 2.0
-"""How long a cancellation waits for the handing over of runs, which then continues by itself."""
+"""How long a cancelled worker waits for its runs to be handed over before it stops waiting."""
 
 
 class Service:
-    """The base of schedules and timers."""
+    """The base class of Schedule and Timers, which manages starting and stopping."""
 
     name: str
+    """The name of the schedule or timer set."""
 
     def __init__(self, context: Context) -> None:
         self._context, self._runtime = context, context.runtime
@@ -37,14 +38,14 @@ class Service:
 
     @property
     def is_stopping(self) -> bool:
-        """Whether this process is waiting for its job to finish so that it can shut down.
+        """Whether this worker has been asked to stop, by :meth:`stop` or SIGTERM.
 
-        A long job can check this to finish early.
+        Shutdown waits for running jobs, so a long job can check this property and finish early.
         """
         return self._is_stopping
 
     def stop(self) -> None:
-        """Stop starting new runs in this process."""
+        """Stop starting new runs in this process.  Jobs that are already running can finish."""
         self._is_stopping = True
         if self._job is not None:
             self._job.is_stopping = True
@@ -142,7 +143,7 @@ class Service:
 
 
 class Waiter:
-    """A call that waits for the end of services, and stops them together."""
+    """Waits for several schedules or timer sets to finish, and stops them together."""
 
     def __init__(self, context: Context) -> None:
         self._runtime = context.runtime
@@ -159,7 +160,7 @@ class Waiter:
             service.stop()
 
     def remove(self, service: Service, error: BaseException | None) -> None:
-        """Forget a service that has ended, because the others may run for months."""
+        """Forget a finished service, so that it is not kept in memory while the others run on."""
         self._services.pop(service, None)
         if error is not None:
             self.exit(error)
@@ -170,14 +171,15 @@ class Waiter:
             each.stop()
 
     def exit(self, error: BaseException) -> None:
-        """Raise ``error`` when all jobs have ended."""
+        """Stop all services, and make :meth:`wait` raise ``error`` once their jobs finish."""
         self._error = self._error or error
         self.stop()
 
     async def wait(self) -> None:
-        """Wait for the services, also for those that are added meanwhile; stop all after an error.
+        """Wait for all services, including any added later.  If one fails, stop the others.
 
-        A cancellation interrupts their runs, and is raised when the jobs have ended or are stuck.
+        If this call is cancelled, it interrupts the running jobs.  The cancellation is re-raised
+        once every job has finished or is stuck.
         """
         try:
             while self._services:
@@ -207,7 +209,7 @@ class Waiter:
 
 
 async def run_all(context: Context) -> None:
-    """Wait for all schedules and timers of a client, and stop them on SIGTERM."""
+    """Wait for all of a client's schedules and timer sets, and stop them on SIGTERM."""
     waiter, waiters = Waiter(context), context.state.shared(Waiter)
     for each in list(context.state.workers):
         if isinstance(each, Service):

@@ -1,4 +1,4 @@
-"""Adds the current job to the records of the module ``logging``."""
+"""Adds details of the current job to ``logging`` records."""
 
 from __future__ import annotations
 
@@ -22,13 +22,15 @@ def log_fields(
 
 
 class JobLogFilter(logging.Filter):
-    """A filter for your log handlers, which adds the running job to each record.
+    """A logging filter that adds details of the current job to each record.
 
-    The attributes are ``uring_job``, ``uring_timer``, ``uring_run_id`` and ``uring_attempt``.
-    Outside a job, they are None.
+    Install it with ``handler.addFilter(JobLogFilter())``.  Records then have the attributes
+    ``uring_job``, ``uring_timer``, ``uring_run_id`` and ``uring_attempt``, which are None outside a
+    job.
     """
 
     def filter(self, record: logging.LogRecord) -> bool:
+        """Add the job attributes to ``record``, and return True so that it is always logged."""
         for name, value in log_fields(*current_job.get()).items():
             vars(record).setdefault(name, value)
         return True

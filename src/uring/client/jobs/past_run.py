@@ -12,21 +12,25 @@ from uring.recipes.retry_rules import Outcome
 
 @frozen
 class PastRun:
-    """A history entry: a finished attempt, or the cancellation of a timer."""
+    """An entry in the history of a schedule or timer: a finished attempt or a cancellation.
+
+    :ivar due: The time for which the run was scheduled.
+    :ivar attempt: The attempt number, or 0 for a cancellation.
+    :ivar process: The host name and ID of the process that ran the job or cancelled the timer.
+    :ivar started: When the attempt started, or when the timer was cancelled.
+    :ivar duration: The duration in seconds, or None if the job never returned or raised.
+    :ivar error: A description of the error, or None if there was no error.
+    :ivar traceback: The last part of the traceback, if the job raised an exception.
+    :ivar outcome: "succeeded", "failed", "interrupted" or "cancelled".
+    :ivar data: The timer's data, unless it was too large to keep in the history.
+    """
 
     due: datetime
     attempt: int
-    """The attempt number, or 0 for a cancellation."""
     process: str
-    """The host and PID of the process that ran the job or cancelled the timer."""
     started: datetime
-    """The start of the attempt, or the time of the cancellation."""
     duration: float | None
-    """The duration in seconds; None if the job did not return or raise."""
     error: str | None
     traceback: str | None = None
-    """The end of the traceback, if the job raised."""
     outcome: Outcome = "succeeded"
-    """One of succeeded, failed, interrupted and cancelled."""
     data: Any = None
-    """The timer's data, unless it is too large to keep."""

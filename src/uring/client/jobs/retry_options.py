@@ -1,4 +1,4 @@
-"""The options and the exceptions by which a job controls its retries."""
+"""The options and exceptions that control how a job is retried."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class Options:
         on_stuck: Literal["kill"] | None,
         backoff: Backoff = None,
     ) -> Options:
-        """Return the options for the arguments of a user.  Raises ValueError or TypeError."""
+        """Build Options from the user's arguments, or raise ValueError or TypeError."""
         if max_attempts is not None:
             check_number("max_attempts", max_attempts, 1)
         if time_limit is not None:
@@ -59,5 +59,8 @@ class Options:
 
     @property
     def silent_for(self) -> float | None:
-        """How long a job may block the event loop, which then cannot enforce the time limit."""
+        """How long a job may block the event loop before its lease stops being renewed.
+
+        A blocked loop cannot enforce the time limit itself, so the lease is left to expire instead.
+        """
         return None if self.kills else self.time_limit

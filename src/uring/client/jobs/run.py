@@ -21,14 +21,15 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 RUN = "{run} (ID {uring_run_id}, attempt {uring_attempt})"
-"""Names a run in a log message, given its ``_log_fields``."""
+"""The template that identifies a run in log messages, filled in from its ``_log_fields``."""
 
 
 @define(eq=False)
 class Run(FencedKey):
-    """One attempt to run a job.
+    """One attempt to run a scheduled job or timer, passed to the job as its argument.
 
-    ``token``, ``put``, ``txn`` and ``wait_lost`` work as they do on a lock.
+    The process holds the run like a lock, and can lose it, for example by exceeding the time limit.
+    A long job should check :attr:`is_held`, and stop once it is False.
     """
 
     _context: Context
@@ -36,19 +37,19 @@ class Run(FencedKey):
     """None in a local run, of which the cluster knows nothing."""
     _key: str
     name: str
-    """The name of the schedule, or of the set of timers."""
+    """The name of the schedule or timer set."""
     id: str
-    """The run's unique ID, which all its attempts share.  Use it as an idempotency key."""
+    """The run's unique ID, shared by all its attempts.  Use it as an idempotency key."""
     due: datetime
     """The time the run was scheduled for, which is the same for all of its attempts."""
     attempt: int
-    """The attempt number, which starts at 1 and grows after each failure or interruption."""
+    """The attempt number, starting at 1.  It increases after each failure or interruption."""
     token: int
-    """The fencing token, which increases with each attempt or run that has the same key."""
+    """The fencing token, which increases with each attempt of this schedule or timer."""
     timer: str | None = None
     """The name of the timer, or None if the run belongs to a schedule."""
     data: Any = None
-    """The timer's data."""
+    """The ``data`` with which the timer was set, or None for a schedule."""
     is_last_attempt: bool = True
     """Whether a failure will be final, because no retry is left."""
     _threads: InThread | None = None
@@ -70,7 +71,7 @@ class Run(FencedKey):
 
     @property
     def title(self) -> str:
-        """The run's name, as shown in messages."""
+        """A description of the run, for use in log and error messages."""
         timer = "" if self.timer is None else f"the timer {self.timer!r} of "
         return f"the run of {timer}{self.name!r} for {self.due}"
 
@@ -82,7 +83,7 @@ class Run(FencedKey):
     def is_held(self) -> bool:
         """Whether this process still holds the run.
 
-        This turns False before another attempt can start.  It is safe to read from any thread.
+        The value becomes False before another attempt can start.  You can read it from any thread.
         """
         if self._has_ended or self._loss is not None or self._runtime.seconds() >= self._deadline:
             return False
@@ -93,9 +94,10 @@ class Run(FencedKey):
         compare: Sequence[Mapping[str, Any]] = (),
         then: Sequence[Mapping[str, Any]] = (),
     ) -> TxnResult:
-        """Run the operations in ``then`` if all comparisons succeed and the run is still held.
+        """Run a transaction, provided that this process still holds the run.
 
-        Raises LockLost and changes nothing if the run is not held.
+        The operations in ``then`` run if all conditions in ``compare`` hold.  Returns a
+        :class:`TxnResult`.  Raises LockLost, and writes nothing, if the run is no longer held.
         """
         if self._lease is None:
             return await self._context.calls.txn(compare, then)

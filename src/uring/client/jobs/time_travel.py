@@ -24,14 +24,17 @@ class Worker(Protocol):
 
 
 workers: WeakKeyDictionary[Worker, InLoop] = WeakKeyDictionary()
-"""The running workers, each with the function by which any thread can call into its loop."""
+"""Maps each running worker to a thread-safe function that schedules a call in its event loop."""
 inline_workers: list[Callable[[], AbstractContextManager[Callable[[float], object]]]] = []
-"""Frameworks whose jobs run only while a test moves the clock.  Each block yields a function that
-runs a job in the test's thread, or waits for at most so many seconds."""
+"""Workers whose jobs run in the test's own thread, and only while the test advances the clock.
+
+Each entry returns a context manager that yields a function.  That function runs one job, or waits
+up to the given number of seconds for one.
+"""
 offset = 0.0
-"""The seconds by which the clock of jobs is ahead of the wall clock."""
+"""How many seconds a test has moved the job clock ahead of the wall clock."""
 
 
 def job_time(runtime: Runtime) -> float:
-    """Return the seconds since 1970 by which due times are computed."""
+    """Return the Unix time used to decide which jobs are due, including any test offset."""
     return runtime.wall_time() + offset

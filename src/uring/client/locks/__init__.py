@@ -1,5 +1,5 @@
-"""Locks, semaphores and elections: a queue of keys, each under the lease of one process.
+"""Locks, semaphores and elections, each implemented as a queue with one leased key per process.
 
-Start with ``lock.py``.  ``queue.py`` has the wait for a turn, and :mod:`uring.recipes.locks` the
-keys and the rule for who holds a lock.
+Start with ``lock.py``.  ``queue.py`` implements waiting in the queue.  :mod:`uring.recipes.locks`
+defines the key layout and decides who holds a lock.
 """

@@ -1,8 +1,9 @@
-"""The blocks of locks that enclose a caller, which cannot end while the caller waits.
+"""Tracks which locks' ``with`` blocks enclose the caller, in order to detect self-deadlocks.
 
-A block encloses a caller if its frame is on the caller's stack.  That holds for threads, greenlets
-and tasks alike, and is false for a task that was started within the block.  A pool can use one
-thread for unrelated work, so a block must also be in the caller's context.
+A block encloses the caller if its frame is on the caller's stack.  This test works for threads,
+greenlets and tasks, and correctly excludes a task that was merely started inside the block.  The
+block must also belong to the caller's context, because a pool can reuse one thread for unrelated
+work.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _GENERATOR = CO_GENERATOR | CO_ASYNC_GENERATOR
 class Block:
     lock: object
     frame: FrameType | None
-    """The frame that the block runs in or above; None after its end."""
+    """The stack frame that contains the block, or None once the block has exited."""
 
     def end(self) -> None:
         self.lock = self.frame = None
@@ -34,7 +35,7 @@ _blocks: ContextVar[tuple[Block, ...]] = ContextVar("uring_blocks", default=())
 
 
 def begin_block(lock: object, is_blocking: bool) -> Block:
-    """Note that the caller enters the block of ``lock``."""
+    """Record that the caller is entering the ``with`` block of ``lock``."""
     block = Block(lock, _frame_of_block(list(_stack(is_blocking))))
     _blocks.set((*(each for each in _blocks.get() if each.frame is not None), block))
     return block

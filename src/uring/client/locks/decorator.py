@@ -1,4 +1,4 @@
-"""The decorator :meth:`uring.client.Client.locked`."""
+"""The implementation of the :meth:`uring.client.Client.locked` decorator."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ from uring.client.errors import InvalidType, InvalidValue
 
 
 def decorator(name: str, lock: Callable[[str], Any], is_blocking: bool) -> Callable[[Any], Any]:
-    """Return a decorator that calls a function within the block of ``lock(filled name)``."""
+    """Return a decorator that holds a lock during each call to the decorated function.
+
+    Each call fills in the fields of ``name`` from its arguments, and passes the result to ``lock``.
+    """
     if callable(name):
         raise InvalidType('locked needs the name of the lock, as in @client.locked("jobs")')
     template = NameTemplate(check_text("the name", name))
@@ -44,7 +47,7 @@ def decorator(name: str, lock: Callable[[str], Any], is_blocking: bool) -> Calla
 
 
 class NameTemplate:
-    """The name of a lock with fields of ``str.format``, each of which begins with a parameter."""
+    """A lock name with ``str.format`` fields that refer to a function's parameters."""
 
     def __init__(self, text: str) -> None:
         self._text = text
@@ -56,7 +59,7 @@ class NameTemplate:
         self.example = "".join(start + "x" * (field is not None) for start, field, _, _ in parts)
 
     def for_function(self, function: Any) -> Callable[[tuple[Any, ...], dict[str, Any]], str]:
-        """Return what fills the name from the arguments of a call of ``function``."""
+        """Return a callable that builds the lock name from the arguments passed to ``function``."""
         if not self._parameters:
             return lambda args, kwargs: self.example
         signature = inspect.signature(function)

@@ -1,4 +1,4 @@
-"""Elections: a lock whose holder publishes a value, such as its address."""
+"""Leader elections, implemented as locks whose holder publishes a value such as its address."""
 
 from __future__ import annotations
 
@@ -26,7 +26,13 @@ if TYPE_CHECKING:
 
 @frozen
 class Leader:
-    """The leader of an election; ``revision`` is when it last published a value."""
+    """The current leader of an election.
+
+    :ivar value: The value that the leader has published.
+    :ivar token: The leader's fencing token, which is greater than any previous leader's.
+    :ivar revision: The revision at which the leader last published a value.
+    :ivar key: The key that represents the leader in the cluster.
+    """
 
     value: Value
     token: int
@@ -35,7 +41,11 @@ class Leader:
 
 
 class Leadership(Lock):
-    """A candidacy in an election: a :class:`uring.client.Lock` that can publish values."""
+    """This process's candidacy in an election, returned by :meth:`Election.campaign`.
+
+    It behaves like a lock that is held while this process is the leader.  In addition, the leader
+    can publish a new value with :meth:`proclaim`.
+    """
 
     async def proclaim(self, value: Value) -> int:
         """Publish a new ``value`` as the leader, and return its revision.
@@ -47,7 +57,10 @@ class Leadership(Lock):
         return (await self.txn(then=[put])).revision
 
     async def resign(self) -> None:
-        """An alias for :meth:`release`."""
+        """Give up leadership, so that the next candidate is elected.
+
+        This is an alias for :meth:`release`.
+        """
         await self.release()
 
     def _step_down(self) -> None:
@@ -61,7 +74,8 @@ class Leadership(Lock):
 class Election:
     """A leader election, returned by :meth:`uring.client.Client.election`.
 
-    ``ttl`` and ``witness`` work as they do for a lock.
+    Take part with :meth:`run` or :meth:`campaign`.  To find the leader without taking part, use
+    :meth:`leader` or :meth:`observe`.
     """
 
     _context: Context
@@ -73,23 +87,29 @@ class Election:
     _is_stopping: bool = field(default=False, init=False)
 
     def campaign(self, value: Value, wait: float | None = None) -> Leadership:
-        """Return a context manager that waits until this process is elected.
+        """Return a :class:`Leadership`, whose block is entered once this process is elected.
 
-        Use it as ``async with election.campaign("me") as leadership``.  The leader publishes
-        ``value``.  ``wait`` is the timeout in seconds, and None waits forever.
+        Use it as ``async with election.campaign("me") as leadership``.  Leaving the block resigns.
+
+        :param value: The value to publish as the leader, such as this process's address.
+        :param wait: How many seconds to wait before raising LockTimeout.  None waits forever.
         """
         return Leadership(self._context, self.name, self.ttl, wait, value, bool(self.witness))
 
     async def run(
         self, lead: Callable[[Leadership], Awaitable[Any]], value: Value | None = None
     ) -> None:
-        """Call ``lead(leadership)`` whenever this process is elected, until SIGTERM.
+        """Campaign for leadership, and call ``lead(leadership)`` each time this process wins.
 
-        The leader publishes ``value``, which defaults to the host and process.  If leadership is
-        lost, ``lead`` is told to stop, and the process campaigns again.  SIGTERM and :meth:`stop`
-        also tell ``lead`` to stop, and then resign.  If ``lead`` returns or raises while it is the
-        leader, the process resigns, and this method returns that result or raises that exception.
-        While no node is reachable, the client keeps reconnecting.
+        The leader publishes ``value``, which defaults to the host name and process ID.  While no
+        node is reachable, the client keeps trying to reconnect.
+
+        - If leadership is lost, ``lead`` is told to stop, and the process campaigns again.  A
+          coroutine is cancelled; blocking code must check ``leadership.is_held``.
+        - On SIGTERM or :meth:`stop`, ``lead`` is told to stop in the same way.  The process then
+          resigns, and this method returns.
+        - If ``lead`` finishes by itself, the process resigns.  This method then returns None, or
+          re-raises the exception from ``lead``.
         """
         runtime = self._context.runtime
         runtime.check_work(lead)
@@ -162,12 +182,15 @@ class Election:
         return True
 
     async def leader(self) -> Leader | None:
-        """Return the current leader, or None if there is none."""
+        """Return the current :class:`Leader`, or None if there is no leader."""
         queue, _ = await read_queue(self._context.calls, self.name)
         return _leader(queue)
 
     async def observe(self) -> AsyncIterator[Leader | None]:
-        """Yield the leader whenever it or its value changes, or None while there is no leader."""
+        """Yield the current :class:`Leader`, and again whenever the leader or its value changes.
+
+        Yields None when there is no leader.
+        """
         last: object = ...
         async with FollowedQueue(self._context, self.name) as queues:
             async for queue in queues:

@@ -1,4 +1,4 @@
-"""The reasons for which a process does not get a lock."""
+"""The errors raised when a lock cannot be acquired."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ class LockTimeout(Conflict):
     """The lock was not acquired within the given time."""
 
     holders: tuple[Value, ...] = ()
-    """The values of those who held it, by default their hosts and processes; empty if unknown."""
+    """The holders' values (by default, host name and process ID), or empty if unknown."""
 
 
 class LockUnavailable(Unavailable, LockTimeout):
@@ -18,9 +18,9 @@ class LockUnavailable(Unavailable, LockTimeout):
 
 
 class Unanswered(Unavailable, OutcomeUnknown):
-    """The request for a lock got no answer; the client removes the key that it may have created.
+    """No node responded to a lock request.  The client cleans up any key that the request created.
 
-    It is also an OutcomeUnknown, which programs for earlier releases catch.
+    This is also a subclass of OutcomeUnknown, which programs written for earlier releases catch.
     """
 
     definite = True

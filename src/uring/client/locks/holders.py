@@ -1,4 +1,4 @@
-"""The holders of a lock that this process has not got."""
+"""Finds out who holds a lock that this process failed to acquire, for the error message."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ NAMES_MAX, NAME_CHARACTERS = 3, 80
 
 @frozen
 class Holders:
-    """Iterates over the values that the holders have given."""
+    """The holders of a lock.  Iterating yields the value that each holder has stored."""
 
     items: Sequence[Item] = ()
 
@@ -30,7 +30,7 @@ class Holders:
 async def read_holders(
     calls: KeyCalls, runtime: Runtime, name: str, own_key: str, seconds: float
 ) -> Holders | None:
-    """Return the other holders; None if the cluster does not answer within ``seconds``."""
+    """Return the lock's other holders, or None if no node responds within ``seconds``."""
     try:
         queue, _ = await runtime.timeout(seconds, read_queue(calls, name))
     except (Unavailable, OutcomeUnknown, TimeoutError):
@@ -55,7 +55,7 @@ def _value_of(item: Item) -> Value:
 
 
 def describe(holders: Holders) -> str:
-    """Return the end of an error message."""
+    """Return a phrase that names the holders, to be appended to an error message."""
     names = [_name(item) for item in holders.items[:NAMES_MAX]]
     if not names:
         return ""

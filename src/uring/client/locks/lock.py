@@ -1,4 +1,4 @@
-"""Locks as in Chubby: fair, held under a lease, and with a token that fences writes."""
+"""Fair locks in the style of Chubby, which are held under a lease and have fencing tokens."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 RELEASE_SECONDS = 5.0
-"""Time-out of a release: after it, the lease is revoked in the background."""
+"""How long ``release`` waits.  After that, the lease is revoked in the background."""
 ANSWER_SECONDS = 2.0
-"""The time after the end of a wait in which the cluster must answer, or counts as unavailable."""
+"""After a wait times out, the cluster has this long to respond before it counts as unavailable."""
 NAMING_SECONDS = 0.5
-"""The longest delay of a refusal that serves only to name the holders."""
+"""The longest that a LockTimeout is delayed just to look up the holders for its message."""
 
 
 def _check_wait(wait: float | None) -> float | None:
@@ -42,16 +42,22 @@ def _check_wait(wait: float | None) -> float | None:
 class Lock(FencedKey):
     """A distributed lock, returned by :meth:`uring.client.Client.lock`.
 
-    The ``async with`` block acquires and releases the lock, and raises LockLost on exit if the lock
-    was lost.  Use each Lock object only once.
+    Use ``async with`` to acquire and release the lock, or call :meth:`acquire` and :meth:`release`.
+    If the lock is lost inside the block, LockLost is raised when the block exits.  In asyncio, the
+    block is also cancelled.  A Lock object can be acquired only once.
     """
 
     _context: Context
     name: str = field(converter=check_name)
+    """The name of the lock."""
     ttl: float = field(converter=check_ttl)
+    """The lease's TTL: if the holder dies, the lock is released within this many seconds."""
     wait: float | None = field(converter=_check_wait)
+    """How many seconds to wait for the lock, or None to wait forever."""
     value: Value = field(converter=check_value)
+    """The value that identifies this holder to other clients."""
     witness: bool = False
+    """Whether a helper process renews the lock, and releases it if this process dies."""
     limit: float = 1
     """The maximum number of concurrent holders, which is infinite for a shared lock."""
     _lease: HeldLease | None = field(default=None, init=False)
@@ -73,27 +79,30 @@ class Lock(FencedKey):
 
     @property
     def key(self) -> str:
-        """The key that represents this holder or waiter, or an empty string if it has none yet."""
+        """The key that represents this process in the lock's queue, or "" before it has joined."""
         return lock_key(self.name, self.lease) if self.lease else ""
 
     @property
     def lease(self) -> int:
-        """The lock's lease, or 0 if it has none.  Keys attached to it are deleted with the lock."""
+        """The ID of the lock's lease, or 0 if there is none yet.
+
+        Any keys that you attach to this lease are deleted when the lock is released or expires.
+        """
         return self._lease.id if self._lease is not None else 0
 
     @property
     def is_held(self) -> bool:
         """Whether this process still holds the lock.
 
-        This turns False before another process can acquire the lock.  It is safe to read from any
-        thread.
+        The value becomes False before any other process can acquire the lock.  You can read it from
+        any thread.
         """
         lease = self._lease
         return self._acquired and lease is not None and lease.seconds_left > 0
 
     @property
     def title(self) -> str:
-        """The lock's name, as shown in messages."""
+        """A description of the lock, for use in log and error messages."""
         return f"the lock {self.name!r}"
 
     async def __aenter__(self) -> Self:
@@ -122,12 +131,14 @@ class Lock(FencedKey):
     async def acquire(self) -> int:
         """Wait for the lock, and return its fencing token.
 
-        Raises LockTimeout after ``wait`` seconds, or its subclass LockUnavailable if no node
-        responded.  Raises another Unavailable error if the cluster is unavailable for the client's
-        timeout or a third of ``ttl``, whichever is longer.  If an error or a cancellation leaves a
-        key behind, that key expires within ``ttl`` seconds.
+        If the call fails or is cancelled, any key that it leaves in the queue expires within
+        ``ttl`` seconds.  The possible errors are:
 
-        Raises SelfDeadlock immediately if an enclosing block already holds the lock.
+        - LockTimeout, if the lock is still taken after ``wait`` seconds.
+        - LockUnavailable, a subclass of LockTimeout, if no node responded in that time.
+        - Unavailable, if the cluster is down for longer than both the client's timeout and a third
+          of ``ttl``.
+        - SelfDeadlock, if an enclosing block already holds the lock.
         """
         self._check_caller(is_block=False, is_blocking=False)
         return await self._acquire()
@@ -200,9 +211,11 @@ class Lock(FencedKey):
         return named
 
     async def release(self) -> None:
-        """Release the lock within a few seconds, even if this call is cancelled.
+        """Release the lock.
 
-        This never raises.  If no node is reachable, the client retries in the background.
+        This method returns within five seconds and never raises an error.  The release goes ahead
+        even if the call is cancelled.  If no node is reachable, the client keeps trying in the
+        background.
         """
         await self._release(RELEASE_SECONDS)
 

@@ -1,10 +1,11 @@
-"""The queue of a lock, and one place in it.
+"""A lock's queue of holders and waiters, and this process's place in it.
 
-:mod:`uring.recipes.locks` defines the keys.  The revision at which a key was created is the fencing
-token: that of the next holder is greater.
+:mod:`uring.recipes.locks` defines the keys.  A key's creation revision is its fencing token, so
+each holder has a greater token than the previous one.
 
-A node does all of this for the command Lock, and tells the client when its turn has come.  Where
-that command is missing, the client lists the queue, and watches the key before its own.
+Normally a node manages the queue through the Lock command, and notifies the client when its turn
+comes.  If that command is unavailable, the client lists the queue itself, and watches the key just
+ahead of its own.
 """
 
 from __future__ import annotations
@@ -41,14 +42,14 @@ if TYPE_CHECKING:
 
 
 def check_name(name: str) -> str:
-    """Return ``name``.  Raises ValueError if it is not valid for a lock or an election."""
+    """Return ``name``, or raise ValueError if it is not a valid name for a lock or election."""
     if not is_valid_name(check_text("the name", name)):
         raise InvalidValue(f"{name!r}: {NAME_RULE}")
     return check_length("the name", name, SUFFIX_LENGTH)
 
 
 async def read_queue(calls: KeyCalls, name: str) -> tuple[list[Item], int]:
-    """Return the keys of the lock ``name``, that of the holder first, and their revision."""
+    """Return the keys in the lock's queue, holder first, and the revision of the read."""
     found: list[Item] = []
     revision, cursor = 0, None
     while True:
@@ -62,14 +63,14 @@ async def read_queue(calls: KeyCalls, name: str) -> tuple[list[Item], int]:
 
 
 def queue_of(name: str, items: Iterable[Item]) -> list[Item]:
-    """Return those ``items`` that are in the queue ``name``, the oldest first."""
+    """Return the ``items`` that belong to the queue ``name``, oldest first."""
     encoded = key_bytes(name)
     queue = (item for item in items if is_in_queue(encoded, key_bytes(item.key), item.lease))
     return sorted(queue, key=lambda item: item.created)
 
 
 class Place:
-    """One key in the queue, under a lease of its own.  ``on_gone`` is called when it is deleted."""
+    """This process's key in a lock's queue.  ``on_gone`` is called if the key is deleted."""
 
     def __init__(
         self, context: Context, name: str, lease: HeldLease, on_gone: Callable[[], None]
@@ -90,7 +91,7 @@ class Place:
         return lock_key(self.name, self.lease.id)
 
     async def enter(self, value: Value) -> None:
-        """Create the lease and the key.  Raises UringError."""
+        """Join the queue by creating a lease and a key, or raise UringError."""
         await self._calls.former.revoke(self._calls)  # one of them may be in this queue
         lease, sent_at = self.lease, self._context.runtime.seconds()
         lease.id = new_lease_id(os.urandom)  # known before it exists, so that it can be revoked
@@ -110,7 +111,7 @@ class Place:
         await self._list()
 
     async def advance(self) -> None:
-        """Wait until :attr:`is_first` or :attr:`is_gone` may have changed.  Raises UringError."""
+        """Wait until :attr:`is_first` or :attr:`is_gone` may have changed, or raise UringError."""
         if self._feed.is_open:
             await self._changed.wait()
             return
@@ -128,11 +129,11 @@ class Place:
                 self._learn(answer)
 
     def close(self) -> None:
-        """Stop following the queue."""
+        """Stop watching the queue."""
         self._feed.close()
 
     async def leave(self, was_held: bool) -> bool:
-        """Delete the key and the lease.  Return False if the key of a holder was gone already."""
+        """Delete the key and revoke its lease.  Return False if a holder's key was already gone."""
         self.close()
         lease = self.lease
         if self._request is not None and not self._request.was_sent:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class FollowedQueue:
-    """Iterates over the keys in the queue ``name``: at first, and after each transaction."""
+    """Yields the keys in the queue ``name``, initially and after each change."""
 
     def __init__(self, context: Context, name: str) -> None:
         self._context, self._name = context, name

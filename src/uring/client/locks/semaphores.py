@@ -1,6 +1,6 @@
-"""Semaphores and locks for readers: several of the first keys in the queue hold the lock.
+"""Semaphores and read locks, which are held by the first several keys in the queue.
 
-:mod:`uring.recipes.locks` has the rule.
+:mod:`uring.recipes.locks` decides how many of those keys are holders.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 class SharedPlace(Place):
-    """A place whose ``is_first`` tells whether it is among the holders."""
+    """A place in the queue of a semaphore or read lock.  ``is_first`` is True for every holder."""
 
     def __init__(
         self,

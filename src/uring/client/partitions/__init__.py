@@ -1,6 +1,7 @@
-"""Partitions of work that several processes share; see :meth:`uring.client.Client.partitions`.
+"""Divides work among processes; see :meth:`uring.client.Client.partitions`.
 
-Start with ``partitions.py``, the public class.  ``worker.py`` is a worker under one lease, and
-``owner_lookup.py`` finds the owner of the partition of a key.  ``load_reports.py`` tells ``uring
-doctor`` whether a worker works, and tells the keeper the loads that ``load_meter.py`` measures.
+Start with ``partitions.py``, which defines the public class.  ``worker.py`` manages a worker for
+the lifetime of one lease, and ``owner_lookup.py`` looks up which worker owns a key.
+``load_meter.py`` measures each partition's load.  ``load_reports.py`` publishes those loads for
+balancing, and the worker's health for ``uring doctor``.
 """

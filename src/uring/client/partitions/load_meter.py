@@ -11,20 +11,21 @@ from attrs import define, field
 
 SAMPLE_SECONDS = 4.0
 SAMPLES, ERRATIC_SAMPLES = 20, 75
-"""The number of samples in the mean, and that for a load that comes in rare bursts."""
+"""How many samples are averaged, for a steady load and for a bursty load respectively."""
 RECENT_SAMPLES = 4
 STEP = 1.35
-"""The factor between recent and older samples by which a load has changed, and not only varied."""
+"""Recent samples must differ from older ones by this factor to count as a change, not as noise."""
 INHERITED_SAMPLES = 4
-"""The number of samples for which the load at the previous owner counts."""
+"""The weight, in samples, given to the load that the previous owner measured."""
 
 
 @define(eq=False)
 class LoadMeter:
-    """The load of one partition per second: the mean since its last clear change.
+    """Measures one partition's load per second, averaged since the load last changed clearly.
 
-    A long mean keeps partitions at rest, but would be slow to follow a change.  So older samples
-    are dropped when all recent ones lie clearly beyond them.
+    Averaging over a long period keeps partitions from moving needlessly, but reacts slowly to real
+    changes.  The older samples are therefore dropped when all recent samples are clearly higher or
+    lower.
     """
 
     _sampled_at: float
@@ -36,7 +37,7 @@ class LoadMeter:
     """The newest first."""
 
     def add(self, amount: float) -> None:
-        """Count load, in any thread."""
+        """Add ``amount`` to the current sample.  This method is thread-safe."""
         with self._lock:
             self._sum += amount
 
@@ -58,7 +59,7 @@ class LoadMeter:
             samples.extend(recent)
 
     def load(self) -> float | None:
-        """Return the load with three significant digits; None before the first sample."""
+        """Return the load to three significant digits, or None before the first sample."""
         if not self._samples:
             return None
         mean = fmean(self._samples)

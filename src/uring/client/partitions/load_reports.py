@@ -1,4 +1,4 @@
-"""The report of a worker: the loads of its partitions, and those that it does not work on."""
+"""A worker's status report, which lists the load of each partition and any failing partitions."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ from uring.errors import UringError
 from uring.runtime.base import Cancellable, Runtime
 
 DELAY_SECONDS = 1.0
-"""Changes within this time are stored together, after the work on new partitions has begun."""
+"""How long to wait before storing a report, so that changes are batched and new work goes first."""
 FAILING_MAX = 100
-"""The most partitions that a report names."""
+"""The maximum number of failing partitions listed in a report."""
 REPORT_SAMPLES = 3
-"""A report with loads is stored after so many samples at the earliest, which is 12 seconds."""
+"""The minimum number of samples between load reports, which amounts to 12 seconds."""
 NOTICEABLE, NOTICEABLE_SUM = 0.06, 0.02
-"""The changes of the single loads, and the change of their sum, that are reported."""
+"""The relative change in individual loads, and in the total load, that triggers a new report."""
 _GOLDEN = 0x9E3779B97F4A7C15
 """2**64 divided by the golden ratio; its multiples are spread evenly, however many there are."""
 
 
 @define(eq=False)
 class Report:
-    """The key ``reports/ID`` of one worker, which is attached to its lease."""
+    """Maintains a worker's ``reports/ID`` key, which is attached to the worker's lease."""
 
     _calls: KeyCalls
     _runtime: Runtime
@@ -62,7 +62,7 @@ class Report:
             self._store_soon()
 
     def report_loads(self) -> None:
-        """Report the loads from now on.  Other changes then wait for these reports."""
+        """Start reporting loads periodically.  Other changes are then sent with those reports."""
         self._storing = self._runtime.spawn(self._store_regularly())
 
     def close(self) -> None:

@@ -1,4 +1,4 @@
-"""The requests by which ``uring partitions`` shows and steers partitions."""
+"""The requests that ``uring partitions`` sends to inspect and control partition sets."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from uring.errors import Forbidden, NotFound
 
 
 async def act(client: ClusterCalls, name: str, action: str, body: dict[str, Any]) -> dict[str, Any]:
-    """Carry out an action, and return the partitions ``name`` as they are then."""
+    """Apply ``action`` to the partition set ``name``, and return the set's new status."""
     try:
         return await client._do("Steer", {"name": name, "action": action, **body})
     except NotFound:
@@ -20,7 +20,7 @@ async def act(client: ClusterCalls, name: str, action: str, body: dict[str, Any]
 
 
 async def look(client: ClusterCalls, name: str) -> dict[str, Any]:
-    """Return the partitions ``name``, also from a node of an older release.  Raises NotFound."""
+    """Return the status of the partition set ``name``, or raise NotFound.  Supports older nodes."""
     with suppress(NotFound):
         return await client._do("GetPartitions", {"name": name})
     with suppress(Forbidden):  # a token for this name need not allow the list

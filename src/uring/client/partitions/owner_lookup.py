@@ -1,4 +1,4 @@
-"""The owners of partitions, which any client can find by a key."""
+"""Looks up which worker owns the partition that a key belongs to."""
 
 from __future__ import annotations
 
@@ -20,27 +20,32 @@ if TYPE_CHECKING:
 
 @frozen
 class Owner:
-    """The worker that owns a partition, with its value, name and zone."""
+    """The worker that owns a partition or an assigned item.
+
+    :ivar number: The number of the partition.
+    :ivar value: The ``value`` that the worker published, such as its address.
+    :ivar token: The owner's fencing token, which is greater than any previous owner's.
+    :ivar name: The worker's name.
+    :ivar zone: The worker's zone.
+    """
 
     number: int
-    """The number of the partition."""
     value: str
     token: int
-    """The fencing token of the owner."""
     name: str
     zone: str
 
 
 @define(eq=False)
 class OwnerMap:
-    """The owners of all partitions with one name, kept up to date by a watch."""
+    """The owner of each partition in a set, kept up to date by a watch."""
 
     _context: Context
     name: str
     _part: str = ""
     """With "count", only the number of partitions is followed, and no owner."""
     last_count: int = field(default=0, init=False)
-    """The last known number of partitions; 0 if there is none."""
+    """The last known number of partitions, or 0 if it is unknown."""
     _loop: Hashable = field(default=None, init=False)
     _keys: dict[str, Item] | None = field(default=None, init=False)
     """All keys of these partitions; None before they are known."""
@@ -58,12 +63,12 @@ class OwnerMap:
 
     @property
     def is_followed(self) -> bool:
-        """Whether a watch of this process keeps :attr:`last_count` up to date."""
+        """Whether a watch in this process is keeping :attr:`last_count` up to date."""
         has_ended = self._context.runtime.has_ended(self._loop)
         return bool(self.last_count) and self._keys is not None and not has_ended
 
     def start(self) -> Task[None]:
-        """Begin the watch, unless it is running."""
+        """Start the watch, unless it is already running."""
         if self._following is None or self._following.is_done:
             self._following = self._context.runtime.start(self._follow(), self._ended)
         return self._following
@@ -73,7 +78,7 @@ class OwnerMap:
             self._following.cancel()
 
     async def owner(self, key: str) -> Owner | None:
-        """Return the owner of the partition of ``key``, None while it has none."""
+        """Return the owner of the partition that ``key`` belongs to, or None if it has no owner."""
         count = await self.count()
         number = partition_number(key, count)
         found = self._owners.get((count, number))

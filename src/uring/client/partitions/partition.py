@@ -1,4 +1,4 @@
-"""The partition that a worker owns, and the work on it."""
+"""A partition that this worker owns."""
 
 from __future__ import annotations
 
@@ -22,20 +22,22 @@ LOAD_MAX = 1e100
 
 @define(eq=False)
 class Partition(FencedKey):
-    """A partition that this worker owns.
+    """A partition that this worker owns, passed to the ``work`` function of :meth:`Partitions.run`.
 
-    ``run``, ``put``, ``txn`` and ``fence`` work as they do on a lock.  The partition moves to
-    another worker only after the work in :meth:`run` finishes or the lease expires.
+    Use :attr:`is_held` or :meth:`wait_lost` to find out when to stop working on the partition.  It
+    moves to another worker only after its work has finished or this worker's lease has expired.
     """
 
     _calls: KeyCalls
     _runtime: Runtime
     key: str
+    """The key that records this worker's ownership of the partition."""
     number: int
+    """The number of this partition, from 0 to ``count - 1``."""
     count: int
     """The total number of partitions in the set."""
     token: int
-    """The fencing token, greater than any previous owner's."""
+    """The fencing token: a number greater than any previous owner's."""
     _is_valid: Callable[[], bool]
     """Tells whether the lease of the worker is certainly valid."""
     _check_lease: Callable[[], None]
@@ -51,7 +53,7 @@ class Partition(FencedKey):
     _meter: LoadMeter | None = None
     """None unless the worker reports loads."""
     stop_within: float | None = field(default=None, init=False)
-    """Seconds after which this process is killed if cancelled work has not stopped."""
+    """How many seconds work may take to stop before this process is killed, or None."""
     next: str | None = field(default=None, init=False)
     """The name of the partition's next owner, if known."""
     _has_failed: bool = field(default=False, init=False)
@@ -64,21 +66,23 @@ class Partition(FencedKey):
 
     @property
     def title(self) -> str:
-        """The partition's name, as shown in messages."""
+        """A description of the partition, for use in log and error messages."""
         return f"partition {self.number} of {self.key.split('/')[1]!r}"
 
     @property
     def is_held(self) -> bool:
         """Whether this worker still owns the partition.
 
-        This turns False before another worker can own the partition.
+        The value becomes False before any other worker can own the partition.
         """
         return self._loss is None and self._is_valid()
 
     async def run(self, work: Awaitable[T]) -> T:
-        """Await ``work``; if the partition is lost, cancel the work and raise LockLost.
+        """Await the coroutine ``work``, and return its result.
 
-        No other worker gets the partition until ``work`` finishes or the lease expires.
+        If the partition is lost in the meantime, this method cancels ``work`` and raises LockLost.
+        No other worker gets the partition until ``work`` has finished or this worker's lease has
+        expired.
         """
         if self._loss is not None:
             getattr(work, "close", lambda: None)()
@@ -93,10 +97,11 @@ class Partition(FencedKey):
     def add_load(self, amount: float = 1) -> None:
         """Report an ``amount`` of completed work, such as a number of jobs, bytes or seconds.
 
-        All workers must use the same unit.  With ``balance="load"``, partitions are balanced by
-        their load per second.  Otherwise, the load has no effect.  This method sends no request,
-        and is thread-safe.  Raises ValueError or TypeError unless ``amount`` is a finite,
-        non-negative number.
+        With ``balance="load"``, partitions are distributed according to their load per second, so
+        all workers must use the same unit.  Without that option, the reported load is ignored.
+
+        This method sends no request and is thread-safe.  Raises ValueError or TypeError unless
+        ``amount`` is a finite, non-negative number.
         """
         if not hasattr(amount, "__float__"):
             raise InvalidType(f"a load must be a number, not {amount!r}")
@@ -106,12 +111,15 @@ class Partition(FencedKey):
             self._meter.add(float(amount))
 
     def stop(self, next_: str | None, reason: str = "another worker gets it") -> None:
-        """Cancel the work, so that the worker ``next_`` can get the partition."""
+        """Cancel the partition's work, so that it can move to the worker ``next_``.  Internal."""
         self.next = next_
         self._lose(reason)
 
     def give_up(self) -> None:
-        """Offer the partition to another worker, because its work keeps failing on this one."""
+        """Stop working on the partition, and offer it to another worker.
+
+        :meth:`Partitions.run` calls this automatically when the work fails five times in a row.
+        """
         self._has_failed = True
         self._lose("its work fails")
 
@@ -120,7 +128,7 @@ class Partition(FencedKey):
             self._on_failing(self.number, is_failing)
 
     def release_op(self) -> dict[str, Any]:
-        """Return the operation that tells the keeper that the work has stopped."""
+        """Return the transaction operation that marks this partition as released.  Internal."""
         value = {"count": self.count, "next": self.next, "released": True}
         text = msgspec.json.encode({**value, "failed": self._has_failed}).decode()
         return put_op(self.key, text)

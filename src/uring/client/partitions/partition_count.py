@@ -1,4 +1,4 @@
-"""The number of partitions."""
+"""Validates, stores and changes the number of partitions in a set."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from uring.recipes.partitions import COUNT_MAX, Keys
 
 
 def check_count(count: int | None) -> int | None:
-    """Return ``count``.  Raises ValueError if it is not an allowed number of partitions."""
+    """Return ``count``, or raise ValueError if it is not a valid number of partitions."""
     return None if count is None else check_number("the number of partitions", count, 1, COUNT_MAX)
 
 
 async def create(calls: KeyCalls, name: str, wanted: int | None) -> int:
-    """Return the stored number of partitions; store ``wanted`` first if there is none yet."""
+    """Return the stored number of partitions, first storing ``wanted`` if the set is new."""
     key = Keys(name).count
     then = [] if wanted is None else [put_op(key, str(wanted))]
     done = await calls.txn([compare(key, "created", 0)], then, [get_op(key)], repeatable=True)
@@ -32,7 +32,7 @@ async def create(calls: KeyCalls, name: str, wanted: int | None) -> int:
 
 
 async def resize(calls: KeyCalls, name: str, count: int) -> None:
-    """Change the number of partitions to a multiple of the present one."""
+    """Change the number of partitions to ``count``, a multiple of the current number."""
     key = Keys(name).count
     present = await calls.get(key, detail=True)
     if present is None:

@@ -1,4 +1,4 @@
-"""Partitions that several workers share."""
+"""A set of partitions that are divided among workers."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 1.0, 30.0
-"""The pause before work starts again, which doubles after each failure, and its maximum."""
+"""The initial and maximum delay before work is restarted.  The delay doubles with each failure."""
 HURRY_SECONDS = 2.0
-"""The time for handing the partitions over, if a worker is cancelled while it leaves."""
+"""How long a worker may spend handing over its partitions if it is cancelled while leaving."""
 FAILURES_MAX = 5
 """The number of failures in a row after which another worker gets the partition."""
 FAILURES_REPORTED = 3
@@ -38,7 +38,7 @@ FAILURES_REPORTED = 3
 
 
 def check_name(name: str) -> str:
-    """Return ``name``.  Raises ValueError if it is not a valid name of partitions."""
+    """Return ``name``, or raise ValueError if it is not a valid name for a partition set."""
     if not check_text("the name of partitions", name) or "/" in name or not name.isprintable():
         raise InvalidValue(f"{name!r}: the name of partitions has printable characters, and no /")
     return check_length("the name of partitions", name, len(Keys("").owner(2**53, COUNT_MAX)))
@@ -46,19 +46,23 @@ def check_name(name: str) -> str:
 
 @define(eq=False)
 class Partitions:
-    """A set of partitions that workers share; see :meth:`uring.client.Client.partitions`.
+    """A set of work partitions, returned by :meth:`uring.client.Client.partitions`.
 
-    The ``async with`` block joins the set as a worker.  ``async for`` then yields each partition
-    assigned to this worker, until :meth:`stop` is called.
+    Most workers simply call :meth:`run`.  Alternatively, join the set using ``async with``, and
+    iterate using ``async for`` to receive each :class:`Partition` assigned to this worker.
+    Iteration continues until :meth:`stop` is called.
     """
 
     _context: Context
     name: str = field(converter=check_name)
+    """The name of the partition set."""
     _wanted: int | None = field(converter=check_count)
     """The number of partitions to create if there are none yet."""
     _worker: WorkerOptions
     grace: float
+    """How many seconds a named worker's partitions stay reserved after a graceful stop."""
     keep_on: bool
+    """Whether work continues while no node is reachable."""
     _runtime: Runtime = field(init=False)
     _changed: Condition = field(init=False)
     """Notified when there is a new partition, when the worker must stop, and when it has left."""
@@ -108,8 +112,9 @@ class Partitions:
     def count(self) -> int:
         """The current number of partitions.
 
-        In asyncio and Twisted, the count is available in a worker, or after :meth:`read_count` or
-        :meth:`owner`.  The blocking client fetches it on first use.
+        The blocking client fetches the number on first use.  In asyncio and Twisted, you must first
+        join as a worker, or call :meth:`read_count` or :meth:`owner`; otherwise this property
+        raises RuntimeError.
         """
         count = (self._followed is not None and self._followed.last_count) or self._count
         if not count:
@@ -120,10 +125,11 @@ class Partitions:
         return count
 
     async def read_count(self) -> int:
-        """Fetch the number of partitions, and keep :attr:`count` and :meth:`number` up to date.
+        """Fetch and return the number of partitions.
 
-        If the set does not exist yet, this creates it as the first worker would, or raises NotFound
-        if no count was given.
+        From then on, a watch keeps :attr:`count` and :meth:`number` up to date.  If the set does
+        not exist yet, it is created with the ``count`` passed to ``client.partitions()``.  Raises
+        NotFound if the set does not exist and no count was passed.
         """
         try:
             self._count = await self._shared_map("count").count()
@@ -137,11 +143,14 @@ class Partitions:
         return None if is_followed or self._joining is not None else self.read_count()
 
     def number(self, key: str) -> int:
-        """Return the number of the partition that ``key`` belongs to; see :attr:`count`."""
+        """Return the number of the partition that ``key`` belongs to.
+
+        In asyncio and Twisted, a process that is not a worker must call :meth:`read_count` first.
+        """
         return partition_number(check_text("key", key), self.count)
 
     async def owner(self, key: str) -> Owner | None:
-        """Return the worker that owns the partition for ``key``, or None if it has no owner.
+        """Return the :class:`Owner` of the partition for ``key``, or None if it has no owner.
 
         Only the first call sends a request.  After that, a watch keeps the result up to date.
         Raises NotFound if the partition set does not exist.
@@ -155,8 +164,9 @@ class Partitions:
     async def resize(self, count: int) -> None:
         """Change the number of partitions to ``count``, a multiple of the current number.
 
-        With N partitions, partition p splits into p, p + N, p + 2N and so on, once its owner has
-        stopped working on it.
+        If there were N partitions, partition p splits into p, p + N, p + 2N and so on, once its
+        owner has stopped working on it.  Raises BadRequest if ``count`` is not a multiple or is too
+        large, and NotFound if the set does not exist.
         """
         await partition_count.resize(self._calls, self.name, count)
         if self._followed is not None:  # whose watch may be a moment behind
@@ -236,7 +246,10 @@ class Partitions:
         raise StopAsyncIteration
 
     def stop(self) -> None:
-        """Stop this worker: iteration ends, and :meth:`run` hands over its work and returns."""
+        """Stop this worker, so that :meth:`run` hands over its partitions and returns.
+
+        Any iteration over this object ends too.
+        """
         self._is_stopping = True
         self._changed.notify()
 
@@ -247,10 +260,12 @@ class Partitions:
     async def drain(self, timeout: float | None = None) -> bool:
         """Hand this worker's partitions over to others, and accept none until :meth:`undrain`.
 
-        Waits up to ``timeout`` seconds, and returns whether the handover is complete.  Work
-        continues here until another worker can take it.  When calling this from the work itself,
-        pass ``timeout=0``, because the handover waits for that work to finish.  Raises RuntimeError
-        if this worker is not running, and UringError if the request fails.
+        Waits up to ``timeout`` seconds, and returns whether the handover is complete.  Work on each
+        partition continues until another worker can take it.  If you call this method from inside
+        the work function, pass ``timeout=0``, because the handover waits for that function to
+        finish.
+
+        Raises RuntimeError if this worker is not running, and UringError if the request fails.
         """
         timeout, membership = check_timeout("timeout", timeout), self._running()
         await membership.set_drained(True)
@@ -274,11 +289,14 @@ class Partitions:
     async def run(
         self, work: Callable[[Partition], Awaitable[Any]], stop_within: float | None = None
     ) -> None:
-        """Run ``work(partition)`` for each partition that this worker owns, until SIGTERM.
+        """Join as a worker, and call ``work(partition)`` for each partition that it is assigned.
 
-        Before a partition moves to another worker, its work is told to stop.  If stopping takes
-        longer than ``stop_within`` seconds, this process is killed.  Work that returns or raises is
-        restarted with backoff.
+        Runs until SIGTERM or :meth:`stop`.  If ``work`` returns or raises an exception, it is
+        restarted with backoff.  Before a partition moves to another worker, its work is told to
+        stop: a coroutine is cancelled, and blocking code must check ``partition.is_held``.
+
+        :param stop_within: If given, this process is killed when work takes longer than this many
+            seconds to stop.
         """
         self._runtime.check_work(work)
         await self._run(partial(self._runtime.call_work, work), stop_within)

@@ -1,4 +1,4 @@
-"""A worker under one lease, which watches the partitions that it owns, and releases them."""
+"""A worker's membership in a partition set, which lasts as long as one lease."""
 
 from __future__ import annotations
 
@@ -29,11 +29,13 @@ if TYPE_CHECKING:
 
 RETRY_SECONDS = 0.2
 RELEASES_MAX = 100
-"""The most partitions that are released in one transaction."""
+"""The maximum number of partitions released in one transaction."""
 
 
 @define(eq=False)
 class Membership:
+    """Watches which partitions are assigned to a worker, and releases them when work stops."""
+
     _context: Context
     _calls: LeaseCalls
     _partitions: str
@@ -44,7 +46,7 @@ class Membership:
     _on_part: Callable[[Partition], None]
     """Called with each partition that this worker gets."""
     is_drained: bool = False
-    """Whether the worker gets no partitions, by its own wish or that of an operator."""
+    """Whether the worker was drained, by itself or an operator, and so gets no partitions."""
     parts: dict[int, Partition] = field(factory=dict, init=False)
     """The partitions whose work may be running."""
     _lease: HeldLease = field(init=False)
@@ -86,7 +88,7 @@ class Membership:
         return Keys(self._partitions)
 
     async def join(self) -> None:
-        """Create the lease and the key of the worker.  Raises UringError."""
+        """Create the worker's lease and key, or raise UringError."""
         try:
             await self._lease.begin()
             lease = self._lease.id
@@ -108,7 +110,7 @@ class Membership:
         ]
 
     async def until_over(self) -> None:
-        """Wait until the lease and all work have ended."""
+        """Wait until the lease is gone and all work has stopped."""
         await self._changed.until(lambda: self.has_ended)
         await self._until_idle(self._warn())
 
@@ -125,8 +127,8 @@ class Membership:
     async def leave(self, grace: float) -> None:
         """Stop all work, and hand the partitions over to other workers.
 
-        If this worker has a name, its partitions first wait for its return: ``grace`` seconds from
-        now, also if it is killed in the meantime.
+        If this worker has a name, its partitions stay reserved for it for the next ``grace``
+        seconds, even if the process is killed in the meantime.
         """
         self._is_leaving = True
         self._keeps_parts = bool(self._worker.name and grace and not self.is_drained)
@@ -147,13 +149,13 @@ class Membership:
         await self._lease.end()
 
     async def fail(self) -> None:
-        """Stop all work, and end the lease as a crash does, so that the keeper counts this."""
+        """Stop all work and revoke the lease without a handover, so that this counts as a crash."""
         self._keeps_parts = True
         await self.stop_work()
         await self._lease.end()
 
     async def set_drained(self, is_drained: bool) -> None:
-        """Raises UringError."""
+        """Store whether this worker is drained, or raise UringError."""
         if self._is_leaving or self.has_ended:
             self.is_drained = is_drained  # for the next lease
             return
@@ -168,25 +170,26 @@ class Membership:
             self._changed.notify()
 
     async def until_drained(self, timeout: float | None) -> None:
-        """Wait until this worker has handed all partitions over, or is not drained any more."""
+        """Wait until this worker has handed over all its partitions, or has been undrained."""
         await self._changed.until(lambda: self.is_idle or not self.is_drained, timeout)
 
     @property
     def is_idle(self) -> bool:
-        """Whether all work has ended, and is released."""
+        """Whether all work has stopped and all partitions have been released."""
         return not self.parts and not self._is_releasing
 
     async def stop_work(self) -> None:
-        """Stop all work, and wait until it has ended."""
+        """Tell all work to stop, and wait until it has finished."""
         self._is_leaving = True
         self._stop_all("the worker stops")
         await self._changed.until(lambda: not self.parts)
 
     async def hand_back(self) -> None:
-        """Let the partitions move at once, now that the lease is lost and all work has ended.
+        """Free the partitions immediately, after the lease was lost and all work has stopped.
 
-        A new leader may have given the lease its whole time again.  After a restore, the partitions
-        wait for this worker for as long (see ``uring.server.restored_owners``).
+        Otherwise, they could stay reserved for another full TTL, because a new leader resets every
+        lease's TTL.  A restore reserves them for just as long (see
+        ``uring.server.restored_owners``).
         """
         await self.leave(0.0)
         waiting = self._keys.former_worker(self._lease.id)
@@ -237,7 +240,10 @@ class Membership:
         return done.revision if before is None else before.created
 
     def is_valid(self) -> bool:
-        """Tell whether work may run: the lease is valid or, with ``keep_on``, may still be."""
+        """Return whether work may continue under this worker's lease.
+
+        With ``keep_on``, work continues until the lease is known to have expired.
+        """
         return not self.has_ended and (self._keeps_on or self._lease.seconds_left > 0)
 
     def _lease_lost(self, reason: str) -> None:

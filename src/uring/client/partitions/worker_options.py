@@ -1,4 +1,4 @@
-"""The description of a worker: its options, and its process, by which operators can find it."""
+"""Describes a worker: its options, and the process details that help operators find it."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ State: TypeAlias = Literal["active", "drained", "leaving"]
 
 @frozen
 class WorkerOptions:
-    """See :meth:`uring.client.Client.partitions`.  Raises ValueError or TypeError."""
+    """A worker's validated options; see :meth:`uring.client.Client.partitions`."""
 
     name: str
     weight: int
@@ -54,7 +54,7 @@ class WorkerOptions:
             raise InvalidValue(f'balance must be "count" or "load", not {self.balance!r}')
 
     def text(self, state: State) -> str:
-        """Return the value of the worker's key."""
+        """Return the JSON to store in the worker's key."""
         about = {
             "name": self.name,
             "weight": self.weight if state == "active" else 0,
@@ -67,10 +67,10 @@ class WorkerOptions:
 
 
 def describe_process() -> dict[str, Any]:
-    """Return the fields of a worker's key that are about its process.
+    """Return the details of this process that are stored in the worker's key.
 
-    The keeper recognises a restarted worker by its host and its command.  The command is stored
-    only as a hash, because its arguments may be secrets.
+    The cluster recognises a restarted worker by its host and command line.  Only a hash of the
+    command line is stored, because its arguments may contain secrets.
     """
     command = hashlib.sha256(repr(sys.orig_argv).encode()).hexdigest()[:8]
     pid = os.getpid()

@@ -23,24 +23,27 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 LATE_SECONDS = 0.5
-"""A caller that misses its time by more, as during a failover, reserves another one."""
+"""A caller that misses its slot by more than this, as in a failover, reserves a new slot."""
 BACKDATE_SECONDS_MAX = 0.1
-"""After a conflict, a caller can still reserve a time that has passed since its call."""
+"""How far in the past a caller can still reserve a slot when it retries after a conflict."""
 REFILL_SECONDS_MAX = 100 * 366 * 24 * 3600
 
 
 class RateLimited(Exception):
     """The rate limit would not allow the call within the ``wait`` time.
 
-    A job that does not catch this is snoozed.
+    If a job lets this exception propagate, the job is rescheduled for when the limit has room.
+    That does not count as a failure.
+
+    :ivar name: The name of the rate limit.
+    :ivar retry_after: How many seconds until the call would be allowed, unless another caller takes
+        the slot first.
     """
 
     def __init__(self, name: str, retry_after: float, interval: float = 0.0) -> None:
         super().__init__(name, retry_after, interval)
         self.name = check_text("the name of a rate limit", name)
-        """The name of the rate limit."""
         self.retry_after = check_seconds("retry_after", retry_after, 0, 2 * REFILL_SECONDS_MAX)
-        """The seconds after which there is room, unless another call takes it first."""
         self._interval = interval
 
     def __str__(self) -> str:
@@ -48,9 +51,10 @@ class RateLimited(Exception):
 
 
 class RateLimit:
-    """A rate limit shared by all processes; see :meth:`uring.client.Client.rate_limit`."""
+    """A rate limit shared by all processes, returned by :meth:`uring.client.Client.rate_limit`."""
 
     name: str
+    """The name of the rate limit."""
     _can_fork = True
 
     def __init__(
@@ -70,10 +74,14 @@ class RateLimit:
             raise InvalidValue(f"rate={rate!r} is too low: a burst would take more than 100 years")
 
     async def acquire(self, cost: int = 1, *, wait: float | timedelta | None = None) -> None:
-        """Wait until the rate limit allows ``cost`` calls, and count them against it.
+        """Wait until the rate limit allows another call, and count that call against the limit.
 
-        Raises RateLimited, and reserves nothing, if that would take longer than ``wait`` seconds.
-        ``wait=None`` waits forever.  Raises UringError if no node responds.
+        Raises UringError if no node responds.
+
+        :param cost: How many calls to count.  A cost above the limit's ``burst`` raises ValueError.
+        :param wait: The longest acceptable wait, in seconds or as a timedelta.  If the wait would
+            be longer, RateLimited is raised immediately and nothing is counted.  None waits for as
+            long as necessary.
         """
         if check_number("cost", cost, 1) > self._burst:
             raise InvalidValue(f"cost={cost} can never be granted with burst={self._burst}")
@@ -107,14 +115,17 @@ class RateLimit:
         return time, delay > 0
 
     async def pause(self, seconds: float | timedelta) -> None:
-        """Block calls from all processes for ``seconds``, for example after an HTTP 429."""
+        """Make :meth:`acquire` wait in all processes for the next ``seconds``.
+
+        This is useful when the service that you are calling responds with HTTP 429.
+        """
         duration = _check_duration("the pause", seconds, 0)
         storage = Storage.of(self._context)
         await storage.update(self.name, lambda state, now: (state.pause(now.wall + duration), None))
 
 
 async def join_queue(context: Context, refusal: RateLimited) -> float:
-    """Return the seconds after which a refused job should run again, behind the other ones."""
+    """Queue a rate-limited job behind the others, and return how many seconds it should wait."""
 
     def enqueue(state: State, now: Now) -> tuple[State, float]:
         queued, time = state.enqueue(now.wall + refusal.retry_after, refusal._interval)

@@ -1,4 +1,4 @@
-"""Reads and writes the keys of rate limits, with one transaction at a time for each limit."""
+"""Reads and writes the state of rate limits, with one transaction in flight per limit."""
 
 from __future__ import annotations
 
@@ -26,16 +26,16 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 Update: TypeAlias = Callable[[State, "Now"], tuple[State, T]]
-"""Returns the new state, and a result.  It is called repeatedly, and must have no side effects."""
+"""A function that returns the new state and a result.  It may be retried, so it must be pure."""
 
 IDLE_SECONDS = 4
-"""A key outlives its state by at least this time, so that a busy limit needs few new leases."""
+"""The minimum time that a key outlives its state, so that a busy limit rarely needs a new lease."""
 CLOCK_ERROR_SECONDS_MAX = 1.0
-"""A process whose clock differs more from the cluster's uses the cluster's time."""
+"""A process whose clock is off by more than this uses the cluster's time instead."""
 RECHECK_SECONDS = 10
 CACHED_MAX = 1000
 OVERTAKING_MAX = 16
-"""The number of reservations by other processes that a write can tolerate."""
+"""How many concurrent reservations by other processes a write can tolerate without a retry."""
 
 
 class Now(NamedTuple):
@@ -68,7 +68,11 @@ class _Request:
 
 
 class Storage:
-    """Requests that arrive during a transaction share the next one, so they never conflict."""
+    """A client's access to the stored state of rate limits.
+
+    Updates that arrive while a transaction is in flight are batched into the next transaction, so
+    updates from the same client never conflict with each other.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context, self._runtime = context, context.runtime
@@ -85,7 +89,10 @@ class Storage:
         return shared.get(None) or shared.setdefault(None, cls(context))
 
     async def update(self, name: str, update: Update[T]) -> T:
-        """Apply ``update`` to the state atomically, and return its result.  Raises UringError."""
+        """Atomically apply ``update`` to the state of the limit ``name``, and return its result.
+
+        Raises UringError if the request fails.
+        """
         request, is_first = _Request(update, self._runtime.future()), name not in self._waiting
         self._waiting.setdefault(name, []).append(request)
         if is_first:

@@ -1,12 +1,13 @@
-"""The transfer of a vnode from one ring member to another.
+"""Transfers a vnode's data from one ring member to another.
 
-Messages are JSON objects, each after its length in four bytes, and each is acknowledged:
+Each message is a JSON object with a four-byte length prefix, and the receiver acknowledges it::
 
     -> {"HandoffStart":{"src":"n1","vnode":4,"began":17}}      <- {"ack":"HandoffStart","next":0}
     -> {"HandoffData":{"vnode":4,"chunk":0,"data":"..."}}      <- {"ack":"HandoffData","chunk":0}
     -> {"HandoffFinish":{"vnode":4}}                           <- {"ack":"HandoffFinish"}
 
-``data`` is base64.  ``next`` is the first chunk that is missing, where the transfer continues.
+``data`` is base64-encoded.  ``next`` is the first chunk that the receiver is missing, so an
+interrupted transfer resumes there.
 """
 
 from __future__ import annotations
@@ -32,11 +33,13 @@ _log = Logger(namespace="uring.ring")
 
 
 class Vnodes(Protocol):
-    """The storage interface that you implement for a ring member.
+    """The storage interface that you implement for a :class:`RingMember`.
 
-    All methods are coroutines.  If one raises, the transfer is retried later.  ``began`` identifies
-    a transfer; later transfers have higher numbers.  A new transfer of a vnode replaces the data
-    from earlier ones.
+    A vnode is one numbered share of your data.  All methods are coroutines.  If a method raises an
+    exception, the transfer is retried later.
+
+    The ``began`` argument identifies a transfer, and is higher for later transfers.  A new transfer
+    of a vnode must replace any data from earlier transfers.
     """
 
     async def opened(self, vnode: int) -> None:
@@ -46,30 +49,37 @@ class Vnodes(Protocol):
         """
 
     async def frozen(self, vnode: int) -> None:
-        """Finish all requests for ``vnode``, which is out of service and about to be sent."""
+        """Finish all pending requests for ``vnode`` before it is sent to another member."""
 
     async def chunk(self, vnode: int, number: int) -> bytes | None:
-        """Return a chunk of a frozen vnode, or None after the last; must be deterministic."""
+        """Return chunk ``number`` of a frozen vnode's data, or None if there are no more chunks.
+
+        The same arguments must always produce the same chunk, so that a transfer can be resumed.
+        """
 
     async def closed(self, vnode: int) -> None:
-        """Delete ``vnode``: another member owns it, and has all of its data.
+        """Delete the local data of ``vnode``, which its new owner has received in full.
 
-        Not called if the vnode was given to another member without the data, or if the receiver has
-        already handed it off again: old data may then remain.
+        This method is not called if the vnode moved without its data, or if the receiver has
+        already passed it on.  Old data may be left behind in those cases.
         """
 
     async def begin(self, vnode: int, source: str, began: int) -> int:
-        """Begin or resume a transfer; return the number of the first chunk that is missing."""
+        """Start or resume receiving ``vnode`` from the member ``source``.
+
+        Return the number of the first chunk that you do not have yet, which is 0 for a new
+        transfer.
+        """
 
     async def store(self, vnode: int, began: int, number: int, data: bytes) -> None:
-        """Keep a chunk; it must be durable before :meth:`complete` returns."""
+        """Store one received chunk.  It must be durable by the time :meth:`complete` returns."""
 
     async def complete(self, vnode: int, began: int) -> None:
-        """Make the transfer durable: all chunks were sent."""
+        """Make the received data durable.  Called after the last chunk of ``vnode`` has arrived."""
 
 
 class Receiver(Int32StringReceiver):
-    """Stores the vnodes that another member sends."""
+    """The receiving side of a handoff, which stores the vnodes that another member sends."""
 
     MAX_LENGTH = FRAME_BYTES_MAX
 
@@ -109,7 +119,7 @@ class Receiver(Int32StringReceiver):
 
 
 class Sender(Int32StringReceiver):
-    """Keeps the acknowledgements of a member."""
+    """The sending side of a handoff, which queues the receiver's acknowledgements."""
 
     MAX_LENGTH = FRAME_BYTES_MAX
 
@@ -133,10 +143,10 @@ def factory(protocol: Callable[[], Int32StringReceiver]) -> Factory:
 async def send_vnode(
     reactor: Any, address: str, timeout: float, vnodes: Vnodes, source: str, vnode: int, began: int
 ) -> None:
-    """Send all of a frozen vnode to the member at ``address``.
+    """Send a frozen vnode's data to the member at ``address``.
 
-    Returns once the member has stored all of it durably, otherwise raises Unavailable.  Another
-    call with the same ``began`` sends only the chunks that are missing.
+    Returns once that member has stored all the data durably, and raises Unavailable on failure.
+    Calling again with the same ``began`` sends only the missing chunks.
     """
     host, _, port = address.rpartition(":")
     endpoint = HostEndpoint(reactor, host.strip("[]"), int(port), timeout=timeout)

@@ -1,4 +1,4 @@
-"""A member of the ring, which serves the vnodes it owns, and hands over those that others get."""
+"""A ring member, which serves the vnodes it owns and hands them over when they are reassigned."""
 
 from __future__ import annotations
 
@@ -31,16 +31,23 @@ _log = Logger(namespace="uring.ring")
 
 @define(eq=False, init=False)
 class RingMember:
-    """A worker that joins the cluster's ring as ``name``.
+    """A worker that joins the ring, serves its vnodes (shares of data), and hands them over.
 
-    Other members connect to ``host`` and ``port``.  ``instance`` distinguishes this node from
-    others that might use the same name: choose it once, and store it with the data.  ``ttl`` is the
-    lease's TTL in seconds, and must exceed the client's timeout.  If the client uses a token, it
-    needs the write role and no prefix restrictions.
+    The older signature, which starts with ``reactor, endpoints`` and ends with
+    ``timeout, trust, token``, is deprecated.
 
-    The arguments are ``client, name, host, port, instance, vnodes, ttl, weight, zone, parallel``.
-    The form that starts with ``reactor, endpoints`` and ends with ``timeout, trust, token`` is
-    deprecated.
+    :param client: A Twisted client.  If it uses an access token, the token needs the write role and
+        no prefix restrictions.
+    :param name: This member's name in the ring.
+    :param host: The address on which this member listens for transfers from other members.
+    :param port: The port on which this member listens.
+    :param instance: An ID that distinguishes this member from others that might use the same name.
+        Generate it once, and store it with the data.
+    :param vnodes: Your storage, which implements :class:`Vnodes`.
+    :param ttl: The TTL of this member's lease, in seconds.  It must exceed the client's timeout.
+    :param weight: The size of this member's share, relative to other members.
+    :param zone: This member's location, used to spread replicas across zones.
+    :param parallel: How many vnodes this member sends at a time.
     """
 
     _client: Client
@@ -53,11 +60,10 @@ class RingMember:
     weight: int = 1
     zone: str = ""
     parallel: int = 2
-    """Vnodes that are sent at a time."""
     owners: dict[int, str] = field(factory=dict, init=False)
-    """Vnode -> the node that owned it when the ring was last read."""
+    """Maps each vnode to the name of its owner, as of the last time the ring was read."""
     addresses: dict[str, str] = field(factory=dict, init=False)
-    """Where the nodes that take part can be reached."""
+    """Maps the name of each participating member to its address."""
     _owns_client: bool = field(default=False, init=False)
     _owned: set[int] = field(factory=set, init=False)
     _frozen: set[int] = field(factory=set, init=False)
@@ -92,23 +98,28 @@ class RingMember:
 
     @property
     def reactor(self) -> Any:
+        """The client's reactor."""
         return self._client.reactor
 
     @property
     def endpoints(self) -> Sequence[str]:
+        """The addresses of the uring nodes that the client uses."""
         return self._client._context.configuration.endpoints
 
     @property
     def timeout(self) -> float:
+        """The client's timeout, in seconds."""
         return self._client.timeout
 
     @property
     def trust(self) -> Trust | None:
+        """The client's CA file and certificate, or None if it has neither."""
         given = self._client._context.configuration
         return Trust(given.ca, given.certificate) if given.ca or given.certificate else None
 
     @property
     def token(self) -> str | None:
+        """The client's access token, or None."""
         return self._client._context.configuration.token
 
     @property
@@ -119,7 +130,7 @@ class RingMember:
     async def start(self) -> None:
         """Start listening, join the ring, and return once this member can serve its vnodes.
 
-        Raises RuntimeError if none of them can be opened.
+        Raises RuntimeError if the member owns vnodes but cannot open any of them.
         """
         self._running, self._lease = True, 0
         endpoint = TCP4ServerEndpoint(self._client.reactor, self.port, interface=self.host)
@@ -143,9 +154,10 @@ class RingMember:
             Deferred.fromCoroutine(self._client.close())
 
     def serves(self, vnode: int) -> bool:
-        """Return whether this node still owns ``vnode`` and is not handing it over.
+        """Return whether this member owns ``vnode`` and is not handing it over.
 
-        Call this for each request, and act on it immediately: the lease can expire at any time.
+        Call this for every request, and act on the result immediately, because the lease can expire
+        at any time.
         """
         is_valid = self._seconds() < self._valid_until
         return is_valid and vnode in self._owned and vnode not in self._frozen

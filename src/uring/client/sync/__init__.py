@@ -1,11 +1,14 @@
-"""The client for blocking code, also under gevent; see docs/reference/python-client.md::
+"""The client for blocking code, including gevent; see docs/reference/python-client.md.
+
+For example::
 
     client = Client("10.0.0.1:8081,10.0.0.2:8081")
     with client.lock("account-7", wait=5) as lock:
         charge(fencing_token=lock.token)
 
-Start with ``generated.py``, where each method names the method of :mod:`uring.client` that does
-the work.  ``facade.py`` runs that method in the event loop of the process, and waits for it.
+Start with ``generated.py``, in which each method wraps its asynchronous counterpart in
+:mod:`uring.client`.  ``facade.py`` runs the wrapped method on a background event loop and waits for
+the result.
 """
 
 from __future__ import annotations
@@ -77,9 +80,31 @@ if not TYPE_CHECKING:  # which would take every name for a valid one
 class Client(BaseClient):
     """A blocking uring client.
 
-    You can create it at import time, share it between threads, and use it after a fork: the child
-    reconnects, and inherits none of its parent's locks or leases.  A background thread renews
-    leases.
+    You can create the client at import time, share it between threads, and use it after a fork.  A
+    forked child reconnects, and does not inherit its parent's locks or leases.  The client renews
+    leases in a background thread.
+
+    A failed call is retried, on other nodes if necessary, until ``timeout`` expires.  The client
+    then raises Unavailable if the call had no effect, or OutcomeUnknown if a write may have been
+    applied.  An invalid argument raises ValueError or TypeError.
+
+    :param endpoints: The nodes' addresses, as separate arguments or one comma-separated string.
+        Each address is ``host:port``, or ``https://host:port`` for TLS.  Pass
+        ``etcd://host:port,host:port`` to use an etcd cluster instead of uring nodes.  Defaults to
+        ``URING_ENDPOINTS``, then the local ``uring up`` cluster, then 127.0.0.1:8080.
+    :param timeout: The time limit for each call in seconds, including retries.  Defaults to
+        ``URING_TIMEOUT``, or 10.
+    :param attempt_timeout: How many seconds to wait for one node before trying another.  Defaults
+        to two thirds of ``timeout``.
+    :param retry: If False, each call tries each node at most once.
+    :param wait_for_ready: If False, a call fails immediately when no node is reachable.
+    :param ca: The path of the CA file used to verify the nodes' certificates.  Defaults to
+        ``URING_CA``.
+    :param cert: The path of the client certificate, if the nodes require one.  Defaults to
+        ``URING_CERT``.
+    :param key: The path of the client certificate's private key.  Defaults to ``URING_KEY``.
+    :param token: The access token.  Defaults to the contents of ``URING_TOKEN_FILE``, then to
+        ``URING_TOKEN``.
     """
 
     _can_fork = True
@@ -96,20 +121,7 @@ class Client(BaseClient):
         key: str | None = None,
         token: str | None = None,
     ) -> None:
-        """Use the nodes at ``endpoints``: "host:port,host:port", with "https://" for TLS.
-
-        "etcd://host:port,host:port" is an etcd cluster, which the client then uses without nodes.
-        The default is URING_ENDPOINTS, then the cluster that ``uring up`` runs on this machine,
-        then 127.0.0.1:8080.
-
-        A call may take ``timeout`` seconds (URING_TIMEOUT, or 10), of which one node gets
-        ``attempt_timeout``.  Without ``retry``, each node is asked once.  Without
-        ``wait_for_ready``, a call fails at once if no node can be reached.  ``ca`` (URING_CA) is
-        the file of the trusted authorities, and ``token`` (URING_TOKEN_FILE, URING_TOKEN) the
-        access token.  ``cert`` and ``key`` (URING_CERT, URING_KEY) are the files of the client's
-        own certificate, for nodes that require one.  Raises ValueError or TypeError for an
-        invalid argument.
-        """
+        """Configure the client without connecting.  The class docstring describes the arguments."""
         given = configure(
             endpoints,
             timeout,

@@ -1,4 +1,4 @@
-"""The base of the blocking classes, each of which passes its calls on to an object of the core."""
+"""The base class of the blocking API, which forwards calls to the asynchronous implementation."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from uring.runtime.selector_loop import SelectorLoop
 from uring.runtime.threaded import process_loop, run, start
 
 JobResult: TypeAlias = float | Sized | None
-"""What a blocking job may return.  The result is ignored, but a coroutine must not match."""
+"""The return type of a blocking job.  It excludes coroutines, so that async jobs are flagged."""
 _ACQUIRING = frozenset({"acquire", "__aenter__"})
 _RELEASING = frozenset({"release", "resign", "__aexit__"})
 _ENDING = _RELEASING | {"close"}
@@ -26,6 +26,8 @@ _INHERITED: dict[str, Any] = {
 
 
 class Facade:
+    """A blocking wrapper around an asynchronous object, which is stored in ``_core``."""
+
     _classes: ClassVar[dict[str, type[Facade]]] = {}
     """The blocking class for the qualified name of each class of the core."""
     _instances: ClassVar[WeakValueDictionary[int, Facade]] = WeakValueDictionary()
@@ -148,7 +150,7 @@ def _has_begun(coroutine: Any) -> bool:
 
 
 def present(value: Any) -> Any:
-    """Return the blocking object for an object of the core, and other values as they are."""
+    """Wrap ``value`` in its blocking class, or return it unchanged if it has no such class."""
     kind = type(value)
     if kind is list:
         return [present(each) for each in value]

@@ -47,12 +47,17 @@ if TYPE_CHECKING:
 
 
 class Watch(Facade, core="uring.client.watches.watch.Watch"):
-    """An iterator over changes; see :meth:`Client.watch`."""
+    """An iterator over changes, returned by :meth:`Client.watch`.
+
+    It yields :class:`Change` and :class:`Snapshot` objects until it is closed.  Use ``with``
+    to start and close the watch.
+    """
 
     _core: CoreWatch
 
     @property
     def channel(self) -> str:
+        """The name of the channel: "kv", "mring" or "uring"."""
         return self._get(lambda: self._core.channel)
 
     def __iter__(self) -> Self:
@@ -63,11 +68,12 @@ class Watch(Facade, core="uring.client.watches.watch.Watch"):
 
     @property
     def prefix(self) -> str:
+        """The prefix of the keys being watched."""
         return self._get(lambda: self._core.prefix)
 
     @property
     def next(self) -> int | None:
-        """The revision after the last change read.  Pass it as ``start`` to resume the watch."""
+        """The next revision to be read.  Pass it as ``start`` to resume in a new watch."""
         return self._get(lambda: self._core.next)
 
     @property
@@ -76,16 +82,16 @@ class Watch(Facade, core="uring.client.watches.watch.Watch"):
         return self._get(lambda: self._core.is_connected)
 
     def __enter__(self) -> Self:
-        """Start; wait until a node has fixed the first revision, so that it is not a later one."""
+        """Start the watch, and wait for a node to accept it, so that no later change is missed."""
         return self._wait(self._core.__aenter__)
 
     def __exit__(self, *raised: object) -> None:
         self._wait(self._core.__aexit__, *raised)
 
     def read(self, timeout: float | None = None) -> News | None:
-        """Wait for the next change or snapshot, and return it.
+        """Wait for the next :class:`Change` or :class:`Snapshot`, and return it.
 
-        Returns None after ``timeout`` seconds, or if the watch is closed.
+        Returns None if nothing arrives within ``timeout`` seconds, or if the watch is closed.
         """
         return self._wait(self._core.read, timeout)
 
@@ -101,92 +107,105 @@ class Watch(Facade, core="uring.client.watches.watch.Watch"):
 class Lock(Facade, core="uring.client.locks.lock.Lock"):
     """A distributed lock, returned by :meth:`Client.lock`.
 
-    The ``with`` block acquires and releases the lock, and raises LockLost on exit if the lock
-    was lost.  Use each Lock object only once.
+    Use ``with`` to acquire and release the lock, or call :meth:`acquire` and :meth:`release`.
+    If the lock is lost inside the block, LockLost is raised when the block exits.  In asyncio, the
+    block is also cancelled.  A Lock object can be acquired only once.
     """
 
     _core: CoreLock
 
     @property
     def token(self) -> int:
-        """The fencing token, which is greater than any previous holder's, or 0 if not held."""
+        """The fencing token: a number greater than any previous holder's, or 0 if not held."""
         return self._get(lambda: self._core.token)
 
     @property
     def is_held(self) -> bool:
         """Whether this process still holds the lock.
 
-        This turns False before another process can acquire the lock.  It is safe to read from any
-        thread.
+        The value becomes False before any other process can acquire the lock.  You can read it from
+        any thread.
         """
         return self._get_held(lambda: self._core.is_held, in_child=False)
 
     @property
     def key(self) -> str:
-        """The key that represents this holder or waiter, or an empty string if it has none yet."""
+        """The key that represents this process in the lock's queue, or "" before it has joined."""
         return self._get(lambda: self._core.key)
 
     @property
     def title(self) -> str:
-        """The lock's name, as shown in messages."""
+        """A description of the lock, for use in log and error messages."""
         return self._get(lambda: self._core.title)
 
     @property
     def fence(self) -> dict[str, Any]:
-        """A comparison that makes a transaction fail unless this process is still the holder."""
+        """A transaction condition that holds only while this process is still the holder.
+
+        Add it to the ``compare`` list of the client's ``txn`` to guard your own transactions.
+        """
         return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait up to ``timeout`` seconds for the lock, partition or run to be lost or released.
+        """Wait until this process no longer holds the lock, partition or run.
 
-        Returns True if this process no longer holds it, in which case the work must stop.
+        Returns True once it is lost or released, in which case your work must stop.  Returns False
+        if it is still held after ``timeout`` seconds.  By default, there is no timeout.
         """
         return self._wait(self._core.wait_lost, timeout)
 
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
     ) -> TxnResult:
-        """Run the operations in ``then`` if all comparisons in ``compare`` succeed.
+        """Run a transaction, provided that this process is still the holder.
 
-        Raises LockLost and changes nothing if this process is no longer the holder.  For a
-        transaction with an else branch, pass :attr:`fence` to the client's ``txn``.
+        The operations in ``then`` run if all conditions in ``compare`` hold.  Returns a
+        :class:`TxnResult`.  Raises LockLost, and writes nothing, if this process is no longer the
+        holder.  If you need an ``otherwise`` branch, call the client's ``txn`` and include
+        :attr:`fence` in its conditions.
         """
         return self._wait(self._core.txn, compare, then)
 
     def put(self, key: str, value: Value) -> int:
-        """Store ``value`` under ``key``, and return the new revision.
+        """Store ``value`` under ``key``, provided that this process is still the holder.
 
-        Raises LockLost and stores nothing if this process is no longer the holder.
+        Returns the new revision.  Raises LockLost, and writes nothing, if this process is no longer
+        the holder.
         """
         return self._wait(self._core.put, key, value)
 
     def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        """Call blocking code in a separate thread, and return its result.
+        """Call the blocking ``function`` in a separate thread, and return its result.
 
-        Threads cannot be cancelled, so this always waits for the thread to finish.  The blocking
-        code should check :attr:`is_held` regularly.  Raises LockLost if this process is no longer
-        the holder.
+        Raises LockLost if this process is no longer the holder.  Threads cannot be cancelled, so
+        this method always waits for the thread to finish.  ``function`` should therefore check
+        :attr:`is_held` regularly, and return once it is False.
         """
         return self._wait(self._core.to_thread, function, *args, **kwargs)
 
     @property
     def name(self) -> str:
+        """The name of the lock."""
         return self._get(lambda: self._core.name)
 
     @property
     def ttl(self) -> float:
+        """The lease's TTL: if the holder dies, the lock is released within this many seconds."""
         return self._get(lambda: self._core.ttl)
 
     @property
     def wait(self) -> float | None:
+        """How many seconds to wait for the lock, or None to wait forever."""
         return self._get(lambda: self._core.wait)
 
     @property
     def value(self) -> Value:
+        """The value that identifies this holder to other clients."""
         return self._get(lambda: self._core.value)
 
     @property
     def witness(self) -> bool:
+        """Whether a helper process renews the lock, and releases it if this process dies."""
         return self._get(lambda: self._core.witness)
 
     @property
@@ -196,7 +215,10 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
 
     @property
     def lease(self) -> int:
-        """The lock's lease, or 0 if it has none.  Keys attached to it are deleted with the lock."""
+        """The ID of the lock's lease, or 0 if there is none yet.
+
+        Any keys that you attach to this lease are deleted when the lock is released or expires.
+        """
         return self._get(lambda: self._core.lease)
 
     def __enter__(self) -> Self:
@@ -208,25 +230,33 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
     def acquire(self) -> int:
         """Wait for the lock, and return its fencing token.
 
-        Raises LockTimeout after ``wait`` seconds, or its subclass LockUnavailable if no node
-        responded.  Raises another Unavailable error if the cluster is unavailable for the client's
-        timeout or a third of ``ttl``, whichever is longer.  If an error or a cancellation leaves a
-        key behind, that key expires within ``ttl`` seconds.
+        If the call fails or is cancelled, any key that it leaves in the queue expires within
+        ``ttl`` seconds.  The possible errors are:
 
-        Raises SelfDeadlock immediately if an enclosing block already holds the lock.
+        - LockTimeout, if the lock is still taken after ``wait`` seconds.
+        - LockUnavailable, a subclass of LockTimeout, if no node responded in that time.
+        - Unavailable, if the cluster is down for longer than both the client's timeout and a third
+          of ``ttl``.
+        - SelfDeadlock, if an enclosing block already holds the lock.
         """
         return self._wait(self._core.acquire)
 
     def release(self) -> None:
-        """Release the lock within a few seconds, even if this call is cancelled.
+        """Release the lock.
 
-        This never raises.  If no node is reachable, the client retries in the background.
+        This method returns within five seconds and never raises an error.  The release goes ahead
+        even if the call is cancelled.  If no node is reachable, the client keeps trying in the
+        background.
         """
         self._wait(self._core.release)
 
 
 class Leadership(Lock, core="uring.client.locks.elections.Leadership"):
-    """A candidacy in an election: a :class:`uring.client.Lock` that can publish values."""
+    """This process's candidacy in an election, returned by :meth:`Election.campaign`.
+
+    It behaves like a lock that is held while this process is the leader.  In addition, the leader
+    can publish a new value with :meth:`proclaim`.
+    """
 
     _core: CoreLeadership
 
@@ -238,14 +268,18 @@ class Leadership(Lock, core="uring.client.locks.elections.Leadership"):
         return self._wait(self._core.proclaim, value)
 
     def resign(self) -> None:
-        """An alias for :meth:`release`."""
+        """Give up leadership, so that the next candidate is elected.
+
+        This is an alias for :meth:`release`.
+        """
         self._wait(self._core.resign)
 
 
 class Election(Facade, core="uring.client.locks.elections.Election"):
     """A leader election, returned by :meth:`Client.election`.
 
-    ``ttl`` and ``witness`` work as they do for a lock.
+    Take part with :meth:`run` or :meth:`campaign`.  To find the leader without taking part, use
+    :meth:`leader` or :meth:`observe`.
     """
 
     _core: CoreElection
@@ -263,21 +297,27 @@ class Election(Facade, core="uring.client.locks.elections.Election"):
         return self._get(lambda: self._core.witness)
 
     def campaign(self, value: Value, wait: float | None = None) -> Leadership:
-        """Return a context manager that waits until this process is elected.
+        """Return a :class:`Leadership`, whose block is entered once this process is elected.
 
-        Use it as ``with election.campaign("me") as leadership``.  The leader publishes
-        ``value``.  ``wait`` is the timeout in seconds, and None waits forever.
+        Use it as ``with election.campaign("me") as leadership``.  Leaving the block resigns.
+
+        :param value: The value to publish as the leader, such as this process's address.
+        :param wait: How many seconds to wait before raising LockTimeout.  None waits forever.
         """
         return self._call(self._core.campaign, value, wait)
 
     def run(self, lead: Callable[[Leadership], Any], value: Value | None = None) -> None:
-        """Call ``lead(leadership)`` whenever this process is elected, until SIGTERM.
+        """Campaign for leadership, and call ``lead(leadership)`` each time this process wins.
 
-        The leader publishes ``value``, which defaults to the host and process.  If leadership is
-        lost, ``lead`` is told to stop, and the process campaigns again.  SIGTERM and :meth:`stop`
-        also tell ``lead`` to stop, and then resign.  If ``lead`` returns or raises while it is the
-        leader, the process resigns, and this method returns that result or raises that exception.
-        While no node is reachable, the client keeps reconnecting.
+        The leader publishes ``value``, which defaults to the host name and process ID.  While no
+        node is reachable, the client keeps trying to reconnect.
+
+        - If leadership is lost, ``lead`` is told to stop, and the process campaigns again.  A
+          coroutine is cancelled; blocking code must check ``leadership.is_held``.
+        - On SIGTERM or :meth:`stop`, ``lead`` is told to stop in the same way.  The process then
+          resigns, and this method returns.
+        - If ``lead`` finishes by itself, the process resigns.  This method then returns None, or
+          re-raises the exception from ``lead``.
         """
         self._wait(self._core.run, lead, value)
 
@@ -286,85 +326,97 @@ class Election(Facade, core="uring.client.locks.elections.Election"):
         self._call(self._core.stop)
 
     def leader(self) -> Leader | None:
-        """Return the current leader, or None if there is none."""
+        """Return the current :class:`Leader`, or None if there is no leader."""
         return self._wait(self._core.leader)
 
     def observe(self) -> Iterator[Leader | None]:
-        """Yield the leader whenever it or its value changes, or None while there is no leader."""
+        """Yield the current :class:`Leader`, and again whenever the leader or its value changes.
+
+        Yields None when there is no leader.
+        """
         return self._iterate(self._core.observe)
 
 
 class Partition(Facade, core="uring.client.partitions.partition.Partition"):
-    """A partition that this worker owns.
+    """A partition that this worker owns, passed to the ``work`` function of :meth:`Partitions.run`.
 
-    ``run``, ``put``, ``txn`` and ``fence`` work as they do on a lock.  The partition moves to
-    another worker only after the work in :meth:`run` finishes or the lease expires.
+    Use :attr:`is_held` or :meth:`wait_lost` to find out when to stop working on the partition.  It
+    moves to another worker only after its work has finished or this worker's lease has expired.
     """
 
     _core: CorePartition
 
     @property
     def token(self) -> int:
-        """The fencing token, greater than any previous owner's."""
+        """The fencing token: a number greater than any previous owner's."""
         return self._get(lambda: self._core.token)
 
     @property
     def is_held(self) -> bool:
         """Whether this worker still owns the partition.
 
-        This turns False before another worker can own the partition.
+        The value becomes False before any other worker can own the partition.
         """
         return self._get_held(lambda: self._core.is_held, in_child=False)
 
     @property
     def key(self) -> str:
+        """The key that records this worker's ownership of the partition."""
         return self._get(lambda: self._core.key)
 
     @property
     def title(self) -> str:
-        """The partition's name, as shown in messages."""
+        """A description of the partition, for use in log and error messages."""
         return self._get(lambda: self._core.title)
 
     @property
     def fence(self) -> dict[str, Any]:
-        """A comparison that makes a transaction fail unless this process is still the holder."""
+        """A transaction condition that holds only while this process is still the holder.
+
+        Add it to the ``compare`` list of the client's ``txn`` to guard your own transactions.
+        """
         return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait up to ``timeout`` seconds for the lock, partition or run to be lost or released.
+        """Wait until this process no longer holds the lock, partition or run.
 
-        Returns True if this process no longer holds it, in which case the work must stop.
+        Returns True once it is lost or released, in which case your work must stop.  Returns False
+        if it is still held after ``timeout`` seconds.  By default, there is no timeout.
         """
         return self._wait(self._core.wait_lost, timeout)
 
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
     ) -> TxnResult:
-        """Run the operations in ``then`` if all comparisons in ``compare`` succeed.
+        """Run a transaction, provided that this process is still the holder.
 
-        Raises LockLost and changes nothing if this process is no longer the holder.  For a
-        transaction with an else branch, pass :attr:`fence` to the client's ``txn``.
+        The operations in ``then`` run if all conditions in ``compare`` hold.  Returns a
+        :class:`TxnResult`.  Raises LockLost, and writes nothing, if this process is no longer the
+        holder.  If you need an ``otherwise`` branch, call the client's ``txn`` and include
+        :attr:`fence` in its conditions.
         """
         return self._wait(self._core.txn, compare, then)
 
     def put(self, key: str, value: Value) -> int:
-        """Store ``value`` under ``key``, and return the new revision.
+        """Store ``value`` under ``key``, provided that this process is still the holder.
 
-        Raises LockLost and stores nothing if this process is no longer the holder.
+        Returns the new revision.  Raises LockLost, and writes nothing, if this process is no longer
+        the holder.
         """
         return self._wait(self._core.put, key, value)
 
     def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        """Call blocking code in a separate thread, and return its result.
+        """Call the blocking ``function`` in a separate thread, and return its result.
 
-        Threads cannot be cancelled, so this always waits for the thread to finish.  The blocking
-        code should check :attr:`is_held` regularly.  Raises LockLost if this process is no longer
-        the holder.
+        Raises LockLost if this process is no longer the holder.  Threads cannot be cancelled, so
+        this method always waits for the thread to finish.  ``function`` should therefore check
+        :attr:`is_held` regularly, and return once it is False.
         """
         return self._wait(self._core.to_thread, function, *args, **kwargs)
 
     @property
     def number(self) -> int:
+        """The number of this partition, from 0 to ``count - 1``."""
         return self._get(lambda: self._core.number)
 
     @property
@@ -379,7 +431,7 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
 
     @property
     def stop_within(self) -> float | None:
-        """Seconds after which this process is killed if cancelled work has not stopped."""
+        """How many seconds work may take to stop before this process is killed, or None."""
         return self._get(lambda: self._core.stop_within)
 
     @property
@@ -390,37 +442,45 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
     def add_load(self, amount: float = 1) -> None:
         """Report an ``amount`` of completed work, such as a number of jobs, bytes or seconds.
 
-        All workers must use the same unit.  With ``balance="load"``, partitions are balanced by
-        their load per second.  Otherwise, the load has no effect.  This method sends no request,
-        and is thread-safe.  Raises ValueError or TypeError unless ``amount`` is a finite,
-        non-negative number.
+        With ``balance="load"``, partitions are distributed according to their load per second, so
+        all workers must use the same unit.  Without that option, the reported load is ignored.
+
+        This method sends no request and is thread-safe.  Raises ValueError or TypeError unless
+        ``amount`` is a finite, non-negative number.
         """
         self._call(self._core.add_load, amount)
 
     def give_up(self) -> None:
-        """Offer the partition to another worker, because its work keeps failing on this one."""
+        """Stop working on the partition, and offer it to another worker.
+
+        :meth:`Partitions.run` calls this automatically when the work fails five times in a row.
+        """
         self._call(self._core.give_up)
 
 
 class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
-    """A set of partitions that workers share; see :meth:`Client.partitions`.
+    """A set of work partitions, returned by :meth:`Client.partitions`.
 
-    The ``with`` block joins the set as a worker.  ``for`` then yields each partition
-    assigned to this worker, until :meth:`stop` is called.
+    Most workers simply call :meth:`run`.  Alternatively, join the set using ``with``, and
+    iterate using ``for`` to receive each :class:`Partition` assigned to this worker.
+    Iteration continues until :meth:`stop` is called.
     """
 
     _core: CorePartitions
 
     @property
     def name(self) -> str:
+        """The name of the partition set."""
         return self._get(lambda: self._core.name)
 
     @property
     def grace(self) -> float:
+        """How many seconds a named worker's partitions stay reserved after a graceful stop."""
         return self._get(lambda: self._core.grace)
 
     @property
     def keep_on(self) -> bool:
+        """Whether work continues while no node is reachable."""
         return self._get(lambda: self._core.keep_on)
 
     @property
@@ -432,27 +492,32 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
     def count(self) -> int:
         """The current number of partitions.
 
-        In asyncio and Twisted, the count is available in a worker, or after :meth:`read_count` or
-        :meth:`owner`.  The blocking client fetches it on first use.
+        The blocking client fetches the number on first use.  In asyncio and Twisted, you must first
+        join as a worker, or call :meth:`read_count` or :meth:`owner`; otherwise this property
+        raises RuntimeError.
         """
         self._load()
         return self._get(lambda: self._core.count)
 
     def read_count(self) -> int:
-        """Fetch the number of partitions, and keep :attr:`count` and :meth:`number` up to date.
+        """Fetch and return the number of partitions.
 
-        If the set does not exist yet, this creates it as the first worker would, or raises NotFound
-        if no count was given.
+        From then on, a watch keeps :attr:`count` and :meth:`number` up to date.  If the set does
+        not exist yet, it is created with the ``count`` passed to ``client.partitions()``.  Raises
+        NotFound if the set does not exist and no count was passed.
         """
         return self._wait(self._core.read_count)
 
     def number(self, key: str) -> int:
-        """Return the number of the partition that ``key`` belongs to; see :attr:`count`."""
+        """Return the number of the partition that ``key`` belongs to.
+
+        In asyncio and Twisted, a process that is not a worker must call :meth:`read_count` first.
+        """
         self._load()
         return self._call(self._core.number, key)
 
     def owner(self, key: str) -> Owner | None:
-        """Return the worker that owns the partition for ``key``, or None if it has no owner.
+        """Return the :class:`Owner` of the partition for ``key``, or None if it has no owner.
 
         Only the first call sends a request.  After that, a watch keeps the result up to date.
         Raises NotFound if the partition set does not exist.
@@ -462,8 +527,9 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
     def resize(self, count: int) -> None:
         """Change the number of partitions to ``count``, a multiple of the current number.
 
-        With N partitions, partition p splits into p, p + N, p + 2N and so on, once its owner has
-        stopped working on it.
+        If there were N partitions, partition p splits into p, p + N, p + 2N and so on, once its
+        owner has stopped working on it.  Raises BadRequest if ``count`` is not a multiple or is too
+        large, and NotFound if the set does not exist.
         """
         self._wait(self._core.resize, count)
 
@@ -480,16 +546,21 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
         return self._wait(self._core.__anext__)
 
     def stop(self) -> None:
-        """Stop this worker: iteration ends, and :meth:`run` hands over its work and returns."""
+        """Stop this worker, so that :meth:`run` hands over its partitions and returns.
+
+        Any iteration over this object ends too.
+        """
         self._call(self._core.stop)
 
     def drain(self, timeout: float | None = None) -> bool:
         """Hand this worker's partitions over to others, and accept none until :meth:`undrain`.
 
-        Waits up to ``timeout`` seconds, and returns whether the handover is complete.  Work
-        continues here until another worker can take it.  When calling this from the work itself,
-        pass ``timeout=0``, because the handover waits for that work to finish.  Raises RuntimeError
-        if this worker is not running, and UringError if the request fails.
+        Waits up to ``timeout`` seconds, and returns whether the handover is complete.  Work on each
+        partition continues until another worker can take it.  If you call this method from inside
+        the work function, pass ``timeout=0``, because the handover waits for that function to
+        finish.
+
+        Raises RuntimeError if this worker is not running, and UringError if the request fails.
         """
         return self._wait(self._core.drain, timeout)
 
@@ -503,88 +574,96 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
         return self._get(lambda: self._core.is_drained)
 
     def run(self, work: Callable[[Partition], Any], stop_within: float | None = None) -> None:
-        """Run ``work(partition)`` for each partition that this worker owns, until SIGTERM.
+        """Join as a worker, and call ``work(partition)`` for each partition that it is assigned.
 
-        Before a partition moves to another worker, its work is told to stop.  If stopping takes
-        longer than ``stop_within`` seconds, this process is killed.  Work that returns or raises is
-        restarted with backoff.
+        Runs until SIGTERM or :meth:`stop`.  If ``work`` returns or raises an exception, it is
+        restarted with backoff.  Before a partition moves to another worker, its work is told to
+        stop: a coroutine is cancelled, and blocking code must check ``partition.is_held``.
+
+        :param stop_within: If given, this process is killed when work takes longer than this many
+            seconds to stop.
         """
         self._wait(self._core.run, work, stop_within)
 
 
 class Assignment(Facade, core="uring.client.assignments.assignment.Assignment"):
-    """An item that is assigned to this worker.
+    """An item that this worker owns, passed to the ``work`` function of :meth:`Assignments.run`.
 
-    ``is_held``, ``wait_lost`` and ``txn`` work as they do on a lock.  The worker loses the item
-    when the item is removed, gets new data, or moves to another worker.
+    The worker loses the item when the item is removed, gets new data, or moves to another worker.
+    Use :attr:`is_held` or :meth:`wait_lost` to find out when to stop working on it.
     """
 
     _core: CoreAssignment
 
     @property
     def token(self) -> int:
-        """The fencing token, which is greater than any previous holder's, or 0 if not held."""
+        """The fencing token: a number greater than any previous holder's, or 0 if not held."""
         return self._get(lambda: self._core.token)
 
     @property
     def is_held(self) -> bool:
         """Whether this worker still owns the item.
 
-        This turns False before another worker can own the item.  The worker notices a removal or a
-        change after a short delay, but :meth:`txn` fails immediately.
+        The value becomes False before any other worker can own the item.  If the item is removed or
+        changed, the value becomes False after a short delay, but :meth:`txn` fails immediately.
         """
         return self._get_held(lambda: self._core.is_held, in_child=False)
 
     @property
     def key(self) -> str:
-        """The item's key."""
+        """The key under which the item is stored."""
         return self._get(lambda: self._core.key)
 
     @property
     def title(self) -> str:
-        """The item's name, as shown in messages."""
+        """A description of the item, for use in log and error messages."""
         return self._get(lambda: self._core.title)
 
     @property
     def fence(self) -> dict[str, Any]:
-        """Raise AttributeError, because an item needs two comparisons.  Use :attr:`fences`."""
+        """Not available on an item, which needs two conditions.  Use :attr:`fences` instead."""
         return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait up to ``timeout`` seconds for the lock, partition or run to be lost or released.
+        """Wait until this process no longer holds the lock, partition or run.
 
-        Returns True if this process no longer holds it, in which case the work must stop.
+        Returns True once it is lost or released, in which case your work must stop.  Returns False
+        if it is still held after ``timeout`` seconds.  By default, there is no timeout.
         """
         return self._wait(self._core.wait_lost, timeout)
 
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
     ) -> TxnResult:
-        """Run the operations in ``then`` if all comparisons in ``compare`` succeed.
+        """Run a transaction, provided that this process is still the holder.
 
-        Raises LockLost and changes nothing if this process is no longer the holder.  For a
-        transaction with an else branch, pass :attr:`fence` to the client's ``txn``.
+        The operations in ``then`` run if all conditions in ``compare`` hold.  Returns a
+        :class:`TxnResult`.  Raises LockLost, and writes nothing, if this process is no longer the
+        holder.  If you need an ``otherwise`` branch, call the client's ``txn`` and include
+        :attr:`fence` in its conditions.
         """
         return self._wait(self._core.txn, compare, then)
 
     def put(self, key: str, value: Value) -> int:
-        """Store ``value`` under ``key``, and return the new revision.
+        """Store ``value`` under ``key``, provided that this process is still the holder.
 
-        Raises LockLost and stores nothing if this process is no longer the holder.
+        Returns the new revision.  Raises LockLost, and writes nothing, if this process is no longer
+        the holder.
         """
         return self._wait(self._core.put, key, value)
 
     def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        """Call blocking code in a separate thread, and return its result.
+        """Call the blocking ``function`` in a separate thread, and return its result.
 
-        Threads cannot be cancelled, so this always waits for the thread to finish.  The blocking
-        code should check :attr:`is_held` regularly.  Raises LockLost if this process is no longer
-        the holder.
+        Raises LockLost if this process is no longer the holder.  Threads cannot be cancelled, so
+        this method always waits for the thread to finish.  ``function`` should therefore check
+        :attr:`is_held` regularly, and return once it is False.
         """
         return self._wait(self._core.to_thread, function, *args, **kwargs)
 
     @property
     def name(self) -> str:
+        """The name of the item."""
         return self._core.name
 
     @property
@@ -594,54 +673,63 @@ class Assignment(Facade, core="uring.client.assignments.assignment.Assignment"):
 
     @property
     def fences(self) -> list[dict[str, Any]]:
-        """Comparisons that make a transaction fail unless this worker still holds the item."""
+        """The transaction conditions that hold only while this worker still owns the item.
+
+        Add them to the ``compare`` list of the client's ``txn`` to guard your own transactions.
+        """
         return self._get(lambda: self._core.fences)
 
 
 class Assignments(Facade, core="uring.client.assignments.assignments.Assignments"):
-    """A set of items that workers share; see :meth:`Client.assignments`."""
+    """A set of items divided among workers, returned by :meth:`Client.assignments`.
+
+    Any process can add and remove items.  A process becomes a worker by calling :meth:`run`.
+    """
 
     _core: CoreAssignments
     _can_fork = True
 
     @property
     def name(self) -> str:
+        """The name of the set."""
         return self._get(lambda: self._core.name)
 
     @property
     def partitions(self) -> Partitions:
-        """The underlying partition set, whose ``drain``, ``number`` and ``resize`` you can call."""
+        """The underlying :class:`Partitions`, which you can use to drain this worker or resize."""
         return self._get(lambda: self._core.partitions)
 
     def add(self, name: str, data: Any = None) -> bool:
-        """Add the item ``name``, or replace its ``data``, which restarts its work.
+        """Add the item ``name``, or replace its ``data`` and restart its work if it exists.
 
-        Returns False, and leaves the work running, if the item already exists with the same data.
-        ``data`` is JSON of a limited size (docs/reference/limits.md).  Raises ValueError or
-        TypeError for an invalid argument.
+        Returns True if anything changed.  If the item already has the same data, its work keeps
+        running and the result is False.  ``data`` can be any JSON-serializable value of up to 64
+        KiB.  Raises ValueError or TypeError for an invalid argument.
         """
         return self._wait(self._core.add, name, data)
 
     def remove(self, name: str) -> bool:
-        """Remove the item ``name``, and return whether there was one.
+        """Remove the item ``name``, and return whether it existed.
 
-        This does not wait for its work to stop, but the work's ``txn`` fails from now on.
+        This method does not wait for the item's work to stop.  However, any further ``put`` or
+        ``txn`` on the worker's :class:`Assignment` raises LockLost.
         """
         return self._wait(self._core.remove, name)
 
     def get(self, name: str) -> AssignmentInfo | None:
-        """Return the item ``name``, or None if it does not exist."""
+        """Return an :class:`AssignmentInfo` for the item ``name``, or None if it does not exist."""
         return self._wait(self._core.get, name)
 
     def list(self, prefix: str = "", *, failing: bool = False) -> list[AssignmentInfo]:
-        """Return the items whose names start with ``prefix``, sorted by name.
+        """Return an :class:`AssignmentInfo` for each item whose name starts with ``prefix``.
 
-        With ``failing``, return only those that have an error.
+        The list is sorted by name.  With ``failing=True``, it includes only items that have an
+        error.
         """
         return self._wait(self._core.list, prefix, failing=failing)
 
     def owner(self, name: str) -> Owner | None:
-        """Return the owner of the item ``name``, or None if the item is unowned or missing."""
+        """Return the :class:`Owner` of the item ``name``, or None if it is unowned or missing."""
         return self._wait(self._core.owner, name)
 
     def run(
@@ -651,12 +739,17 @@ class Assignments(Facade, core="uring.client.assignments.assignments.Assignments
         *,
         max_items: int | None = None,
     ) -> None:
-        """Run ``work(item)`` for each item that this worker owns, until SIGTERM or :meth:`stop`.
+        """Join as a worker, and call ``work(item)`` for each item that this worker is assigned.
 
-        Work that returns or raises is restarted with backoff.  When an item is removed, changed or
-        moved, its work is told to stop.  If stopping takes longer than ``stop_within`` seconds,
-        this process is killed.  Items beyond ``max_items`` get an error, and wait until there is
-        room.  See docs/reference/limits.md for the default of ``max_items``.
+        Runs until SIGTERM or :meth:`stop`.  If ``work`` returns or raises an exception, it is
+        restarted with backoff.  When an item is removed, changed or moved, its work is told to
+        stop: a coroutine is cancelled, and blocking code must check ``item.is_held``.
+
+        :param stop_within: If given, this process is killed when work takes longer than this many
+            seconds to stop.
+        :param max_items: The most items that this worker runs at a time.  Additional items are
+            marked with an error, and wait until there is room.  Defaults to 2000 in the blocking
+            client, and 50,000 in asyncio and Twisted.
         """
         self._wait(self._core.run, work, stop_within, max_items=max_items)
 
@@ -668,19 +761,20 @@ class Assignments(Facade, core="uring.client.assignments.assignments.Assignments
 class Member(Facade, core="uring.client.groups.Member"):
     """This process's membership in a group, returned by :meth:`Group.join`.
 
-    The ``with`` block joins and leaves the group.  If the member's lease expires, it rejoins.
+    Use ``with`` to join and leave the group, or call :meth:`start` and :meth:`close`.  If the
+    member's lease expires, for example during an outage, it rejoins automatically.
     """
 
     _core: CoreMember
 
     @property
     def key(self) -> str:
-        """This member's current key, or an empty string if it has none."""
+        """The key that represents this member in the cluster, or "" if there is none."""
         return self._get(lambda: self._core.key)
 
     @property
     def is_current(self) -> bool:
-        """Whether this process is in the group now, as far as it knows."""
+        """Whether this process is currently in the group, as far as it knows."""
         return self._get_held(lambda: self._core.is_current, in_child=False)
 
     def __enter__(self) -> Self:
@@ -690,7 +784,10 @@ class Member(Facade, core="uring.client.groups.Member"):
         self._wait(self._core.__aexit__, kind, *raised)
 
     def start(self) -> Self:
-        """Join the group, and stay in it until :meth:`close`.  Raises UringError on failure."""
+        """Join the group, and stay in it until :meth:`close` is called.
+
+        Returns this member.  Raises UringError if it cannot join.
+        """
         return self._wait(self._core.start)
 
     def close(self) -> None:
@@ -699,18 +796,20 @@ class Member(Facade, core="uring.client.groups.Member"):
 
 
 class Group(Facade, core="uring.client.groups.Group"):
-    """A group of processes for service discovery; see :meth:`Client.group`."""
+    """A group of processes for service discovery, returned by :meth:`Client.group`."""
 
     _core: CoreGroup
 
     @property
     def name(self) -> str:
+        """The name of the group."""
         return self._get(lambda: self._core.name)
 
     def join(self, value: Value) -> Member:
-        """Return a context manager that makes this process a member and publishes ``value``.
+        """Return a :class:`Member`, a context manager that adds this process to the group.
 
-        Use it as ``with group.join("10.0.0.7:9000")``.
+        Other processes see ``value`` in :meth:`members`.  For example,
+        ``with group.join("10.0.0.7:9000")`` publishes this process's address.
         """
         return self._call(self._core.join, value)
 
@@ -719,28 +818,29 @@ class Group(Facade, core="uring.client.groups.Group"):
         return self._wait(self._core.members)
 
     def observe(self) -> Iterator[list[Value]]:
-        """Yield the current result of :meth:`members`, and a new one after each change."""
+        """Yield the list of the members' values, initially and after each change."""
         return self._iterate(self._core.observe)
 
 
 class Run(Facade, core="uring.client.jobs.run.Run"):
-    """One attempt to run a job.
+    """One attempt to run a scheduled job or timer, passed to the job as its argument.
 
-    ``token``, ``put``, ``txn`` and ``wait_lost`` work as they do on a lock.
+    The process holds the run like a lock, and can lose it, for example by exceeding the time limit.
+    A long job should check :attr:`is_held`, and stop once it is False.
     """
 
     _core: CoreRun
 
     @property
     def token(self) -> int:
-        """The fencing token, which increases with each attempt or run that has the same key."""
+        """The fencing token, which increases with each attempt of this schedule or timer."""
         return self._core.token
 
     @property
     def is_held(self) -> bool:
         """Whether this process still holds the run.
 
-        This turns False before another attempt can start.  It is safe to read from any thread.
+        The value becomes False before another attempt can start.  You can read it from any thread.
         """
         return self._get_held(lambda: self._core.is_held, in_child=False)
 
@@ -751,54 +851,60 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
 
     @property
     def title(self) -> str:
-        """The run's name, as shown in messages."""
+        """A description of the run, for use in log and error messages."""
         return self._get(lambda: self._core.title)
 
     @property
     def fence(self) -> dict[str, Any]:
-        """A comparison that makes a transaction fail unless this process is still the holder."""
+        """A transaction condition that holds only while this process is still the holder.
+
+        Add it to the ``compare`` list of the client's ``txn`` to guard your own transactions.
+        """
         return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait up to ``timeout`` seconds for the lock, partition or run to be lost or released.
+        """Wait until this process no longer holds the lock, partition or run.
 
-        Returns True if this process no longer holds it, in which case the work must stop.
+        Returns True once it is lost or released, in which case your work must stop.  Returns False
+        if it is still held after ``timeout`` seconds.  By default, there is no timeout.
         """
         return self._wait(self._core.wait_lost, timeout)
 
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
     ) -> TxnResult:
-        """Run the operations in ``then`` if all comparisons succeed and the run is still held.
+        """Run a transaction, provided that this process still holds the run.
 
-        Raises LockLost and changes nothing if the run is not held.
+        The operations in ``then`` run if all conditions in ``compare`` hold.  Returns a
+        :class:`TxnResult`.  Raises LockLost, and writes nothing, if the run is no longer held.
         """
         return self._wait(self._core.txn, compare, then)
 
     def put(self, key: str, value: Value) -> int:
-        """Store ``value`` under ``key``, and return the new revision.
+        """Store ``value`` under ``key``, provided that this process is still the holder.
 
-        Raises LockLost and stores nothing if this process is no longer the holder.
+        Returns the new revision.  Raises LockLost, and writes nothing, if this process is no longer
+        the holder.
         """
         return self._wait(self._core.put, key, value)
 
     def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        """Call blocking code in a separate thread, and return its result.
+        """Call the blocking ``function`` in a separate thread, and return its result.
 
-        Threads cannot be cancelled, so this always waits for the thread to finish.  The blocking
-        code should check :attr:`is_held` regularly.  Raises LockLost if this process is no longer
-        the holder.
+        Raises LockLost if this process is no longer the holder.  Threads cannot be cancelled, so
+        this method always waits for the thread to finish.  ``function`` should therefore check
+        :attr:`is_held` regularly, and return once it is False.
         """
         return self._wait(self._core.to_thread, function, *args, **kwargs)
 
     @property
     def name(self) -> str:
-        """The name of the schedule, or of the set of timers."""
+        """The name of the schedule or timer set."""
         return self._core.name
 
     @property
     def id(self) -> str:
-        """The run's unique ID, which all its attempts share.  Use it as an idempotency key."""
+        """The run's unique ID, shared by all its attempts.  Use it as an idempotency key."""
         return self._core.id
 
     @property
@@ -808,7 +914,7 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
 
     @property
     def attempt(self) -> int:
-        """The attempt number, which starts at 1 and grows after each failure or interruption."""
+        """The attempt number, starting at 1.  It increases after each failure or interruption."""
         return self._core.attempt
 
     @property
@@ -818,7 +924,7 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
 
     @property
     def data(self) -> Any:
-        """The timer's data."""
+        """The ``data`` with which the timer was set, or None for a schedule."""
         return self._core.data
 
     @property
@@ -828,24 +934,28 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
 
 
 class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
-    """A recurring job, returned by :meth:`Client.schedule`."""
+    """A recurring job, returned by :meth:`Client.schedule`.
+
+    Any number of processes can call :meth:`run`, and each due run is executed by one of them.
+    """
 
     _core: CoreSchedule
 
     @property
     def name(self) -> str:
+        """The name of the schedule or timer set."""
         return self._get(lambda: self._core.name)
 
     @property
     def is_stopping(self) -> bool:
-        """Whether this process is waiting for its job to finish so that it can shut down.
+        """Whether this worker has been asked to stop, by :meth:`stop` or SIGTERM.
 
-        A long job can check this to finish early.
+        Shutdown waits for running jobs, so a long job can check this property and finish early.
         """
         return self._get(lambda: self._core.is_stopping)
 
     def stop(self) -> None:
-        """Stop starting new runs in this process."""
+        """Stop starting new runs in this process.  Jobs that are already running can finish."""
         self._call(self._core.stop)
 
     def run(self, job: Callable[[Run], JobResult]) -> None:
@@ -853,32 +963,36 @@ class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
 
         SIGTERM and :meth:`stop` let a running job finish.  Cancellation or Ctrl-C tells the job to
         stop, and another process retries the run.  While no node is reachable, the client keeps
-        reconnecting.
+        trying to reconnect.  Raises ValueError if the schedule has neither ``cron`` nor ``every``.
         """
         self._wait(self._core.run, job)
 
     def start(self, job: Callable[[Run], JobResult]) -> None:
-        """Start :meth:`run` in the background, until :meth:`stop` or ``client.close()``."""
+        """Like :meth:`run`, but return immediately and run the schedule in the background.
+
+        The schedule runs until you call :meth:`stop` or close the client.
+        """
         self._call(self._core.start, job)
 
     def local_run(
         self, due: datetime | None = None, token: int = 1, *, is_last_attempt: bool = True
     ) -> Run:
-        """Return a run that a test can pass to the job, without a cluster.
+        """Return a :class:`Run` that a unit test can pass to the job without a cluster.
 
-        The arguments set the run's attributes, and its ``is_held`` is always true.
+        The arguments become the run's attributes, and ``due`` defaults to now.  The run's
+        ``is_held`` is always True.
         """
         return self._call(self._core.local_run, due, token, is_last_attempt=is_last_attempt)
 
     def history(self) -> list[PastRun]:
-        """Return the most recent finished attempts, newest first.
+        """Return the last 20 finished attempts as :class:`PastRun` objects, newest first.
 
         Raises NotFound if the schedule does not exist.
         """
         return self._wait(self._core.history)
 
     def pause(self) -> None:
-        """Stop all processes from starting runs until :meth:`resume`.
+        """Pause the schedule in all processes until :meth:`resume` is called.
 
         Raises NotFound if the schedule does not exist.
         """
@@ -892,7 +1006,7 @@ class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
         self._wait(self._core.resume)
 
     def trigger(self) -> None:
-        """Request an extra run, even if the schedule is paused.
+        """Request an extra run now, even if the schedule is paused.
 
         Raises NotFound if the schedule does not exist.
         """
@@ -902,30 +1016,35 @@ class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
         """Delete the schedule's state and history.
 
         Any process that still runs the schedule will recreate it.  Raises NotFound if the schedule
-        does not exist, or Conflict during a run.
+        does not exist, or Conflict if a run is in progress.
         """
         self._wait(self._core.remove)
 
 
 class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
-    """A named set of timers, returned by :meth:`Client.timers`."""
+    """A named set of timers, returned by :meth:`Client.timers`.
+
+    Any process can :meth:`set` or :meth:`cancel` a timer.  When a timer is due, its job runs in one
+    of the processes that have called :meth:`run`.
+    """
 
     _core: CoreTimers
 
     @property
     def name(self) -> str:
+        """The name of the schedule or timer set."""
         return self._get(lambda: self._core.name)
 
     @property
     def is_stopping(self) -> bool:
-        """Whether this process is waiting for its job to finish so that it can shut down.
+        """Whether this worker has been asked to stop, by :meth:`stop` or SIGTERM.
 
-        A long job can check this to finish early.
+        Shutdown waits for running jobs, so a long job can check this property and finish early.
         """
         return self._get(lambda: self._core.is_stopping)
 
     def stop(self) -> None:
-        """Stop starting new runs in this process."""
+        """Stop starting new runs in this process.  Jobs that are already running can finish."""
         self._call(self._core.stop)
 
     def set(
@@ -941,13 +1060,21 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         data: Any = None,
         replace: bool = True,
     ) -> Timer:
-        """Set the timer ``name``, replacing any existing one, and return it.
+        """Create or replace the timer ``name``, and return it as a :class:`Timer`.
 
-        The timer fires once, ``after`` a number of seconds or ``at`` a given time, or recurs like a
-        schedule.  Setting a recurring timer again with the same ``cron`` or ``every`` keeps its due
-        time and retries.  The job receives ``data``, which is JSON of limited size
-        (docs/reference/limits.md).  With ``replace=False``, an existing timer is left unchanged.
-        Raises ValueError or TypeError for an invalid argument.
+        Pass exactly one of ``after``, ``at``, ``cron`` and ``every``.  Setting a recurring timer
+        again with the same ``cron`` or ``every`` keeps its due time and retry count.  Raises
+        ValueError or TypeError for an invalid argument.
+
+        :param after: Fire once after this delay, in seconds or as a timedelta.
+        :param at: Fire once at this timezone-aware datetime.
+        :param cron: Fire repeatedly according to this cron expression.
+        :param every: Fire repeatedly at this interval, in seconds or as a timedelta.
+        :param zone: The time zone in which ``cron`` is evaluated.
+        :param missed: Which missed runs of a recurring timer to make up after downtime: "all", or
+            only the "last".
+        :param data: A JSON-serializable value of up to 64 KiB, passed to the job as ``run.data``.
+        :param replace: If False, an existing timer is returned unchanged.
         """
         return self._wait(
             self._core.set,
@@ -963,25 +1090,35 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         )
 
     def set_many(self, timers: Mapping[str, TimerArguments], *, replace: bool = True) -> None:
-        """Set any number of timers, each with the arguments of :meth:`set`.
+        """Set many timers efficiently.
 
-        All arguments are checked before anything is sent.  The timers are then stored in batches,
-        so some may already be set when UringError is raised.  It is safe to repeat the call.
+        ``timers`` maps each timer's name to the keyword arguments for :meth:`set`, as in
+        ``{"order/17": {"after": 60}}``.  With ``replace=False``, existing timers are left
+        unchanged.
+
+        All arguments are validated before anything is sent.  The timers are then stored in batches,
+        so some may already be set if UringError is raised.  It is safe to retry the call.
         """
         self._wait(self._core.set_many, timers, replace=replace)
 
     def check(self, name: str, **arguments: Any) -> None:
-        """Validate arguments as :meth:`set` does, without sending a request."""
+        """Raise ValueError or TypeError if :meth:`set` would reject these arguments.
+
+        This method sends no request.
+        """
         self._call(self._core.check, name, **arguments)
 
     def cancel(self, name: str) -> bool:
-        """Delete the timer ``name``, and return whether it existed.  A running job continues."""
+        """Delete the timer ``name``, and return whether it existed.
+
+        If the timer's job is already running, it is not interrupted.
+        """
         return self._wait(self._core.cancel, name)
 
     def retry(self, name: str) -> bool:
-        """Retry the timer ``name`` now, or return False if it has no failed run.
+        """Retry the timer ``name`` now if its run has failed, and return whether it was retried.
 
-        The run keeps its ``due`` and ``id``.  If it was given up, its retry count is reset.
+        The run keeps its ``due`` and ``id``.  If it had used up its retries, it gets them all back.
         """
         return self._wait(self._core.retry, name)
 
@@ -990,14 +1127,15 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         return self._wait(self._core.retry_failed, prefix)
 
     def history(self, name: str) -> list[PastRun]:
-        """Return the recent attempts and cancellations of the timer ``name``, the newest first.
+        """Return the timer's recent attempts and cancellations as :class:`PastRun` objects.
 
-        The list is empty unless the set's ``keep`` option turns the history on.
+        The newest entry comes first.  The list is empty unless history has been enabled with the
+        ``keep`` argument of ``client.timers()``.
         """
         return self._wait(self._core.history, name)
 
     def get(self, name: str) -> Timer | None:
-        """Return the timer ``name``, or None if it does not exist."""
+        """Return the :class:`Timer` called ``name``, or None if it does not exist."""
         return self._wait(self._core.get, name)
 
     def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer]:
@@ -1017,8 +1155,19 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
     ) -> None:
         """Call ``job(run)`` for each timer this process claims, until SIGTERM or :meth:`stop`.
 
-        Up to ``concurrency`` jobs run at a time.  The other options and the shutdown behavior are
-        the same as for a schedule.
+        SIGTERM and :meth:`stop` let running jobs finish.  Cancellation or Ctrl-C tells the jobs to
+        stop, and other processes retry them.
+
+        :param concurrency: The maximum number of jobs that this process runs at a time.
+        :param retries: How many times to retry a run whose job raises an exception.
+        :param max_attempts: Give up on a run after this many attempts, including attempts that
+            crashed the process.  By default, crashed runs are retried indefinitely.
+        :param time_limit: How many seconds an attempt may take before it counts as failed.
+        :param on_stuck: Pass "kill" to kill the process if a job keeps running after exceeding
+            ``time_limit`` or losing its run.
+        :param backoff: The first and the longest delay between retries in seconds, such as
+            ``(5, 3600)``.  You can also pass a function that takes the number of failures and
+            returns the delay.
         """
         self._wait(
             self._core.run,
@@ -1042,7 +1191,10 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
     ) -> None:
-        """Start :meth:`run` in the background, until :meth:`stop` or ``client.close()``."""
+        """Like :meth:`run`, but return immediately and run the timers in the background.
+
+        The timers run until you call :meth:`stop` or close the client.
+        """
         self._call(
             self._core.start,
             job,
@@ -1063,9 +1215,11 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         *,
         is_last_attempt: bool = True,
     ) -> Run:
-        """Return a run that a test can pass to the job, without a cluster.
+        """Return a :class:`Run` that a unit test can pass to the job without a cluster.
 
-        The arguments set the run's attributes, and its ``is_held`` is always true.
+        ``name`` becomes the run's ``timer`` attribute, and the other arguments become the
+        attributes of the same name.  ``due`` defaults to now.  The run's ``is_held`` is always
+        True.
         """
         return self._call(
             self._core.local_run, name, data, due, token, is_last_attempt=is_last_attempt
@@ -1073,33 +1227,42 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
 
 
 class RateLimit(Facade, core="uring.client.rate_limits.rate_limit.RateLimit"):
-    """A rate limit shared by all processes; see :meth:`Client.rate_limit`."""
+    """A rate limit shared by all processes, returned by :meth:`Client.rate_limit`."""
 
     _core: CoreRateLimit
     _can_fork = True
 
     @property
     def name(self) -> str:
+        """The name of the rate limit."""
         return self._get(lambda: self._core.name)
 
     def acquire(self, cost: int = 1, *, wait: float | timedelta | None = None) -> None:
-        """Wait until the rate limit allows ``cost`` calls, and count them against it.
+        """Wait until the rate limit allows another call, and count that call against the limit.
 
-        Raises RateLimited, and reserves nothing, if that would take longer than ``wait`` seconds.
-        ``wait=None`` waits forever.  Raises UringError if no node responds.
+        Raises UringError if no node responds.
+
+        :param cost: How many calls to count.  A cost above the limit's ``burst`` raises ValueError.
+        :param wait: The longest acceptable wait, in seconds or as a timedelta.  If the wait would
+            be longer, RateLimited is raised immediately and nothing is counted.  None waits for as
+            long as necessary.
         """
         self._wait(self._core.acquire, cost, wait=wait)
 
     def pause(self, seconds: float | timedelta) -> None:
-        """Block calls from all processes for ``seconds``, for example after an HTTP 429."""
+        """Make :meth:`acquire` wait in all processes for the next ``seconds``.
+
+        This is useful when the service that you are calling responds with HTTP 429.
+        """
         self._wait(self._core.pause, seconds)
 
 
 class Settings(Facade, Mapping[str, Decoded], core="uring.client.live_settings.Settings"):
-    """A live mapping of the keys under a prefix; see :meth:`Client.settings`.
+    """A read-only, self-updating mapping, returned by :meth:`Client.settings`.
 
-    The ``with`` block loads the values and keeps them up to date, so reading one sends no
-    request.  Names do not include the prefix.
+    The mapping holds the keys under a prefix, with that prefix removed from their names.  Use
+    ``with`` or :meth:`start` to load the values.  A watch then keeps them up to date, so
+    reading a setting sends no request.
     """
 
     _core: CoreSettings
@@ -1118,22 +1281,25 @@ class Settings(Facade, Mapping[str, Decoded], core="uring.client.live_settings.S
         return self._call(self._core.__len__)
 
     def keys(self) -> KeysView[str]:
-        """Return the names of all settings, from one :meth:`snapshot`."""
+        """Return the names of all settings, as of a single revision."""
         self._load()
         return self._call(self._core.keys)
 
     def values(self) -> ValuesView[Decoded]:
-        """Return the values of all settings, from one :meth:`snapshot`."""
+        """Return the values of all settings, as of a single revision."""
         self._load()
         return self._call(self._core.values)
 
     def items(self) -> ItemsView[str, Decoded]:
-        """Return the (name, value) pairs of all settings, from one :meth:`snapshot`."""
+        """Return the (name, value) pairs of all settings, as of a single revision."""
         self._load()
         return self._call(self._core.items)
 
     def snapshot(self) -> Mapping[str, Decoded]:
-        """Return an immutable mapping of all values, as of a single revision."""
+        """Return an immutable mapping of all settings, as of a single revision.
+
+        Use this to read several related settings without a change slipping in between the reads.
+        """
         self._load()
         return self._call(self._core.snapshot)
 
@@ -1150,14 +1316,17 @@ class Settings(Facade, Mapping[str, Decoded], core="uring.client.live_settings.S
 
     @property
     def invalid(self) -> frozenset[str]:
-        """The names whose stored value cannot be decoded.  They keep any previous value."""
+        """The names of the settings whose stored value cannot be decoded.
+
+        Each of these settings keeps its last valid value, if it had one.
+        """
         return self._get(lambda: self._core.invalid)
 
     def changes(self) -> Iterator[set[str]]:
-        """Yield each set of names that changed, until the settings are closed.
+        """Yield the names of the changed settings after each update, until :meth:`close`.
 
-        The first set holds the names that changed since the values were last read.  If you iterate
-        slowly, several transactions are merged into one set.
+        Each result is a set.  The first one covers all changes since you last read the values.  If
+        you iterate slowly, several updates are merged into one set.
         """
         self._load()
         return self._iterate(self._core.changes)
@@ -1169,9 +1338,9 @@ class Settings(Facade, Mapping[str, Decoded], core="uring.client.live_settings.S
         self._wait(self._core.__aexit__, *raised)
 
     def start(self) -> Self:
-        """Load the values, and keep them up to date until :meth:`close`.
+        """Load the values, and keep them up to date until :meth:`close` is called.
 
-        Raises UringError if they cannot be loaded.
+        Returns this object.  Raises UringError if the values cannot be loaded.
         """
         return self._wait(self._core.start)
 
@@ -1181,11 +1350,11 @@ class Settings(Facade, Mapping[str, Decoded], core="uring.client.live_settings.S
 
 
 class BaseClient(Facade, core="uring.client.base.BaseClient"):
-    """A client that sends each call to any available node of a cluster.
+    """The methods shared by the blocking, asyncio and Twisted clients.
 
-    A failed call is retried, on other nodes too, for ``timeout`` seconds.  It then raises a
-    UringError: Unavailable if the call had no effect, or OutcomeUnknown if a write may have taken
-    effect.
+    A failed call is retried, on other nodes if necessary, until ``timeout`` expires.  The client
+    then raises Unavailable if the call had no effect, or OutcomeUnknown if a write may have been
+    applied.
     """
 
     _core: CoreBaseClient
@@ -1193,21 +1362,25 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def batch(
         self, commands: Sequence[tuple[str, Mapping[str, Any]]], *, stale: bool = False
     ) -> list[Reply]:
-        """Send several key-value commands in one request, up to the ``batch_commands`` limit.
+        """Send several key-value commands in one request, and return a :class:`Reply` for each.
 
-        ``commands`` are (name, fields) pairs, such as ("Put", {"key": "k", "store": "v"}), where
-        the name is Get, Put, Delete or Cas.  Returns the replies in the same order.  Any reply may
-        be an error.  A batch is not a transaction.  If its outcome is unknown, it is retried only
-        if every command is a Get.
+        A batch is not a transaction: each command succeeds or fails on its own, so check every
+        reply.  If the response is lost, the batch is retried only if every command is a Get.
+
+        :param commands: A list of (name, fields) pairs, such as
+            ``("Put", {"key": "k", "store": "v"})``.  The name is Get, Put, Delete or Cas.  By
+            default, a node accepts up to 1024 commands per batch.
+        :param stale: If True, the node reads from its local copy of the data, which may be out of
+            date.
         """
         return self._wait(self._core.batch, commands, stale=stale)
 
     def status(self) -> dict[str, Any]:
-        """Return the node's status, including its id, role, term, leader and members."""
+        """Return the connected node's status, including its ID, role, term, leader and members."""
         return self._wait(self._core.status)
 
     def timeline(self, last: int = 86400) -> dict[str, Any]:
-        """Return the events that the node has seen in the past ``last`` seconds."""
+        """Return the cluster events that the node has seen in the past ``last`` seconds."""
         return self._wait(self._core.timeline, last)
 
     def warnings(self, last: int = 86400) -> dict[str, Any]:
@@ -1219,11 +1392,14 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.findings)
 
     def cluster(self) -> list[dict[str, Any]]:
-        """Return every member with its status, which is about a second old."""
+        """Return the status of every member of the cluster, as of about a second ago."""
         return self._wait(self._core.cluster)
 
     def checks(self) -> str:
-        """Return the results of the /readyz health checks, one per line.  No token is needed."""
+        """Return the results of the node's /readyz health checks, one per line.
+
+        This call does not need an access token.
+        """
         return self._wait(self._core.checks)
 
     def probe_disk(self) -> list[float]:
@@ -1231,6 +1407,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.probe_disk)
 
     def version(self) -> str:
+        """Return the version of uring that the connected node is running."""
         return self._wait(self._core.version)
 
     def members(self) -> dict[int, str]:
@@ -1238,75 +1415,87 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.members)
 
     def is_member(self, node_id: int) -> bool:
+        """Return whether the node with the ID ``node_id`` is a member of the cluster."""
         return self._wait(self._core.is_member, node_id)
 
     def add_member(self, node_id: int, address: str | None = None) -> None:
-        """Add a member, and wait until it becomes a voter.
+        """Add the node ``node_id`` to the cluster, and wait until it becomes a voting member.
 
-        ``address`` is required if the new node has not connected to the cluster yet.  If this
-        raises StillLearning, the member becomes a voter automatically once it has caught up.
+        ``address`` is required if the new node has not connected to the cluster yet.  Raises
+        StillLearning if the node was added but is still catching up.  In that case, the node
+        becomes a voter automatically once it has caught up.
         """
         self._wait(self._core.add_member, node_id, address)
 
     def remove_member(self, node_id: int, force: bool = False) -> None:
-        """Remove a member.  Pass ``force`` if the cluster would lose its quorum as a result."""
+        """Remove the node ``node_id`` from the cluster.
+
+        The request is rejected if the cluster would lose its quorum, unless ``force`` is True.
+        """
         self._wait(self._core.remove_member, node_id, force)
 
     def transfer(self, node_id: int) -> None:
-        """Make ``node_id`` the leader."""
+        """Transfer leadership of the cluster to the node ``node_id``."""
         self._wait(self._core.transfer, node_id)
 
     def add_token(
         self, role: str, name: str = "", prefixes: Sequence[str] = (), certificate: bool = False
     ) -> dict[str, Any]:
-        """Create a token and return its fields, including the secret, which is shown only once.
+        """Create an access token, and return its fields as a dictionary.
 
-        The secret is in the ``token`` field.  ``role`` is read, write or admin, and ``prefixes``
-        restricts the token to certain keys.  Raises Conflict if the first token is not an admin
-        token.  After OutcomeUnknown, the secret is lost: find the token by name and remove it.
+        The secret is in the ``token`` field, and cannot be retrieved again.  If this call raises
+        OutcomeUnknown, the token may exist but its secret is lost, so look it up by name and remove
+        it.  Raises Conflict if the cluster's first token is not an admin token.
 
-        With ``certificate``, there is no secret: the role goes to clients whose certificate has the
-        common name ``name``.
+        :param role: "read", "write" or "admin".
+        :param name: A label that identifies the token.
+        :param prefixes: Restrict the token to keys that start with one of these prefixes.
+        :param certificate: If True, create no secret.  Instead, grant the role to clients whose TLS
+            certificate has ``name`` as its common name.
         """
         return self._wait(self._core.add_token, role, name, prefixes, certificate)
 
     def tokens(self) -> list[dict[str, Any]]:
-        """Return all tokens, without their secrets."""
+        """Return all access tokens, without their secrets."""
         return self._wait(self._core.tokens)
 
     def remove_token(self, token_id: str) -> None:
         """Remove the access token with the ID ``token_id``.
 
-        Raises NotFound if it does not exist, or Conflict if it is the last admin token.
+        Raises NotFound if the token does not exist, or Conflict if it is the last admin token.
         """
         self._wait(self._core.remove_token, token_id)
 
     def ring_size(self) -> int | None:
-        """Return the number of vnodes, or None if it has not been set."""
+        """Return the number of vnodes (shares of data) in the ring, or None if it is not set."""
         return self._wait(self._core.ring_size)
 
     def set_ring_size(self, size: int, hold: bool | None = None) -> None:
-        """Set the ring's number of vnodes, or raise Conflict if it already has another size.
+        """Set the number of vnodes (shares of data) in the ring.
 
-        With ``hold``, the vnodes of a worker that has exited wait for it to return.  Otherwise,
-        they move to other workers without their data.  ``hold`` can be changed later.
+        Raises Conflict if the ring already has a different size.
+
+        :param hold: If True, a worker that exits keeps its vnodes until it returns.  Otherwise, its
+            vnodes move to other workers without their data.  You can change this setting later by
+            calling the method again with the same size.
         """
         self._wait(self._core.set_ring_size, size, hold)
 
     def ring_nodes(self) -> list[RingNode]:
+        """Return a :class:`RingNode` for each worker in the ring."""
         return self._wait(self._core.ring_nodes)
 
     def add_ring_node(self, node: str) -> list[RingNode]:
-        """Add a worker to the ring, and return the ring's nodes.
+        """Add the worker named ``node`` to the ring, and return the updated list of ring nodes.
 
-        Raises PreconditionFailed if the ring has no size yet.
+        Raises PreconditionFailed if :meth:`set_ring_size` has not been called yet.
         """
         return self._wait(self._core.add_ring_node, node)
 
     def remove_ring_node(self, node: str) -> list[RingNode]:
-        """Remove a worker from the ring, and return the remaining nodes.
+        """Remove the worker named ``node`` from the ring, and return the remaining ring nodes.
 
-        Raises NotFound if the ring has no such node.
+        Raises NotFound if that worker is not in the ring.
         """
         return self._wait(self._core.remove_ring_node, node)
 
@@ -1317,36 +1506,49 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         weights: Mapping[str, int] | None = None,
         zones: Mapping[str, str] | None = None,
     ) -> dict[str, Any]:
-        """Preview adding or removing ring nodes, or changing their weights or zones.
+        """Return a preview of a change to the ring, without applying it.
 
         To apply the change, pass the result's "plan" field to :meth:`commit_ring`.
+
+        :param add: The ring nodes to add.
+        :param remove: The names of the ring nodes to remove.
+        :param weights: New weights, by node name.
+        :param zones: New zones, by node name.
         """
         return self._wait(self._core.plan_ring, add, remove, weights, zones)
 
     def commit_ring(self, plan: dict[str, Any]) -> list[RingNode]:
-        """Apply a ``plan`` from :meth:`plan_ring`, and return the ring's nodes.
+        """Apply a ``plan`` from :meth:`plan_ring`, and return the updated list of ring nodes.
 
-        Raises Conflict if the plan is outdated.
+        Raises Conflict if the ring has changed since the plan was made.
         """
         return self._wait(self._core.commit_ring, plan)
 
     def ring_vnode(self, vnode: int) -> dict[str, Any]:
-        """Return the owner, target, state and replicas of a vnode."""
+        """Return the current owner, intended owner, state and replicas of the given vnode."""
         return self._wait(self._core.ring_vnode, vnode)
 
     def ring_handoffs(self, start: int = 0) -> dict[str, Any]:
-        """Return the handoff limits, the participating nodes, and the pending handoffs.
+        """Return the pending handoffs (transfers of vnodes between workers) in the ring.
 
-        The list of handoffs begins at the vnode number ``start``.
+        The list starts at vnode number ``start``.  The result also includes the participating
+        workers and the limits on concurrent handoffs.
         """
         return self._wait(self._core.ring_handoffs, start)
 
     def abandon_ring_node(self, node: str) -> int:
-        """Reassign the vnodes of a worker that is gone for good, and return how many moved."""
+        """Reassign the vnodes of a worker that will never return, and return how many moved.
+
+        The new owners do not receive the worker's data.
+        """
         return self._wait(self._core.abandon_ring_node, node)
 
     def all_locks(self, prefix: str = "", stale: bool = False) -> list[dict[str, Any]]:
-        """Return all held locks and elections by name, with their holders and waiters."""
+        """Return all held locks and elections with their holders and waiters, sorted by name.
+
+        Pass ``prefix`` to list only the names that start with it.  With ``stale=True``, the result
+        may be out of date, because the node uses its local copy of the data.
+        """
         return self._wait(self._core.all_locks, prefix, stale)
 
     def lock_queue(self, name: str) -> dict[str, Any] | None:
@@ -1354,31 +1556,47 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.lock_queue, name)
 
     def break_lock(self, name: str, token: int | None = None) -> dict[str, Any]:
-        """Remove all holders of a lock, or only the holder or waiter with this fencing token.
+        """Forcibly take the lock ``name`` away from its holders, and return who was removed.
 
-        Returns the holders and waiters that were removed.  Their leases are revoked, which deletes
-        all attached keys.  Raises NotFound if there is nobody to remove.
+        If ``token`` is given, only the holder or waiter with that fencing token is removed.  Each
+        removed holder's lease is revoked, which deletes all keys attached to the lease.  Raises
+        NotFound if there is nobody to remove.
         """
         return self._wait(self._core.break_lock, name, token)
 
     def all_leases(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all leases, each with its purpose and its first keys."""
+        """Return all leases, each with what it is used for and its first few keys.
+
+        With ``stale=True``, the node uses its local copy of the data, which may be out of date.
+        """
         return self._wait(self._core.all_leases, stale)
 
     def all_schedules(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return a list of all schedules, with their last and next runs."""
+        """Return all schedules, each with its last and next run.
+
+        With ``stale=True``, the node uses its local copy of the data, which may be out of date.
+        """
         return self._wait(self._core.all_schedules, stale)
 
     def all_timers(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all timer sets by name, with counts of waiting, late and failed timers."""
+        """Return all timer sets, each with its number of waiting, late and failed timers.
+
+        With ``stale=True``, the node uses its local copy of the data, which may be out of date.
+        """
         return self._wait(self._core.all_timers, stale)
 
     def all_assignments(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all item sets by name, with counts of items, errors and workers."""
+        """Return all assignment sets, each with its number of items, errors and workers.
+
+        With ``stale=True``, the node uses its local copy of the data, which may be out of date.
+        """
         return self._wait(self._core.all_assignments, stale)
 
     def all_partitions(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all partition sets by name, with their workers and unserved partitions."""
+        """Return all partition sets, each with its workers and any partitions not being served.
+
+        With ``stale=True``, the node uses its local copy of the data, which may be out of date.
+        """
         return self._wait(self._core.all_partitions, stale)
 
     @overload
@@ -1396,10 +1614,14 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     ) -> Value | Item | None:
         """Return the value of ``key``, or None if the key does not exist.
 
-        A value that is not valid UTF-8 is returned as bytes.  With ``detail``, return an
-        :class:`Item`, which includes the revisions and the lease.  With ``stale``, the node answers
-        immediately from its own copy, which may be out of date.  With ``revision``, return the
-        value at that revision, or raise Compacted if it is too old.
+        The value is a string, or bytes if it is not valid UTF-8.
+
+        :param stale: If True, the node responds immediately from its local copy of the data, which
+            may be out of date.
+        :param revision: Read the value as it was at this revision.  Raises Compacted if the cluster
+            has already discarded that revision.
+        :param detail: If True, return an :class:`Item`, which also has the key's revisions and
+            lease.
         """
         return self._wait(self._core.get, key, stale=stale, revision=revision, detail=detail)
 
@@ -1414,27 +1636,33 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     ) -> int:
         """Store ``value``, a string or bytes, under ``key``, and return the new revision.
 
-        Raises PreconditionFailed if the key is not at ``revision``, or if it exists and ``absent``
-        is set.  The key is deleted when ``lease`` expires or is revoked.
+        Raises PreconditionFailed if the ``revision`` or ``absent`` condition is not met.
+
+        :param revision: Store the value only if the key was last modified at this revision.
+        :param absent: If True, store the value only if the key does not exist.
+        :param lease: The ID of a lease from :meth:`grant`.  The key is deleted when that lease
+            expires or is revoked.
         """
         return self._wait(self._core.put, key, value, revision=revision, absent=absent, lease=lease)
 
     def delete(self, key: str, *, revision: int | None = None) -> Value | None:
         """Delete ``key``, and return its previous value, or None if it did not exist.
 
-        Raises PreconditionFailed if the key is not at ``revision``.
+        If ``revision`` is given, the key is deleted only if it was last modified at that revision.
+        Otherwise, the call raises PreconditionFailed.
         """
         return self._wait(self._core.delete, key, revision=revision)
 
     def cas(self, key: str, check: Value | None, store: Value) -> Swap:
         """Compare and swap: set ``key`` to ``store`` if its current value is ``check``.
 
-        With ``check=None``, the key is set only if it does not exist.
+        With ``check=None``, the key is set only if it does not exist.  Returns a :class:`Swap`,
+        whose ``stored`` attribute says whether the value was written.
         """
         return self._wait(self._core.cas, key, check, store)
 
     def look(self, key: str, *, stale: bool = False, revision: int = 0) -> Item | None:
-        """An alias for :meth:`get` with ``detail=True``."""
+        """Return ``key`` as an :class:`Item`, or None; an alias for ``get(key, detail=True)``."""
         return self._wait(self._core.look, key, stale=stale, revision=revision)
 
     def store(
@@ -1446,29 +1674,32 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         absent: bool = False,
         lease: int = 0,
     ) -> int:
-        """An alias for :meth:`put`."""
+        """Store ``value`` under ``key``, and return the new revision; an alias for :meth:`put`."""
         return self._wait(
             self._core.store, key, value, revision=revision, absent=absent, lease=lease
         )
 
     def remove(self, key: str, *, revision: int | None = None) -> Value | None:
-        """An alias for :meth:`delete`."""
+        """Delete ``key``, and return its previous value or None; an alias for :meth:`delete`."""
         return self._wait(self._core.remove, key, revision=revision)
 
     def page(
         self, prefix: str = "", cursor: str | None = None, limit: int = 100, revision: int = 0
     ) -> Page:
-        """Return up to ``limit`` keys that start with ``prefix``, in order.
+        """Return one :class:`Page` of the keys that start with ``prefix``, sorted by key.
 
-        With ``revision``, return the keys as of that revision.  See docs/reference/limits.md for
-        the maximum page size.
+        :param cursor: The previous page's ``cursor``, or None for the first page.
+        :param limit: The maximum number of keys to return.  A page never holds more than 1000.
+        :param revision: List the keys as they were at this revision.  Raises Compacted if the
+            cluster has already discarded that revision.
         """
         return self._wait(self._core.page, prefix, cursor, limit, revision)
 
     def keys(self, prefix: str = "", *, revision: int = 0) -> Iterator[Item]:
-        """Iterate over all keys that begin with ``prefix``, in order, page by page.
+        """Yield an :class:`Item` for each key that starts with ``prefix``, sorted by key.
 
-        With ``revision``, all pages show the same state.
+        The keys are fetched one page at a time, so later pages can reflect later writes.  For a
+        consistent view, pass the ``revision`` to read at.
         """
         return self._iterate(self._core.keys, prefix, revision=revision)
 
@@ -1480,16 +1711,24 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         *,
         repeatable: bool | None = None,
     ) -> TxnResult:
-        """Run the operations in ``then`` if all comparisons succeed, or else ``otherwise``.
+        """Run an atomic transaction, and return a :class:`TxnResult`.
 
-        Build the comparisons with :func:`compare`.  Pass ``repeatable`` if the transaction is
-        idempotent.  That option only matters when the data is stored in etcd, where a large
-        transaction leaves no room for the marker that detects duplicates.
+        :param compare: The conditions to check, each built with :func:`compare`.
+        :param then: The operations to run if every condition holds, each built with :func:`put_op`,
+            :func:`get_op` or :func:`delete_op`.
+        :param otherwise: The operations to run if any condition fails.
+        :param repeatable: Pass True if running the transaction twice is harmless, so that the
+            client can always retry it.  This matters only for large transactions on etcd, which
+            have no room for the marker that uring uses to detect duplicates.
         """
         return self._wait(self._core.txn, compare, then, otherwise, repeatable=repeatable)
 
     def grant(self, ttl: float) -> int:
-        """Create a lease that lasts ``ttl`` seconds (at least 1), and return its ID."""
+        """Create a lease, and return its ID.
+
+        The lease expires after ``ttl`` seconds (at least 1) unless you renew it with
+        :meth:`keep_alive`.  When it expires, the keys attached to it are deleted.
+        """
         return self._wait(self._core.grant, ttl)
 
     def keep_alive(self, lease: int) -> float:
@@ -1497,7 +1736,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.keep_alive, lease)
 
     def revoke(self, lease: int) -> None:
-        """Revoke ``lease`` and delete its keys, or raise NotFound if the lease is gone."""
+        """Revoke ``lease`` and delete its keys, or raise NotFound if the lease does not exist."""
         self._wait(self._core.revoke, lease)
 
     def lease_keys(self, lease: int) -> list[str]:
@@ -1510,12 +1749,12 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
 
     @property
     def timeout(self) -> float:
-        """The timeout of each call, in seconds."""
+        """The time limit for each call in seconds, including retries."""
         return self._get(lambda: self._core.timeout)
 
     @property
     def address(self) -> str:
-        """The host:port of the node that gets the next request."""
+        """The ``host:port`` of the node that will receive the next request."""
         return self._get(lambda: self._core.address)
 
     def __enter__(self) -> Self:
@@ -1525,31 +1764,33 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         self._wait(self._core.__aexit__, kind, *raised)
 
     def close(self) -> None:
-        """Stop all partitions, schedules and elections, and close watches and connections.
+        """Stop this client's background work, and close its watches and connections.
 
-        Waits, up to the client's timeout, until other workers can take over the partitions.
+        Partition workers, schedules and elections all stop.  The call waits, for at most the
+        client's timeout, until other workers can take over the partitions.
 
-        Lock holders get LockLost.  Their locks become free once they release them or their leases
-        expire.
+        Code that still holds a lock gets LockLost.  The lock becomes free when that code releases
+        it, or when its lease expires.
         """
         self._wait(self._core.close)
 
     def follow_test_node(self) -> Self:
-        """Use the test node, whenever one is running, instead of the configured endpoints.
+        """Make this client use the test node whenever one is running, and return the client.
 
-        A client without endpoints always does this.  Returns the client.
+        The test node, such as pytest's ``uring_node`` fixture, then overrides the configured
+        endpoints.  Clients created without endpoints already behave this way.
         """
         return self._call(self._core.follow_test_node)
 
     def move_on(self) -> None:
-        """Switch to the next endpoint."""
+        """Send future requests to the next endpoint in the list."""
         self._call(self._core.move_on)
 
     def backup(self, file: BinaryIO, progress: Callable[[int], None] | None = None) -> None:
-        """Write a backup of the cluster to ``file``.
+        """Write a backup of the cluster to ``file``, which must be open in binary mode.
 
-        ``progress`` is called with the size in bytes of each chunk that is written.  If this method
-        raises Unavailable, the file is incomplete and cannot be restored.
+        If given, ``progress`` is called with the size in bytes of each chunk written.  If this
+        method raises Unavailable, the backup is incomplete and cannot be restored.
         """
         self._wait(self._core.backup, file, progress)
 
@@ -1561,12 +1802,16 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         start: int | None = None,
         snapshot: bool = False,
     ) -> Watch:
-        """Watch ``channel`` ("kv", "mring" or "uring") for changes to keys with ``prefix``.
+        """Return a :class:`Watch` that yields changes in the order in which they happened.
 
-        The watch begins at revision ``start``, or with the next change if ``start`` is None.  To
-        resume another watch, pass its ``next`` attribute as ``start``.  With ``snapshot``, the
-        current keys are delivered first.  If the connection is lost, the watch fails over to the
-        next endpoint.
+        If the connection is lost, the watch resumes on another node without missing a change.
+
+        :param channel: What to watch: "kv" for keys, "mring" for the ring, or "uring" for changes
+            to the node's role and the cluster's membership.
+        :param prefix: Only report keys that start with this prefix.
+        :param start: The first revision to report.  By default, the watch starts with the next
+            change.  To resume an earlier watch, pass its ``next`` attribute.
+        :param snapshot: If True, yield the existing keys first, as :class:`Snapshot` objects.
         """
         return self._call(self._core.watch, channel, prefix=prefix, start=start, snapshot=snapshot)
 
@@ -1581,17 +1826,21 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         limit: int | None = None,
         shared: bool = False,
     ) -> Lock:
-        """Return the lock ``name``.  To acquire it, use ``with client.lock("jobs")``.
+        """Return a distributed :class:`Lock` called ``name``, without acquiring it.
 
-        If the holder dies, the lock is released after ``ttl`` seconds.  ``wait`` is the timeout for
-        acquiring it, and None waits forever.  ``value`` is stored in the lock's key, and defaults
-        to the host and process.  With ``witness``, a small helper process releases the lock as soon
-        as this process dies, and renews it while this process is blocked.  Raises ValueError or
-        TypeError for an invalid argument.
+        To acquire the lock, write ``with client.lock("jobs")``.  Waiters get the lock in
+        order of arrival.  Raises ValueError or TypeError for an invalid argument.
 
-        With ``limit``, the lock is a semaphore for that many holders.  With ``shared``, it is a
-        read lock: any number of readers can hold it, but not together with an exclusive holder.
-        Waiters always get the lock in order of arrival.
+        :param ttl: If the holder dies, the lock is released within this many seconds.
+        :param wait: How many seconds to wait for the lock before raising LockTimeout.  None waits
+            forever.
+        :param value: Identifies the holder to other clients.  Defaults to the host name and process
+            ID.
+        :param witness: If True, a small helper process releases the lock as soon as this process
+            dies.  The helper also renews the lock while this process is blocked.
+        :param limit: Makes the lock a semaphore that allows this many holders at a time.
+        :param shared: If True, request a read lock.  Any number of readers can hold the lock
+            together, but never at the same time as an exclusive holder.
         """
         return self._call(
             self._core.lock,
@@ -1615,12 +1864,15 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         limit: int | None = None,
         shared: bool = False,
     ) -> Callable[[Callable[P, T]], Callable[P, T]]:
-        """Return a decorator that holds a lock during each call of the function.
+        """Return a decorator that holds a lock during each call to the decorated function.
 
-        Fields in ``name``, as in "customer/{customer}", are filled in from the call's arguments.
-        Takes the same options as :meth:`lock`.  Raises ValueError or TypeError for an invalid
-        argument.  The decorator raises them if ``name`` has an unknown field, or if it is applied
-        to the wrong kind of function.
+        ``name`` can contain format fields, as in "customer/{customer}", which are filled in from
+        the call's arguments.  The other options are the same as for :meth:`lock`.
+
+        Raises ValueError or TypeError for an invalid argument.  Applying the decorator raises
+        ValueError if a field in ``name`` is not one of the function's parameters.  It raises
+        TypeError for the wrong kind of function: the blocking client decorates plain functions, and
+        the other clients decorate ``async def`` functions.
         """
         from uring.client.locks.decorator import decorator
 
@@ -1641,9 +1893,11 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def election(
         self, name: str, ttl: float = TTL_SECONDS, *, witness: bool | None = None
     ) -> Election:
-        """Return the leader election ``name``.  Takes the same options as :meth:`lock`.
+        """Return the leader :class:`Election` called ``name``, without joining it.
 
-        By default, :meth:`Election.run` uses the witness, and :meth:`Election.campaign` does not.
+        :param ttl: If the leader dies, a new one is elected within this many seconds.
+        :param witness: If True, a small helper process resigns as soon as this process dies.  By
+            default, :meth:`Election.run` uses the helper and :meth:`Election.campaign` does not.
         """
         return self._call(self._core.election, name, ttl, witness=witness)
 
@@ -1662,18 +1916,27 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
     ) -> Schedule:
-        """Return the schedule ``name``: a recurring job that runs in one process each time.
+        """Return a :class:`Schedule`: a recurring job that runs in only one process at a time.
 
-        The job is due according to the ``cron`` expression in the time ``zone``, or at intervals of
-        ``every`` seconds.  ``missed`` controls which missed runs still happen after downtime.  A
-        job that raises is retried up to ``retries`` times.  ``backoff=(5, 3600)`` waits 5, 10, 20
-        and at most 3600 seconds between attempts.  ``backoff`` can also be a function of the number
-        of failures.  If a machine fails, its runs are retried after ``ttl`` seconds.  You only need
-        the name to pause, resume, trigger or remove a schedule.
+        To run the job, pass either ``cron`` or ``every``, and call :meth:`Schedule.run`.  To pause,
+        resume, trigger or remove a schedule, you need only its ``name``.  Raises ValueError or
+        TypeError for an invalid argument.
 
-        A run that keeps crashing its process is given up after ``max_attempts``.  A run fails when
-        it exceeds ``time_limit`` seconds.  With ``on_stuck="kill"``, the process is killed if the
-        job still does not stop.  Raises ValueError or TypeError for an invalid argument.
+        :param cron: A cron expression, such as ``"0 3 * * *"``.
+        :param every: The interval between runs, in seconds or as a timedelta.
+        :param zone: The time zone in which ``cron`` is evaluated.
+        :param missed: Which missed runs to make up after downtime: "all", only the "last", or
+            "none".
+        :param retries: How many times to retry a run whose job raises an exception.
+        :param ttl: If this machine fails, its runs are retried elsewhere after this many seconds.
+        :param max_attempts: Give up on a run after this many attempts, including attempts that
+            crashed the process.  By default, crashed runs are retried indefinitely.
+        :param time_limit: How many seconds an attempt may take before it counts as failed.
+        :param on_stuck: Pass "kill" to kill the process if its job keeps running after exceeding
+            ``time_limit`` or losing the run.
+        :param backoff: The first and the longest delay between retries, in seconds.  For example,
+            ``(5, 3600)`` waits about 5, 10 and 20 seconds, and so on up to an hour.  You can also
+            pass a function that takes the number of failures and returns the delay.
         """
         return self._call(
             self._core.schedule,
@@ -1693,61 +1956,77 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def timers(
         self, name: str, *, ttl: float = TTL_SECONDS, keep: float | timedelta | None = None
     ) -> Timers:
-        """Return the timer set ``name``, whose timers any process can set, cancel and run.
+        """Return the set of :class:`Timers` called ``name``.
 
-        If a machine fails, its runs are retried after ``ttl`` seconds.  Attempts and cancellations
-        stay in the history for ``keep`` seconds.  ``keep`` is stored with the set: None leaves it
-        unchanged, and 0 turns the history off.
+        Any process can set, cancel or run the timers in the set.
+
+        :param ttl: If this machine fails, its runs are retried elsewhere after this many seconds.
+        :param keep: How long to keep a history of attempts and cancellations, in seconds or as a
+            timedelta.  This setting is stored in the cluster and applies to all processes.  None
+            leaves it unchanged, and 0 turns the history off.
         """
         return self._call(self._core.timers, name, ttl=ttl, keep=keep)
 
     def run_schedules(self) -> None:
-        """Wait for all schedules and timers that were started with ``start``.
+        """Wait until all schedules and timer sets running in the background have stopped.
 
-        Signals and cancellation have the same effect as in :meth:`Schedule.run`.
+        Call this after their ``start()`` methods to keep the process alive.  SIGTERM stops them
+        after their running jobs finish.  Cancellation or Ctrl-C interrupts the running jobs, which
+        other processes then retry.
         """
         self._wait(self._core.run_schedules)
 
     def around_jobs(self, hook: Hook) -> Hook:
-        """Run each attempt of a schedule or timer within the context manager ``hook(run)``.
+        """Register a hook that wraps every job run by this client's schedules and timers.
 
-        Use this as a decorator.  The hook runs in the job's own thread or task, and sees its
-        exception, but cannot suppress it.  Hooks nest in the order in which they were added.
+        ``hook(run)`` must return a context manager, which is entered for each attempt in the job's
+        own thread or task.  The context manager sees any exception from the job, but cannot
+        suppress it.  The first hook registered is the outermost.
+
+        Returns ``hook``, so you can use this method as a decorator.
         """
         return self._call(self._core.around_jobs, hook)
 
     def health(self) -> Health:
-        """Return the problems that this client has noticed, for a health check.
+        """Return a :class:`Health` that lists the problems this client has noticed.
 
-        This makes no request, and returns immediately.
+        This method sends no request and returns immediately, so it suits a health check endpoint.
         """
         return self._call(self._core.health)
 
     def rate_limit(
         self, name: str, rate: float, per: float | timedelta = 1, *, burst: int = 1
     ) -> RateLimit:
-        """Return the rate limit ``name``, which all processes share.
+        """Return the :class:`RateLimit` called ``name``, which all processes share.
 
-        It allows ``rate`` calls every ``per`` seconds, and bursts of up to ``burst`` calls after an
-        idle period.  Raises ValueError or TypeError for an invalid argument.
+        The limit allows ``rate`` calls every ``per`` seconds.  After an idle period, up to
+        ``burst`` calls can proceed without waiting.  Use the same numbers in every process.  Raises
+        ValueError or TypeError for an invalid argument.
         """
         return self._call(self._core.rate_limit, name, rate, per, burst=burst)
 
     def settings(
         self, prefix: str, *, decode: Callable[[Any], Decoded] | None = None, lazy: bool = False
     ) -> Settings[Decoded]:
-        """Return a live mapping of the keys under ``prefix`` to their values.
+        """Return :class:`Settings`, a self-updating mapping of the keys under ``prefix``.
 
-        Use it as ``with client.settings("config/") as config``.  ``decode``, such as
-        ``json.loads``, converts each value.  If it raises, the setting keeps its previous value.
-        In the blocking client, ``lazy`` settings need not be started.  Their first read connects,
-        and raises Unavailable if no node answers.  In the other clients, ``lazy`` settings start
-        even if the cluster is down, and reads raise Unavailable until the values are loaded.
+        Use it as ``with client.settings("config/") as config``.
+
+        :param decode: A function that converts each stored value, such as ``json.loads``.  If the
+            function raises an exception, the setting keeps its previous value.
+        :param lazy: In the blocking client, True loads the settings on the first read, so you do
+            not have to start them.  In the other clients, True lets the settings start while the
+            cluster is down.  Either way, reads raise Unavailable if no values could be loaded yet.
         """
         return self._call(self._core.settings, prefix, decode=decode, lazy=lazy)
 
     def group(self, name: str, ttl: float = TTL_SECONDS, *, witness: bool = True) -> Group:
-        """Return the group ``name``, for service discovery.  Takes the same options as a lock."""
+        """Return the :class:`Group` called ``name``, for service discovery.
+
+        :param ttl: How many seconds a member stays listed after its machine fails.
+        :param witness: If True, a small helper process removes the member as soon as this process
+            dies.
+        """
         return self._call(self._core.group, name, ttl, witness=witness)
 
     def assignments(
@@ -1765,11 +2044,15 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         silent_for: float | None = None,
         on_stuck: Literal["kill"] | None = None,
     ) -> Assignments:
-        """Return the item set named ``assignments``, which gives each item to one worker.
+        """Return :class:`Assignments`, a set of named items that are divided among workers.
 
-        The items are spread over ``count`` partitions, rounded up to a power of two.  The other
-        options describe this worker, as in :meth:`partitions`.  Raises ValueError or TypeError for
-        an invalid argument.
+        Each item is owned by one worker at a time.  The keyword arguments describe this worker, and
+        are the same as for :meth:`partitions`.  Raises ValueError or TypeError for an invalid
+        argument.
+
+        :param assignments: The name of the set.
+        :param count: How many partitions to spread the items over, rounded up to a power of two.
+            At most this many workers can be busy.
         """
         return self._call(
             self._core.assignments,
@@ -1802,16 +2085,31 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         on_stuck: Literal["kill"] | None = None,
         balance: Literal["count", "load"] = "count",
     ) -> Partitions:
-        """Return the partition set named ``partitions``, which divides work among workers.
+        """Return :class:`Partitions`, which divides work into numbered shares among workers.
 
-        The first worker sets the ``count``.  After a graceful stop, a worker with a ``name`` has
-        ``grace`` seconds to return before its partitions move.  If its machine fails, other workers
-        take over after ``ttl`` seconds.  Each worker's share is proportional to its ``weight``.
-        With ``balance="load"``, shares are measured in the load reported to
-        :meth:`Partition.add_load`.  Other clients can read ``value`` and ``zone`` with
-        :meth:`Partitions.owner`.  With ``keep_on``, work continues while no node is reachable.  See
-        docs/reference/partitions.md for ``silent_for`` and ``on_stuck``.  Raises ValueError or
-        TypeError for an invalid argument.
+        Each partition is owned by one worker at a time.  Raises ValueError or TypeError for an
+        invalid argument.
+
+        :param partitions: The name of the partition set.
+        :param count: The number of partitions.  It is used only if the set does not exist yet.
+        :param name: This worker's name.  A named worker keeps its partitions across a restart.
+        :param grace: How many seconds a named worker has to come back after a graceful stop, before
+            its partitions move to other workers.
+        :param ttl: If this machine fails, its partitions move to other workers after this many
+            seconds.
+        :param weight: The size of this worker's share, relative to other workers.
+        :param zone: This worker's location, which other clients can read with
+            :meth:`Partitions.owner`.
+        :param value: Any string, such as this worker's address, which other clients can read with
+            :meth:`Partitions.owner`.
+        :param keep_on: If True, work continues while no node is reachable.  This is safe only if
+            every write is protected by the partition's fencing token.
+        :param silent_for: How many seconds the event loop may be blocked before this worker's lease
+            stops being renewed.  By default, there is no limit.
+        :param on_stuck: Pass "kill" to kill this process if it is still working when its lease is
+            about to expire.
+        :param balance: "count" balances the number of partitions per worker.  "load" balances the
+            load that workers report with :meth:`Partition.add_load`.
         """
         return self._call(
             self._core.partitions,

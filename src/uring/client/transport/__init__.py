@@ -1,6 +1,6 @@
-"""Brings a call to a node that can serve it, and its answer back.
+"""Delivers each call to a node that can serve it, and returns the response.
 
-Start with ``failover.py``, which chooses the node, and repeats calls.  ``node_transport.py`` makes
-each attempt: a command (``commands.py``) goes over the shared WebSocket
-(``websocket_connection.py``), and a request (``requests.py``) by HTTP.
+Start with ``failover.py``, which chooses a node and retries failed calls.  ``node_transport.py``
+makes the individual attempts.  Commands (``commands.py``) go over the shared WebSocket
+(``websocket_connection.py``), and other requests (``requests.py``) go over HTTP.
 """

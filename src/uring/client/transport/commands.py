@@ -1,4 +1,4 @@
-"""Commands of the WebSocket, and the requests of the REST API that do the same."""
+"""WebSocket commands, and their translation into equivalent REST requests."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ _LEASE_METHODS = {"KeepAlive": "POST", "Revoke": "DELETE", "Lease": "GET"}
 class Command:
     """A command for keys, leases or locks; see docs/reference/websocket.md.
 
-    ``feed`` gets the messages that follow the reply.  A command that REST does not have is answered
-    with the status of NotSupported where there is no WebSocket for it.
+    ``feed`` receives any messages that follow the reply.  If no WebSocket is available and the
+    command has no REST equivalent, the reply has the status of NotSupported.
     """
 
     __slots__ = (
@@ -52,21 +52,25 @@ class Command:
         self.is_read = name in _READS
         self.accepts = _ACCEPTS.get(name, 0)
         self.stamp: dict[str, Any] = {}
-        """Further fields, which nodes of earlier releases would refuse."""
+        """The fields for detecting late duplicates.  They are omitted for older nodes."""
         self.was_sent = False
-        """Whether it was written to a WebSocket."""
+        """Whether the command has been written to a WebSocket."""
 
     def unanswered(self, reason: str) -> UringError:
         return unanswered(self.is_read, reason)
 
     def stamped(self, key: str, stamp: int) -> Self:
-        """Add a stamp.  The lease of a lock serves as its key, and writes of keys have one."""
+        """Add a stamp, which lets the cluster detect late duplicates of this command.
+
+        ``key`` is added as the idempotency key unless the command already has one.  A Lock command
+        needs no key, because its lease ID serves that purpose.
+        """
         has_key = self.name == "Lock" or "idempotency_key" in self.fields
         self.stamp = {"stamp": stamp} if has_key else {"stamp": stamp, "idempotency_key": key}
         return self
 
     def for_http(self) -> Request | None:
-        """Return the request that does the same, if there is one."""
+        """Return the equivalent REST request, or None if there is none."""
         if self.name in _WEBSOCKET_ONLY:
             return None
         fields = self.fields | self.stamp
@@ -77,7 +81,7 @@ class Command:
         return Request(method, target, body, headers, self.repeatable)
 
     def from_http(self, answer: Answer) -> Answer:
-        """Give a response the ``data`` that the WebSocket would have replied with."""
+        """Convert a REST response's ``data`` to the form that a WebSocket reply would have."""
         name, code, data = self.name, answer.code, answer.data
         if (name in ("Get", "Delete") and code == 200) or (name == "Cas" and code == 409):
             answer.data = field(data, "value")
@@ -88,7 +92,7 @@ class Command:
 
 
 def headers_from(fields: dict[str, Any]) -> dict[str, str]:
-    """Remove the fields that are headers in REST, and return these."""
+    """Remove the entries of ``fields`` that REST sends as headers, and return those headers."""
     headers = {}
     if "idempotency_key" in fields:
         headers["Idempotency-Key"] = fields.pop("idempotency_key")
@@ -129,14 +133,14 @@ def _route(name: str, fields: dict[str, Any]) -> tuple[str, str, Any]:
 
 
 def path(*segments: str) -> str:
-    """Return a path; each segment is escaped, slashes in keys included."""
+    """Join ``segments`` into a URL path, escaping each one, including any slashes in keys."""
     from urllib.parse import quote  # calls over the WebSocket never need it
 
     return "".join("/" + quote(segment, safe="") for segment in segments)
 
 
 def query(stale: bool = False, /, **parameters: Any) -> str:
-    """Return the query of a URL with its question mark, or nothing."""
+    """Return a URL query string, including its "?", or "" if there are no parameters."""
     from urllib.parse import urlencode
 
     if stale:

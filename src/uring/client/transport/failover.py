@@ -1,4 +1,4 @@
-"""Fail-over: the choice of the node for a call, its retries, and the pauses between them."""
+"""Failover: chooses the node for each call, and retries failed calls with backoff."""
 
 from __future__ import annotations
 
@@ -26,47 +26,53 @@ from uring.runtime.errors import most_informative, none_reachable
 from uring.runtime.happy_eyeballs import DELAY_SECONDS
 
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 0.5
-"""The pause after the first round of all nodes, which doubles with each round."""
+"""The initial and maximum delay after all nodes have been tried.  It doubles with each round."""
 ATTEMPT_SHARE = 2 / 3
-"""The share of a call's time-out that one node may use.  Of the usual ten seconds, this is more
-than a node itself waits, so that the node can still send the reason of a failure."""
+"""The fraction of a call's timeout that one attempt may use.
+
+With the default timeout, this exceeds the node's own timeout, so the node has time to report why
+the request failed.
+"""
 ATTEMPT_SECONDS_MIN = 0.25
-"""The least time that a lock waits for one node."""
+"""The minimum time that a lock request waits for one node."""
 STAMP_SECONDS = 2.0
-"""A stamp is read again after this time.  The busiest cluster keeps it valid for 13 seconds."""
+"""How long a stamp is reused.  Even the busiest cluster keeps a stamp valid for 13 seconds."""
 REPLICATED_ERRORS = (404, 409, 412)
-"""Errors that come from the replicated state: a request that is repeated with its idempotency key
-gets the error of its first attempt.  Other errors say nothing about earlier attempts."""
+"""The statuses of errors that depend on the replicated state.
+
+A retry with the same idempotency key gets the same error as the first attempt, so these errors are
+conclusive.  Other errors say nothing about earlier attempts.
+"""
 
 
 class Limits(NamedTuple):
-    """The time-outs and retries of a call; see :class:`uring.client.Client`."""
+    """The timeouts and retry settings for a call; see :class:`uring.client.Client`."""
 
     timeout: float
     attempt_timeout: float | None
     retry: bool
     wait_for_ready: bool
     patience: float | None = None
-    """If given, all nodes are tried again for this time, and ``retry`` only concerns writes."""
+    """If set, how long to keep retrying all nodes.  ``retry`` then applies only to writes."""
     ttl: float = float("inf")
-    """That of the lease which the call concerns."""
+    """The TTL of the lease that the call is about, if any."""
 
     @property
     def delay(self) -> float:
-        """The time after which a connection or a renewal is tried at the next node as well."""
+        """How long to wait before also trying a connection or renewal on the next node."""
         return min(DELAY_SECONDS, self.ttl / 12)
 
     def after(self, seconds: float) -> Limits:
-        """Return the limits for the rest of a call that has taken ``seconds`` so far."""
+        """Return the limits that remain for a call that has already taken ``seconds``."""
         patience = self.patience and max(0.0, self.patience - seconds)
         return self._replace(timeout=max(PAUSE_SECONDS, self.timeout - seconds), patience=patience)
 
 
 class Transport(ABC):
-    """Sends requests to one of ``endpoints``, and to the next when that one cannot serve.
+    """Sends requests to one of ``endpoints``, and fails over to the next if that node cannot serve.
 
-    A request goes to another node only if it certainly had no effect, or if it may take effect
-    twice: a read, or a write with an idempotency key.
+    A request is resent only if it certainly had no effect, or if a duplicate is harmless.
+    Duplicates are harmless for reads, and for writes that have an idempotency key.
     """
 
     def __init__(
@@ -74,15 +80,15 @@ class Transport(ABC):
     ) -> None:
         self._runtime, self.seconds = runtime, runtime.seconds
         self.on_wait: Callable[[], None] | None = None
-        """Called once, when no node can answer, before all of them are tried again."""
+        """Called once when no node is available, before the client tries them all again."""
         self.endpoints = list(dict.fromkeys(map(addresses.endpoint, endpoints)))
         self.limits = limits
         self._authorization = authorization(token)
         self._current = 0
         self.moves = 0
-        """How often :meth:`move_on` was called."""
+        """The number of times that the transport has switched nodes."""
         self.outage: tuple[float, UringError] | None = None
-        """The time and the error of the last round in which no node served, until one does."""
+        """The time and error of the last round in which all nodes failed; cleared on success."""
         self._key_prefix, self._keys = "", 0
         self._stamp: int | None = None
         self._stamp_until = float("-inf")
@@ -98,25 +104,28 @@ class Transport(ABC):
     async def fetch(
         self, path: str, write: Callable[[bytes], object], limit: float | None = None
     ) -> None:
-        """Pass the body at ``path`` to ``write`` in pieces, however large it is.
+        """Download ``path``, and stream the response body to ``write`` in chunks.
 
-        Raises Unavailable if the body is incomplete, or if no piece comes for ``limit`` seconds,
-        and what ``write`` raises.
+        Raises Unavailable if the body is incomplete, or if no data arrives for ``limit`` seconds.
+        Exceptions from ``write`` propagate to the caller.
         """
 
     @abstractmethod
     async def connection(self) -> Subscriber | None:
-        """Return the connection to the present endpoint, or None if it must be asked by REST."""
+        """Return the shared connection to the current node, or None if only REST is available."""
 
     @abstractmethod
     async def open_websocket(
         self, on_text: Callable[[bytes], None], on_close: Callable[[str], None], timeout: float
     ) -> Channel:
-        """Open a WebSocket that is not shared to the present endpoint."""
+        """Open a dedicated WebSocket to the current node."""
 
     @abstractmethod
     async def close(self) -> None:
-        """Close all connections when their calls have ended; a later call opens one for itself."""
+        """Close all connections once their calls have finished.
+
+        A call made after this opens a temporary connection.
+        """
 
     def _has_node(self, request: Call) -> bool:
         """Tell whether the present endpoint can be asked without :meth:`_find_node`."""
@@ -128,7 +137,7 @@ class Transport(ABC):
 
     @property
     def has_websocket(self) -> bool:
-        """False if the present endpoint is known to be behind a proxy without WebSockets."""
+        """False if the current node is known to be behind a proxy without WebSocket support."""
         return True
 
     @property
@@ -136,12 +145,12 @@ class Transport(ABC):
         return self.endpoints[self._current]
 
     def in_order(self) -> list[str]:
-        """Return the endpoints in the order in which they are asked."""
+        """Return the endpoints in the order in which they will be tried."""
         return self.endpoints[self._current :] + self.endpoints[: self._current]
 
     @property
     def attempt_seconds(self) -> float:
-        """How long to wait for the answer of one node."""
+        """How many seconds to wait for a response from one node."""
         return self._attempt_seconds(self.limits)
 
     def _attempt_seconds(self, limits: Limits) -> float:
@@ -151,23 +160,23 @@ class Transport(ABC):
         return limits.timeout * (1 if is_last else ATTEMPT_SHARE)
 
     def move_on(self) -> None:
-        """Ask the next node from now on."""
+        """Send future requests to the next node."""
         self._current = (self._current + 1) % len(self.endpoints)
         self.moves += 1
 
     def move_on_after(self, moves: int) -> None:
-        """Leave the node that was asked when ``moves`` was read, unless another call has."""
+        """Switch to the next node, unless another call has switched since ``moves`` was read."""
         if self.moves == moves:
             self.move_on()
 
     def idempotency_key(self) -> str:
-        """Return a new idempotency key.  Keys ascend, because nodes store such keys faster."""
+        """Return a new idempotency key.  The keys increase, which lets nodes store them faster."""
         self._keys += 1
         self._key_prefix = self._key_prefix or os.urandom(12).hex()
         return f"{self._key_prefix}{self._keys:08x}"
 
     def lease_limits(self, ttl: float) -> Limits:
-        """Return limits with which a call can be repeated before a lease of this TTL ends."""
+        """Return limits that leave time to retry a call before a lease with this TTL expires."""
         own = self.limits
         timeout = max(ttl / 3, own.timeout) if own.retry or own.patience else ttl / 3
         return Limits(timeout, self._short_attempt(ttl), True, own.wait_for_ready, ttl=ttl)
@@ -176,14 +185,14 @@ class Transport(ABC):
         return min(max(ttl / 6, ATTEMPT_SECONDS_MIN), self.attempt_seconds)
 
     def renew(self, command: Call, limits: Limits) -> Awaitable[Answer]:
-        """Do what :meth:`ask` does, for the renewal of a lease."""
+        """Like :meth:`ask`, but for a lease renewal, which subclasses may handle specially."""
         return self.ask(command, limits)
 
     async def ask_once(self, request: Command, limits: Limits, read_stamp: Call) -> Answer:
-        """Send a write as :meth:`ask` does; it takes effect once, however late a copy arrives.
+        """Like :meth:`ask`, but the write takes effect only once, however late a duplicate arrives.
 
-        All attempts have the same stamp, which ``read_stamp`` gets from the cluster.  Earlier
-        releases and etcd have none.
+        Every attempt carries the same stamp, which is fetched from the cluster by sending
+        ``read_stamp``.  Older nodes and etcd do not support stamps.
         """
         began = self.seconds()
         while True:
@@ -211,7 +220,10 @@ class Transport(ABC):
         self._stamp_until = self.seconds() + STAMP_SECONDS
 
     async def ask(self, request: Call, limits: Limits | None = None) -> Answer:
-        """Return the answer, or raise UringError if no node could serve the request in time."""
+        """Send ``request``, and return the response.
+
+        Raises UringError if no node serves the request in time.
+        """
         limits = limits or self.limits
         began, left = self.seconds(), limits.timeout
         pause, is_in_doubt = PAUSE_SECONDS, False

@@ -1,7 +1,8 @@
-"""The JSON of requests and answers.
+"""Encodes requests and decodes responses as JSON.
 
-This module uses the standard library, because importing msgspec would take longer than all other
-imports of a first call.  Once a program has imported it, as all workers do, it decodes the answers.
+This module uses the standard library, because importing msgspec takes longer than all the other
+imports that a first call needs.  If the program has already imported msgspec, as all workers have,
+it is used to decode responses.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ _decode = json.JSONDecoder().decode
 
 
 def encode(body: Any) -> bytes:
-    """Return JSON.  Raises InvalidType."""
+    """Encode ``body`` as JSON, or raise InvalidType if it is not serializable."""
     try:
         return _encode(body).encode()
     except UnicodeEncodeError:
@@ -37,7 +38,7 @@ def encode(body: Any) -> bytes:
 
 
 def encode_trusted(body: Any) -> bytes:
-    """Like :func:`encode` and much faster, but it would accept dates, bytes and NaN from users."""
+    """A much faster :func:`encode` for uring's own data; it accepts dates, bytes and NaN."""
     import msgspec
 
     try:
@@ -47,7 +48,7 @@ def encode_trusted(body: Any) -> bytes:
 
 
 def decode(text: bytes) -> Any:
-    """Return the value of JSON.  Raises ValueError."""
+    """Decode JSON, or raise ValueError if it is malformed."""
     if fast_decode := getattr(sys.modules.get("msgspec.json"), "decode", None):
         try:
             return fast_decode(text)
@@ -60,7 +61,7 @@ def decode(text: bytes) -> Any:
 
 
 def json_or_text(body: bytes) -> Any:
-    """Return the JSON of a body; its text if it is not JSON, and None if it is empty."""
+    """Decode ``body`` as JSON if possible, and otherwise as text.  Return None if it is empty."""
     try:
         return decode(body) if body else None
     except ValueError:

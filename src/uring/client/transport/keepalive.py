@@ -1,4 +1,4 @@
-"""Whether the node at the other end of a connection is alive."""
+"""Detects whether the node at the other end of a connection is still alive."""
 
 from __future__ import annotations
 
@@ -9,20 +9,23 @@ from uring.runtime.base import Cancellable, Runtime
 from uring.runtime.step_timer import StepTimer
 
 LATE_SECONDS = 0.4
-"""The time without a byte after which a connection that owes an answer is pinged."""
+"""How long a connection with a pending call may be silent before it is pinged."""
 QUIET_SECONDS = 3.4
-"""The same for one with only watches and waiters.  Renewals of the usual lease come more often."""
+"""How long a connection with only watches and lock waiters may be silent before it is pinged.
+
+Leases with the default TTL are renewed more often than this, which makes the ping unnecessary.
+"""
 SILENT_SECONDS, DEAD_SECONDS = 0.8, 1.2
-"""The times after an unanswered ping at which a connection counts as silent, and as dead."""
+"""How long after an unanswered ping a connection counts as silent, and as dead, respectively."""
 STEP_SECONDS = 0.2
 
 
 class Liveness:
-    """Pings when bytes are overdue.  Every byte that arrives counts as an answer.
+    """Pings a connection when data is overdue.  Any incoming byte counts as a sign of life.
 
-    ``patience`` returns LATE_SECONDS or QUIET_SECONDS, or None if nobody waits for the node.
-    ``on_change`` is called when the connection has become silent, or has spoken again, and from
-    time to time while it is dead.  One timer serves all calls.
+    ``patience`` returns how long to tolerate silence: LATE_SECONDS, QUIET_SECONDS, or None if
+    nothing is waiting for the node.  ``on_change`` is called when the connection falls silent or
+    recovers, and periodically while it is dead.  All calls on the connection share one timer.
     """
 
     def __init__(
@@ -33,7 +36,7 @@ class Liveness:
         on_change: Callable[[], None],
     ) -> None:
         self.is_silent = False
-        """Whether a pong is late, so that another connection should take over."""
+        """Whether a pong is overdue, in which case the client should switch connections."""
         self._runtime, self._seconds = runtime, runtime.seconds
         self._ping, self._patience, self._on_change = ping, patience, on_change
         self._since = 0.0
@@ -46,11 +49,11 @@ class Liveness:
 
     @property
     def is_dead(self) -> bool:
-        """Whether it has been silent for so long that nobody should rely on its messages."""
+        """Whether the connection has been silent for so long that watches cannot rely on it."""
         return self._timeouts is not None and self._timeouts > 1
 
     def asked(self) -> None:
-        """Expect bytes, because something was sent."""
+        """Note that something was sent, so that a response is now expected."""
         if not self._is_asked:
             self._is_asked, self._since = True, self._seconds()
             if self._timeouts is not None:
@@ -66,7 +69,7 @@ class Liveness:
             self._on_change()
 
     def stop(self) -> None:
-        """End the checks until something is asked again."""
+        """Stop checking the connection until the next call to :meth:`asked`."""
         if self._timer is not None:
             self._timer.cancel()
         self._timer, self._timer_at, self._is_asked = None, math.inf, False

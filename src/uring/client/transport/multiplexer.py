@@ -1,4 +1,4 @@
-"""The calls, watches and locks that share one connection."""
+"""Multiplexes calls, watches and locks over one connection."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from uring.runtime.network import READ_SECONDS
 
 
 class Channel(Protocol):
-    """Carries messages: a WebSocket, or the way to an engine in this process."""
+    """A message channel: either a WebSocket or a link to an engine in this process."""
 
     @property
     def is_open(self) -> bool: ...
@@ -24,7 +24,7 @@ class Channel(Protocol):
 
 
 class Multiplexer(ABC):
-    """Matches replies with calls, and other messages with feeds, by their ``rid``."""
+    """Routes each reply to its call, and other messages to their feeds, by request ID (``rid``)."""
 
     socket: Channel
 
@@ -50,7 +50,7 @@ class Multiplexer(ABC):
         return message
 
     async def call(self, command: Command, fields: Any, limit: float) -> Answer:
-        """Send a command with these ``fields``, and wait ``limit`` seconds for its reply."""
+        """Send ``command`` with these ``fields``, and wait up to ``limit`` seconds for a reply."""
         self._rid = rid = self._rid + 1
         reply, deadline = self._runtime.future(), self._runtime.seconds() + limit
         if deadline < self._timer_at:
@@ -77,14 +77,14 @@ class Multiplexer(ABC):
                 self._close_if_idle()
 
     def subscribe(self, name: str, fields: dict[str, Any], feed: Feed) -> None:
-        """Send a command that has no reply of its own; ``feed`` also gets its refusal."""
+        """Send a streaming command, and deliver its messages, including any error, to ``feed``."""
         self._rid = rid = self._rid + 1
         message = self._message(name, rid, fields)
         self._attach(rid, feed)
         self._send(message, False)
 
     def retire(self) -> None:
-        """Let the feeds move, and close the connection when the calls have ended."""
+        """Move feeds to another connection where possible, and close this one once it is idle."""
         self.closes_when_idle = True
         for feed in list(self._feeds.values()):
             if feed.can_move:
@@ -96,7 +96,7 @@ class Multiplexer(ABC):
             feed.end()
 
     def give_up(self) -> None:
-        """End the feeds, and the calls that can be repeated.  Other calls keep waiting."""
+        """End all feeds, and fail the calls that are safe to retry.  Other calls keep waiting."""
         for reply, _, command in list(self._calls.values()):
             if command.is_read or command.repeatable:
                 resolve(reply, f"{self.endpoint} is silent")
@@ -150,7 +150,7 @@ class Multiplexer(ABC):
                 resolve(reply, "")
 
     def received(self, sent: Any) -> None:
-        """Handle a message of the node."""
+        """Handle a message from the node."""
         try:
             message = self._decode(sent)
             is_reply = "code" in message
@@ -165,7 +165,7 @@ class Multiplexer(ABC):
             feed.on_message(message)
 
     def lost(self, reason: str) -> None:
-        """Fail the calls, and end the feeds."""
+        """Fail all pending calls and end all feeds, because the connection was lost."""
         self._set_timer(float("inf"))
         self._on_close(self)
         self.end_feeds()

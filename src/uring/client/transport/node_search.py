@@ -1,4 +1,4 @@
-"""The search for a node that answers, among all endpoints and their addresses (RFC 8305)."""
+"""Finds a responsive node by racing connections to all endpoints and addresses, as in RFC 8305."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _REFUSALS = (Unauthorized.status, TooManyFailures.status, Unavailable.status)
 
 
 class Node:
-    """The connections to one address of an endpoint.  ``on_change`` is that of Liveness."""
+    """The connections to one address of an endpoint.  ``on_change`` reports changes in liveness."""
 
     def __init__(
         self, runtime: Runtime, endpoint: str, route: Route, on_change: Callable[[Node], None]
@@ -43,40 +43,40 @@ class Node:
         return [each.liveness for each in (self.rest, self.connection) if each is not None]
 
     def retire(self) -> None:
-        """Let the feeds move, and close the connections when their calls have ended."""
+        """Move feeds elsewhere, and close the connections once their calls have finished."""
         self.rest.retire()
         if self.connection is not None:
             self.connection.retire()
 
     def give_up(self) -> None:
-        """End all that can continue at another node."""
+        """Abort every call and feed that can be resumed on another node."""
         self.rest.give_up()
         if self.connection is not None:
             self.connection.give_up()
 
 
 class Fallback(NamedTuple):
-    """The knowledge that a node must be asked by REST, which holds ``until`` some time."""
+    """A record that a node must be reached over REST, valid until the time ``until``."""
 
     until: float
     has_websocket: bool
-    """True for a node of version 0.1, whose WebSocket serves for one watch."""
+    """True for a version 0.1 node, which needs a separate WebSocket for each watch."""
 
 
 class Plan(NamedTuple):
-    """The order, the needs and the times of one search."""
+    """The parameters of one search for a node: which endpoints to try, and for how long."""
 
     endpoints: Sequence[str]
     needs_websocket: bool
     is_replacement: bool
-    """Whether the present node is silent, so that even the only address must prove its life."""
+    """Whether the current node is silent, in which case even a sole address must be probed."""
     delay: float
     timeout: float
-    """For each address."""
+    """The timeout for each address, in seconds."""
 
 
 class Finder:
-    """Opens connections to nodes, and remembers the endpoints without WebSockets."""
+    """Opens connections to nodes, and remembers which endpoints do not support WebSockets."""
 
     def __init__(
         self,
@@ -86,7 +86,7 @@ class Finder:
         on_change: Callable[[Node], None],
     ) -> None:
         self.connections: set[Connection] = set()
-        """All that have not ended."""
+        """All connections that are still open."""
         self._opening: set[Connection] = set()
         self.fallbacks: dict[str, Fallback] = {}
         self._runtime, self._network, self._on_change = runtime, network, on_change
@@ -97,18 +97,18 @@ class Finder:
         return fallback is not None and self._runtime.seconds() < fallback.until
 
     def no_answer(self, endpoint: str) -> Unavailable:
-        """Return the error of an attempt that still waits; its server may have been reached."""
+        """Return the error to report for a connection attempt that is still pending."""
         if any(each.endpoint == endpoint and each.socket.was_reached for each in self._opening):
             return Unavailable(f"no answer from {endpoint} in time")
         return unreachable(endpoint, TimeoutError())
 
     async def find(self, plan: Plan, failures: dict[str, UringError]) -> Node:
-        """Return the first node that answers.  Raises UringError.
+        """Return the first node that responds, or raise UringError.
 
-        ``failures`` gets the error of each endpoint when it happens.  A node that refuses, as it
-        does during an election, is asked again as long as another one hangs.  An address that
-        hangs gets further connections: a load balancer may give them to another node, and an outage
-        may have lost the handshake.
+        Each endpoint's error is recorded in ``failures`` as it happens.  A node that rejects the
+        connection, as it does during an election, is retried for as long as another attempt is
+        pending.  An address that hangs gets additional connection attempts, because a load balancer
+        may route them to another node, or the first handshake may have been lost.
         """
 
         def failed(endpoint: str, error: UringError) -> None:

@@ -1,7 +1,7 @@
-"""The transport to nodes: one WebSocket for all commands, and REST for the other calls.
+"""The transport to uring nodes, which uses one WebSocket for commands and REST for other calls.
 
-A node whose connection is silent is left only when another connection has been opened.  So the
-client stays if its own link is slow, or if the only node is busy.
+The client leaves a silent node only after it has opened another connection.  It therefore stays
+connected if its own link is slow, or if the only node is merely busy.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from uring.runtime.happy_eyeballs import race
 from uring.runtime.network import Http, Network
 
 COMMAND_BYTES_MAX = 2 * 2**20 - 64
-"""Nodes before 0.3.0 close the WebSocket after a larger message."""
+"""The largest command sent over the WebSocket.  Nodes before 0.3.0 disconnect on larger ones."""
 
 
 class _Search(NamedTuple):
@@ -36,10 +36,10 @@ class _Search(NamedTuple):
 
 
 class NodeTransport(Transport):
-    """Sends commands over a connection to the present node, and other requests by HTTP.
+    """Sends commands over a WebSocket to the current node, and other requests over HTTP.
 
-    If ``http`` is given, it sends everything.  Its connections are out of reach, so that only the
-    time of an attempt shows that a node is silent.
+    If ``http`` is given, every request goes through that HTTP client instead.  Its connections
+    cannot be pinged, so a silent node is detected only when an attempt times out.
     """
 
     def __init__(
@@ -115,14 +115,17 @@ class NodeTransport(Transport):
     # -- calls -----------------------------------------------------------------------------------
 
     def lease_limits(self, ttl: float) -> Limits:
-        """Pings and late renewals protect the lease, so that a slow attempt need not end early."""
+        """Return limits with the normal attempt timeout, as pings already detect silent nodes."""
         limits = super().lease_limits(ttl)
         if self._http is not None:
             return limits
         return limits._replace(attempt_timeout=self.attempt_seconds)
 
     def renew(self, command: Call, limits: Limits) -> Awaitable[Answer]:
-        """A late renewal is also sent to the other nodes: it may be behind a large transfer."""
+        """Renew a lease, and also try other nodes if the reply is late.
+
+        The first request may be stuck behind a large transfer on the shared connection.
+        """
         if self._http is not None or not command.repeatable:
             return self.ask(command, limits)
         attempts = [partial(each, command, limits) for each in (self.ask, self._ask_spare)]

@@ -1,4 +1,4 @@
-"""The calls that a transport sends, and their answers."""
+"""The requests that a transport sends, and their responses."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from uring.errors import OutcomeUnknown, Unavailable, UringError
 
 
 class Status:
-    """``code`` is the status as in HTTP, and ``error`` the problem if the request was refused."""
+    """The base class for responses, with an HTTP status ``code`` and any ``error`` details."""
 
     __slots__ = ()
     code: int
     error: Any
 
     def expect(self, *codes: int) -> Self:
-        """Return self if the code is one of ``codes``, otherwise raise UringError."""
+        """Return this response if its status is one of ``codes``, or else raise UringError."""
         if self.code in codes:
             return self
         raise self.exception()
@@ -29,7 +29,7 @@ class Status:
 
 
 class Answer(Status):
-    """A reply on the WebSocket or, without ``rid``, an HTTP response with its JSON or text."""
+    """A WebSocket reply, or an HTTP response if ``rid`` is None."""
 
     __slots__ = ("code", "data", "error", "etag", "is_repeated", "rid")
 
@@ -38,7 +38,7 @@ class Answer(Status):
     ) -> None:
         self.rid, self.code, self.data, self.error, self.etag = rid, code, data, error, etag
         self.is_repeated = False
-        """Whether an earlier attempt, whose answer was lost, may have taken effect."""
+        """Whether an earlier attempt, whose response was lost, may have taken effect."""
 
     @classmethod
     def of(cls, code: int, body: bytes, etag: str = "") -> Self:
@@ -47,7 +47,7 @@ class Answer(Status):
 
 
 class Call(Protocol):
-    """A :class:`Request`, or a :class:`uring.client.transport.commands.Command`."""
+    """Anything that a transport can send: a :class:`Request` or a ``Command``."""
 
     @property
     def is_read(self) -> bool: ...
@@ -65,17 +65,17 @@ class Request(NamedTuple):
     body: bytes | None = None
     headers: Mapping[str, str] = {}
     repeatable: bool = False
-    """Whether the request may be sent again although its outcome is unknown."""
+    """Whether the request can safely be resent when its outcome is unknown."""
     accepts: int = 0
-    """An error status that is a valid answer: no other node is asked."""
+    """An error status to treat as a valid response, instead of trying another node."""
 
     @property
     def is_read(self) -> bool:
-        """Whether the request changes nothing, however often it is sent."""
+        """Whether the request is read-only."""
         return self.method == "GET"
 
     def unanswered(self, reason: str) -> UringError:
-        """Return the error for a lost answer: a write may have taken effect."""
+        """Return the error for a lost response: Unavailable for a read, or OutcomeUnknown."""
         return unanswered(self.is_read, reason)
 
     def for_http(self) -> Self:
@@ -83,14 +83,14 @@ class Request(NamedTuple):
 
 
 def unanswered(is_read: bool, reason: str) -> UringError:
-    """Return the error for a lost answer: a write may have taken effect."""
+    """Return the error for a lost response: Unavailable for a read, or OutcomeUnknown."""
     if is_read:
         return Unavailable(reason)
     return OutcomeUnknown(f"{reason}; the request may still take effect")
 
 
 def authorization(token: str | None) -> dict[str, str]:
-    """Return the header with the token.  Raises ValueError if the token is malformed."""
+    """Return the Authorization header for ``token``, or raise ValueError if it is malformed."""
     if token is None:
         return {}
     if not token or not token.isascii() or not token.isprintable() or " " in token:
@@ -103,10 +103,10 @@ def authorization(token: str | None) -> dict[str, str]:
 
 
 class Feed:
-    """Connects a consumer with one source after the other.
+    """Delivers a stream of messages, such as watch events, to a consumer across reconnections.
 
-    ``on_message`` gets each message as the WebSocket has it.  ``on_end`` is called when the source
-    has ended, but not after :meth:`close`.
+    ``on_message`` receives each message in the WebSocket's format.  ``on_end`` is called when the
+    current source ends, unless it was stopped with :meth:`close`.
     """
 
     __slots__ = ("_on_end", "_stop", "can_move", "on_message")
@@ -116,7 +116,7 @@ class Feed:
     ) -> None:
         self.on_message, self._on_end = on_message, on_end
         self.can_move = True
-        """Whether the feed can continue at another node without loss, when the client moves on."""
+        """Whether the feed can resume on another node without losing messages."""
         self._stop: Callable[[], object] | None = None
 
     @property
@@ -124,17 +124,17 @@ class Feed:
         return self._stop is not None
 
     def open(self, stop: Callable[[], object]) -> None:
-        """Begin with a source, which ``stop`` ends."""
+        """Attach a new source of messages.  ``stop`` is the function that stops that source."""
         self._stop = stop
 
     def close(self) -> None:
-        """Stop the source."""
+        """Stop the current source without notifying the consumer."""
         stop, self._stop = self._stop, None
         if stop is not None:
             stop()
 
     def end(self) -> None:
-        """Stop the source, and tell the consumer."""
+        """Stop the current source, and notify the consumer."""
         if self.is_open:
             self.close()
             self._on_end()
@@ -144,4 +144,4 @@ class Subscriber(Protocol):
     """A connection that can carry feeds."""
 
     def subscribe(self, name: str, fields: dict[str, Any], feed: Feed) -> None:
-        """Send a command that has no reply of its own; ``feed`` also gets its refusal."""
+        """Send a streaming command, and deliver its messages, including any error, to ``feed``."""

@@ -1,4 +1,4 @@
-"""The requests by HTTP to one node."""
+"""Sends HTTP requests to one node."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 Write = Callable[[bytes], object]
 PING = Request("GET", "/livez")
-"""Any response to it shows that there is a server."""
+"""The request used as a ping.  Any response shows that the server is alive."""
 
 
 async def send(
@@ -28,7 +28,10 @@ async def send(
     limit: float,
     write: Write | None = None,
 ) -> Answer:
-    """Return the response.  Raises Unavailable, or OutcomeUnknown if a write may have arrived."""
+    """Send an HTTP request, and return the response.
+
+    If there is no response, raises Unavailable, or OutcomeUnknown if a write may have arrived.
+    """
     headers = {**headers, **request.headers}
     try:
         response = await http.request(
@@ -40,7 +43,7 @@ async def send(
 
 
 class RestConnections:
-    """HTTP has no pings, so a further request shows whether the node is alive."""
+    """The HTTP connections to one node.  An extra request stands in for a ping."""
 
     def __init__(
         self, runtime: Runtime, endpoint: str, route: Route, on_change: Callable[[], None]
@@ -61,7 +64,7 @@ class RestConnections:
     async def send(
         self, request: Request, headers: Mapping[str, str], limit: float, write: Write | None = None
     ) -> Answer:
-        """See :func:`send`."""
+        """Send a request to this node, and return the response; see :func:`send`."""
         self.liveness.asked()
         sending = self._runtime.start(
             send(self._client(), self._endpoint, request, headers, limit, write)
@@ -83,7 +86,7 @@ class RestConnections:
         return sending.result()
 
     async def probe(self, limit: float) -> None:
-        """Return when the server has answered a ping.  Raises Unavailable."""
+        """Ping the server and wait for a response, or raise Unavailable."""
         await send(self._client(), self._endpoint, PING, {}, limit)
 
     def _ping(self) -> None:
@@ -101,19 +104,19 @@ class RestConnections:
         return LATE_SECONDS if len(self._requests) > self._streams else QUIET_SECONDS
 
     def retire(self) -> None:
-        """Close the connections as soon as their requests have ended."""
+        """Close the connections as soon as their requests have finished."""
         self.closes_when_idle = True
         if self._http is not None:
             self._http.close_idle()
 
     def give_up(self) -> None:
-        """End the requests that can be repeated; the others keep waiting."""
+        """Abort the requests that are safe to retry.  Other requests keep waiting."""
         for sending, request in list(self._requests.items()):
             if request.is_read or request.repeatable:
                 sending.cancel()
 
     async def close(self) -> None:
-        """Retire, and wait for the end of the idle connections."""
+        """Like :meth:`retire`, but also wait until the idle connections have closed."""
         self.closes_when_idle = True
         if self._http is not None:
             await self._http.close()

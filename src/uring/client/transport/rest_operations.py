@@ -1,4 +1,4 @@
-"""The calls that nodes offer only by REST, and their routes."""
+"""The calls that nodes offer only over REST, and their routes."""
 
 from __future__ import annotations
 
@@ -46,11 +46,15 @@ ROUTES = {
     "GetPartitions": "GET /partitions/:name",
     "Steer": "POST /partitions/:name/:action",
 }
-"""Fields with a colon are in the path.  The others are the body of a POST, or else the query."""
+"""The HTTP method and path of each operation.
+
+A ``:name`` segment is filled in from the field of that name.  The remaining fields form the body of
+a POST, or the query string for other methods.
+"""
 
 
 class Operation(Command):
-    """A call with a name from :data:`ROUTES`.  The answer with the status ``accepts`` is final."""
+    """A REST call from :data:`ROUTES`.  A response with the status ``accepts`` is not retried."""
 
     __slots__ = ("is_stale",)
 

@@ -1,4 +1,4 @@
-"""Requests by the client of treq that a program or a test has passed as ``Client(http=...)``."""
+"""Sends requests through the treq client that was passed as ``Client(http=...)``."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from uring.runtime.twisted_network import cancellable
 
 
 class TreqClient:
-    """See :class:`uring.runtime.network.Http`."""
+    """Adapts a treq client to the :class:`uring.runtime.network.Http` interface."""
 
     def __init__(self, reactor: Any, http: Any) -> None:
         self._reactor, self._http = reactor, http

@@ -1,4 +1,4 @@
-"""One WebSocket that calls, watches and locks share."""
+"""The WebSocket connection that all of a client's calls, watches and locks share."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from uring.client.transport.websocket_frames import WebSocket
 from uring.runtime.base import Runtime
 
 STAMPED, UNSTAMPED = "uring.3", "uring.2"
-"""The subprotocols of nodes that can serve all calls on one WebSocket: with stamps, and without."""
+"""The subprotocols of nodes that support a shared WebSocket, with and without stamps."""
 UNREAD_FROM = 2048
-"""With so many unanswered calls, a node may read no pings.  Earlier releases are then silent."""
+"""With this many calls in flight, an older node may stop reading pings and so appear silent."""
 
 
 class Connection(Multiplexer):
-    """Its messages are JSON, and so are the ``fields`` of a call.
+    """A shared WebSocket to one node, which exchanges JSON messages.
 
-    ``on_change`` is that of its :class:`Liveness`.
+    ``on_change`` is passed to the connection's :class:`Liveness`.
     """
 
     socket: WebSocket

@@ -1,7 +1,7 @@
-"""The client's side of a WebSocket (RFC 6455): the handshake, and frames of text.
+"""A minimal WebSocket client (RFC 6455), which implements the handshake and text frames.
 
-Libraries for this take longer to import than the rest of the client, and longer for each message
-than the rest of a call.
+Existing libraries take longer to import than the rest of the client, and spend more time on each
+message than the rest of a call does.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ MESSAGE_BYTES_MAX = 64 * 2**20
 HEAD_BYTES_MAX = 1 << 16
 FRAGMENT_BYTES = 1 << 14
 CLOSE_SECONDS = 1.0
-"""The time after which a connection that does not close is aborted."""
+"""How long to wait for a graceful close before aborting the connection."""
 
 _CONTINUATION, _TEXT, _BINARY, _CLOSE, _PING, _PONG = 0, 1, 2, 8, 9, 10
 _FINAL = _MASKED = 0x80
@@ -47,13 +47,13 @@ class NoWebSocket(Unavailable):
     is_silent = False
 
     def refusal(self) -> UringError:
-        """Return the server's own error, if it has answered with one."""
+        """Return the error that the server responded with, or Unavailable if there was none."""
         error = self.answer.exception() if self.answer and self.answer.code >= 400 else self
         return error if error.definite else Unavailable(str(error))
 
 
 def frame(payload: bytes, opcode: int = _TEXT, final: int = _FINAL) -> bytes:
-    """Return one masked frame."""
+    """Encode ``payload`` as a single masked WebSocket frame."""
     size, mask = len(payload), os.urandom(4)
     if size < 126:
         head = _HEAD8.pack(final | opcode, _MASKED | size, mask)
@@ -78,7 +78,11 @@ def _fragments_with_pings(text: bytes) -> bytes:
 
 
 class WebSocket:
-    """One connection.  ``on_text`` gets each message, and ``on_close`` the reason of its end."""
+    """A WebSocket connection.
+
+    ``on_text`` is called with each message, and ``on_close`` with the reason why the connection
+    closed.
+    """
 
     stream: Stream
 
@@ -90,14 +94,14 @@ class WebSocket:
     ) -> None:
         self.on_text, self.on_close = on_text, on_close
         self.on_data: Callable[[], None] = lambda: None
-        """Is called when any bytes arrive."""
+        """Called whenever any bytes arrive."""
         self.pings_within_messages = False
         self.subprotocol = ""
         """The subprotocol that the server has accepted."""
         self.is_open = False
         self.is_connected = False
         self.was_reached = False
-        """Whether the server has accepted the connection, even if it is silent."""
+        """Whether the server accepted the connection, even if it has sent nothing."""
         self._runtime = runtime
         self._changed = Condition(runtime)
         self._buffer = bytearray()
@@ -112,7 +116,7 @@ class WebSocket:
     async def open(
         self, network: Route, endpoint: str, headers: Mapping[str, str], timeout: float
     ) -> None:
-        """Connect.  Raises Unreachable or NoWebSocket."""
+        """Connect and perform the handshake, or raise Unreachable or NoWebSocket."""
         key = b64encode(os.urandom(16))
         lines = {
             "Host": endpoint.removeprefix(SECURE),
@@ -139,7 +143,7 @@ class WebSocket:
             raise
 
     def send(self, *payloads: bytes) -> None:
-        """Send text messages with one write."""
+        """Send one or more text messages in a single write."""
         encode = _fragments_with_pings if self.pings_within_messages else frame
         self.stream.write(b"".join(map(encode, payloads)))
 
@@ -148,7 +152,7 @@ class WebSocket:
             self.stream.write(frame(b"", _PING))
 
     def close(self) -> None:
-        """Say goodbye, and close the connection without waiting for the answer."""
+        """Send a close frame, and close the connection without waiting for the reply."""
         if self.is_open:
             self.is_open = False
             self._aborting = self._runtime.call_later(CLOSE_SECONDS, self.stream.abort)

@@ -1,4 +1,4 @@
-"""Watches: the changes of keys, in order and without gaps, whichever node sends them.
+"""Watches, which deliver changes to keys in order and without gaps, even across a failover.
 
-Start with ``watch.py``.  Recipes use ``followed_keys.py``, keys that a watch keeps up to date.
+Start with ``watch.py``.  Recipes use ``followed_keys.py`` to keep a local copy of keys up to date.
 """

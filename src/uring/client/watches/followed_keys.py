@@ -1,4 +1,4 @@
-"""The present keys with a prefix, kept up to date by a watch."""
+"""A local copy of the keys under a prefix, kept up to date by a watch."""
 
 from __future__ import annotations
 
@@ -17,15 +17,18 @@ if TYPE_CHECKING:
 
 
 class FollowedKeys:
-    """Iterates over all keys that begin with ``prefix``, and the names of those that have changed::
+    """Yields a dictionary of the keys under ``prefix``, along with the names of those that changed.
+
+    For example::
 
         async with FollowedKeys(context, "config/") as changes:
             async for keys, changed in changes:
                 ...
 
-    The first result has the present keys, and another one follows each transaction.  The results
-    share one dictionary, until all keys are read again.  With ``start``, only changes from this
-    revision on are read, and no older keys.  Events do not name leases, so changed keys have none.
+    The first result holds the existing keys, and another result follows each transaction.  The same
+    dictionary is updated in place until the keys have to be reloaded.  If ``start`` is given, only
+    keys changed at or after that revision are included.  Watch events do not include leases, so a
+    changed key always has a ``lease`` of 0.
     """
 
     def __init__(self, context: Context, prefix: str, start: int | None = None) -> None:
@@ -33,7 +36,7 @@ class FollowedKeys:
         self.revision = 0
         """The revision of the last result."""
         self.is_filled = start is not None
-        """False until the present keys are read, and while they are read again."""
+        """False while the keys are being loaded or reloaded."""
         self._transaction: list[Change] = []
         self._keys: dict[str, Item] = {}
         self._snapshot: dict[str, Item] = {}
@@ -44,15 +47,15 @@ class FollowedKeys:
 
     @property
     def is_current(self) -> bool:
-        """Whether the keys have caught up, and a node sends the changes; see :meth:`confirm`."""
+        """Whether the watch is connected and the keys are up to date; see :meth:`confirm`."""
         watch = self.watch
         return self.is_filled and watch.is_connected and self._caught_up_in == watch._subscriptions
 
     async def confirm(self) -> None:
-        """Make :attr:`is_current` true again after each lost connection, until this is cancelled.
+        """Restore :attr:`is_current` after each reconnection.  Runs until cancelled.
 
-        A watch that resumes does not tell when it has sent all that it had missed, and its node
-        may be behind.  So the keys are compared with a linearizable list.
+        A resumed watch does not signal when it has caught up, and its node may be lagging.  This
+        method therefore compares the local keys with the result of a linearizable read.
         """
         watch = self.watch
         while True:

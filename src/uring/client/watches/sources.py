@@ -1,4 +1,4 @@
-"""The three ways to get the messages of a watch, of which a node offers at least one."""
+"""Opens a watch over the shared WebSocket, a dedicated WebSocket, or server-sent events."""
 
 from __future__ import annotations
 
@@ -14,11 +14,14 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 STREAM_PROGRESS_SECONDS, STREAM_SILENCE_SECONDS = 2, 4.5
-"""An event stream cannot be pinged, so its node reports progress more often."""
+"""An event stream cannot be pinged, so the node is asked to report progress more often."""
 
 
 async def open_watch(context: Context, fields: dict[str, Any], feed: Feed) -> None:
-    """Let ``feed`` get the messages of a watch at the present endpoint.  Raises UringError."""
+    """Open a watch on the current node, and deliver its messages to ``feed``.
+
+    Raises UringError if the watch cannot be opened.
+    """
     transport = context.transport
     connection = await transport.connection()
     if connection is not None:

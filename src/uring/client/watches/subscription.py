@@ -1,4 +1,4 @@
-"""A buffer of events that a program iterates over: the base of watches."""
+"""An iterable buffer of events, which is the base class of watches."""
 
 from __future__ import annotations
 
@@ -11,20 +11,22 @@ from uring.errors import Overloaded
 from uring.runtime.base import Condition
 
 EVENTS_WAITING_MAX = 10_000
-"""Events that a subscription keeps for a slow reader; then it ends."""
+"""How many unread events a subscription buffers before it fails with Overloaded."""
 
 T = TypeVar("T")
 
 
 @define(eq=False)
 class Subscription(Generic[T]):
-    """The events of one channel, in order: ``async for event in subscription``.
+    """The events of one channel, returned by :meth:`WebSocketSession.subscribe`.
 
-    Iteration stops when the socket closes, and raises Overloaded if you read too slowly.
+    Read the events in order with ``async for``.  Iteration stops when the WebSocket closes, and
+    raises Overloaded if you fall 10,000 events behind.
     """
 
     _changed: Condition
     channel: str
+    """The name of the channel: "kv", "mring" or "uring"."""
     _queue: deque[T] = field(factory=deque, init=False)
     _end: Exception | None = field(default=None, init=False)
 

@@ -1,4 +1,4 @@
-"""A watch that continues at another node when its connection is lost, and misses nothing."""
+"""A watch that resumes on another node when its connection is lost, without missing a change."""
 
 from __future__ import annotations
 
@@ -17,20 +17,28 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 PROGRESS_SECONDS = 5
-"""The interval in which a node reports its revision if there are no changes."""
+"""How often a node reports its revision while nothing changes."""
 ETCD_SILENCE_SECONDS = 3 * PROGRESS_SECONDS
-"""After this time without a message, a watch on etcd counts as disconnected.  Nodes are pinged."""
+"""How long a watch on etcd may be silent before it counts as disconnected."""
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 1.0
 REJECTED_SECONDS = 5.0
-"""Nodes that are behind reject a new token, and another node may be able to send a change at which
-one has failed.  After this time without progress, the error counts."""
+"""How long a watch retries after Unauthorized or InternalError before raising the error.
+
+A lagging node may reject a new token, and one node may fail on a change that another can send.
+"""
 WAITING_MAX = 1000
-"""The buffer for a slow reader.  When it is full, the subscription pauses until half is read."""
+"""How many unread changes a watch buffers.  A full watch pauses until half of them are read."""
 
 
 @frozen
 class Change:
-    """One change, as ``{"Put": {...}}``; docs/reference/watches.md lists the events."""
+    """A single change reported by a watch.
+
+    :ivar channel: The channel being watched: "kv", "mring" or "uring".
+    :ivar revision: The revision at which the change happened.
+    :ivar event: The event, such as ``{"Put": {"key": "a", "new": "1", ...}}``.  See
+        docs/reference/watches.md for all event types.
+    """
 
     channel: str
     revision: int
@@ -39,7 +47,16 @@ class Change:
 
 @frozen
 class Snapshot:
-    """Part of the state at ``revision``; if ``begins`` is true, discard any earlier state."""
+    """One part of the full state, as reported by a watch.
+
+    A watch sends a snapshot if you ask for one, or if the changes it needs have been compacted.  A
+    large snapshot arrives in several parts.
+
+    :ivar revision: The revision at which the state was read.
+    :ivar items: The entries in this part, as dictionaries.
+    :ivar begins: True for the first part.  Discard any state that you have built up so far.
+    :ivar ends: True for the last part.
+    """
 
     revision: int
     items: tuple[dict[str, Any], ...]
@@ -52,12 +69,17 @@ News: TypeAlias = Change | Snapshot
 
 @define(eq=False)
 class Watch(Subscription[News]):
-    """An asynchronous iterator over changes; see :meth:`uring.client.Client.watch`."""
+    """An asynchronous iterator over changes, returned by :meth:`uring.client.Client.watch`.
+
+    It yields :class:`Change` and :class:`Snapshot` objects until it is closed.  Use ``async with``
+    to start and close the watch.
+    """
 
     _context: Context
     prefix: str = ""
+    """The prefix of the keys being watched."""
     next: int | None = None
-    """The revision after the last change read.  Pass it as ``start`` to resume the watch."""
+    """The next revision to be read.  Pass it as ``start`` to resume in a new watch."""
     _snapshot: bool = False
     _next: int | None = field(init=False)
     """The revision after the news that were received; the next subscription resumes there."""
@@ -100,7 +122,7 @@ class Watch(Subscription[News]):
         return self
 
     async def __aenter__(self) -> Self:
-        """Start; wait until a node has fixed the first revision, so that it is not a later one."""
+        """Start the watch, and wait for a node to accept it, so that no later change is missed."""
         self.start()
         try:
             if self._next is None and not self._snapshot:
@@ -116,9 +138,9 @@ class Watch(Subscription[News]):
         await self.close()
 
     async def read(self, timeout: float | None = None) -> News | None:
-        """Wait for the next change or snapshot, and return it.
+        """Wait for the next :class:`Change` or :class:`Snapshot`, and return it.
 
-        Returns None after ``timeout`` seconds, or if the watch is closed.
+        Returns None if nothing arrives within ``timeout`` seconds, or if the watch is closed.
         """
         if self._running is None and not self._queue:
             self.start()
@@ -288,5 +310,5 @@ class Watch(Subscription[News]):
 def watch(
     context: Context, channel: str, prefix: str, start: int | None, snapshot: bool = False
 ) -> Watch:
-    """Return a watch that has not started; see :meth:`uring.client.Client.watch`."""
+    """Return a new watch without starting it; see :meth:`uring.client.Client.watch`."""
     return Watch(Condition(context.runtime), channel, context, prefix, start, snapshot)

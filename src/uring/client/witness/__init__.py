@@ -1,5 +1,5 @@
-"""The witness: a small second process that ends the leases of a program as soon as it has died.
+"""The witness: a small helper process that revokes a program's leases as soon as the program dies.
 
-Start with ``program.py``, which is that process.  ``launcher.py`` starts it from a client.  The
-program imports this package, which must therefore import nothing.
+Start with ``program.py``, which is the helper itself.  ``launcher.py`` starts the helper from a
+client.  This file must not import anything, because the helper imports it and has to stay small.
 """

@@ -1,8 +1,8 @@
-"""The calls of the witness for a lease in etcd.
+"""Lets the witness renew and revoke a lease in etcd.
 
-The witness has only the standard library, and makes few calls.  So this is the least gRPC that
-works: a connection for each call, small messages, and no decoding of headers.  A call has succeeded
-if a message has come back.
+The witness can use only the standard library, and makes few calls, so this is a minimal gRPC
+client.  It opens one connection per call, supports only small messages, and does not decode
+headers.  A call counts as successful if a response message arrives.
 """
 
 from __future__ import annotations
@@ -27,7 +27,11 @@ _KEEP_ALIVE = "Lease/LeaseKeepAlive"
 
 
 class EtcdLease:
-    """``order`` has a ``key`` that the user may read, and the ``login``, if etcd needs one."""
+    """A lease in etcd that the witness looks after.
+
+    ``order`` contains a ``key`` that the etcd user is allowed to read, and the ``login``
+    credentials if etcd requires them.
+    """
 
     def __init__(self, lease: int, order: dict[str, Any]) -> None:
         self._id = b"\x08" + _number(lease)
@@ -36,9 +40,10 @@ class EtcdLease:
         self._token: bytes | None = None if self._login else b""
 
     def ask(self, method: str, connect: Connect, authority: str) -> int:
-        """Renew (POST) or revoke (DELETE) the lease at one member.  Raises OSError.
+        """Renew (POST) or revoke (DELETE) the lease on one etcd member.
 
-        Return the status that a node would have answered with, or 0.
+        Returns the HTTP status that a uring node would have sent, or 0 if the call failed.  Raises
+        OSError on connection errors.
         """
 
         def call(name: str, request: bytes) -> dict[int, Any] | None:

@@ -1,4 +1,4 @@
-"""Starts the witness, a program that watches this process, and tells it the leases."""
+"""Starts the witness, a helper process that monitors this process, and registers leases with it."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from uring.runtime.monkey_patching import has_gevent_without_threads
 
 @define(eq=False)
 class WatchedLease:
-    """The connection to the witness for one lease; both processes share the memory ``times``."""
+    """The connection to the witness for one lease.  ``times`` is memory shared with the witness."""
 
     times: MutableSequence[float]
     _channel: socket.socket
@@ -39,11 +39,11 @@ class WatchedLease:
         self._stop_reading = self._runtime.add_reader(self._channel.fileno(), self._read)
 
     def wake(self) -> None:
-        """Let the witness read the times again."""
+        """Tell the witness to reread the shared deadlines."""
         self._send(WAKE)
 
     def release(self) -> None:
-        """Tell the witness that the lease does not need it any more."""
+        """Tell the witness to stop watching this lease."""
         self._send(RELEASED)
         self._disconnect()
 
@@ -66,9 +66,9 @@ class WatchedLease:
 
 @define(eq=False)
 class Witness:
-    """The witness of the leases of one client.  Its process starts with the first lease.
+    """A client's handle on its witness process, which starts when the first lease needs it.
 
-    Without a witness, leases are renewed by this process alone, and expire when it is gone.
+    Without a witness, only this process renews its leases, and they expire after it dies.
     """
 
     _runtime: Runtime
@@ -96,9 +96,9 @@ class Witness:
     def watch(
         self, on_wake: Callable[[], None], times: Iterable[float], **order: Any
     ) -> WatchedLease | None:
-        """Let the witness watch a lease; return None if there can be no witness.
+        """Register a lease with the witness, or return None if a witness cannot be started.
 
-        :class:`uring.client.witness.program.LeaseWatcher` describes the other arguments.
+        The keyword arguments are passed to :class:`uring.client.witness.program.LeaseWatcher`.
         """
         order |= {
             "pid": os.getpid(),
@@ -168,7 +168,7 @@ class Witness:
             control.close()
 
     async def close(self) -> None:
-        """End the witness that was started; leases that are still held are not revoked."""
+        """Stop the witness process that this client started, without revoking any leases."""
         self._disconnect()
         process, self._process = self._process, None
         if process is not None:
@@ -199,10 +199,9 @@ def _inherited(runtime: Runtime) -> socket.socket | None:
 
 
 def interpreter() -> str:
-    """Return the path of a Python interpreter.
+    """Return the path of a Python interpreter, or raise FileNotFoundError if there is none.
 
-    Raises FileNotFoundError if there is none.  If Python is embedded in another program,
-    ``sys.executable`` is that program, which must not be started.
+    ``sys.executable`` is not always suitable: if Python is embedded, it names the host program.
     """
     candidates = (sys.executable or "", os.path.join(sys.exec_prefix, "bin", "python3"))
     for path in () if hasattr(sys, "frozen") else candidates:

@@ -1,12 +1,12 @@
-"""The witness program: it watches a worker process, and ends its leases when the worker is gone.
+"""The witness program, which monitors a worker process and revokes its leases when it dies.
 
-The program runs beside the worker, or as its parent: ``uring run`` gives it the worker's command.
-It must start fast and stay small, so it imports only small modules of the standard library, and
-what TLS needs only if the nodes use it.  Workers use it through ``launcher.py``.
+The witness runs either alongside the worker or, under ``uring run``, as the worker's parent.
+Workers talk to it through ``launcher.py``.  It must start quickly and stay small, so it imports
+only small standard library modules, and loads TLS support only if the nodes use TLS.
 
-Each lease has a channel, which the worker holds open, and a small shared memory with times of the
-monotonic clock.  The worker renews its lease itself.  The witness renews it only if the worker is
-late, for example because its event loop is blocked.
+For each lease, the worker keeps a channel to the witness open, and shares a few monotonic-clock
+deadlines with it in memory.  The worker normally renews the lease itself.  The witness steps in
+only if the worker is late, for example because its event loop is blocked.
 """
 
 from __future__ import annotations
@@ -30,22 +30,27 @@ if TYPE_CHECKING:
     from typing import Any
 
 VARIABLE = "URING_WITNESS"
-"""The environment variable with the connection of a worker to its parent: DESCRIPTOR:INODE."""
+"""The environment variable that identifies a worker's socket to its parent, as DESCRIPTOR:INODE."""
 BY_WORKER, BY_WITNESS, KILL_AT = range(3)
-"""The indexes of the times in the shared memory: the end of the lease after its last renewal by the
-worker, the same for the witness, and the time to kill the worker.  0 stands for never."""
+"""The indexes of the deadlines in the shared memory.
+
+The first two say when the lease runs out, based on the last renewal by the worker and by the
+witness respectively.  The third says when to kill the worker.  A value of 0 means no deadline.
+"""
 MEMORY_BYTES = 3 * 8
 MARGIN = 0.1
-"""The share of the TTL that the worker does not use: clocks may run at different speeds, and the
-worker needs time to stop its work."""
+"""The fraction of the TTL kept in reserve, to allow for clock drift and for stopping the work."""
 WAKE, RELEASED = b"w", b"r"
-"""The messages on the channel: read the times again, and the lease needs no witness any more."""
+"""The channel's two messages: "reread the deadlines" and "stop watching this lease"."""
 _LATE = 0.4
 """The witness renews a lease that is valid for less than this share of its TTL.  The worker renews
 it when 0.57 are left."""
 REVOKE_SECONDS = 20.0
-"""The time in which the witness tries to end the lease of a dead worker.  After that, the lease is
-left to expire: a TTL can have days, and supervisors wait for the end of ``uring run``."""
+"""How long the witness keeps trying to revoke a dead worker's lease before letting it expire.
+
+It cannot try for the whole TTL, which may be days, because supervisors wait for ``uring run`` to
+exit.
+"""
 _RETRY_SECONDS = 0.05
 _DELAY_SECONDS = 0.25
 """The time after which the next endpoint or address is asked as well (RFC 8305)."""
@@ -66,12 +71,12 @@ _PASSED_ON = {
 
 
 def seconds() -> float:
-    """Read the clock that :func:`uring.runtime.base.monotonic` reads."""
+    """Return the monotonic time, from the same clock as :func:`uring.runtime.base.monotonic`."""
     return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
 def interpreter_arguments() -> list[str]:
-    """Return the arguments with which Python runs this program, also from a zip archive."""
+    """Return the Python arguments that run this program, even from a zip archive."""
     if os.path.isfile(_FILE):
         return ["-I", "-S", _FILE]
     start = "runpy.run_module('uring.client.witness.program', run_name='__main__')"
@@ -79,12 +84,12 @@ def interpreter_arguments() -> list[str]:
 
 
 def open_pidfd(pid: int) -> int:
-    """Return a descriptor that is readable when the process has ended.  Raises OSError."""
+    """Return a descriptor that becomes readable when the process exits, or raise OSError."""
     return os.pidfd_open(pid) if hasattr(os, "pidfd_open") else _system_call(_PIDFD_OPEN, pid, 0)
 
 
 def signal_pidfd(pidfd: int, number: int) -> None:
-    """Send a signal to the process of a pidfd.  Raises OSError."""
+    """Send a signal to the process that ``pidfd`` refers to, or raise OSError."""
     if hasattr(signal, "pidfd_send_signal"):
         signal.pidfd_send_signal(pidfd, number)
     else:
@@ -106,7 +111,7 @@ def _system_call(*arguments: int) -> int:
 
 
 def is_from_terminal(number: int, child: int) -> bool:
-    """Tell whether a signal is Ctrl-C, which the terminal has sent to the child process as well."""
+    """Return whether the signal is a Ctrl-C that the terminal has also sent to the child."""
     with suppress(ProcessLookupError):  # it may have ended because of Ctrl-C
         if os.getpgid(child) != os.getpgrp():
             return False
@@ -116,7 +121,7 @@ def is_from_terminal(number: int, child: int) -> bool:
 
 
 def receive(channel: socket.socket) -> bytes:
-    """Return the messages on the channel, or nothing if the other side has closed it."""
+    """Return the pending messages on ``channel``, or ``b""`` if the other side has closed it."""
     try:
         return channel.recv(4096)
     except ConnectionResetError:  # the other side had not read all messages
@@ -124,7 +129,7 @@ def receive(channel: socket.socket) -> bytes:
 
 
 class LeaseWatcher(Thread):
-    """A thread that watches one process for one of its leases."""
+    """A thread that monitors a worker process on behalf of one of its leases."""
 
     def __init__(self, order: dict[str, Any], channel: int, memory: int, process: int) -> None:
         """``process`` is a pidfd; ``order`` comes from ``Witness.watch``.
@@ -360,7 +365,7 @@ def _find_package() -> None:
 
 
 def serve(control: socket.socket) -> None:
-    """Watch each lease that a worker sends, until all processes of the worker are gone."""
+    """Start a LeaseWatcher for each lease sent on ``control``, until all worker processes exit."""
     control.setblocking(True)  # it is not if the worker has a default timeout, as Celery's beat has
     while True:
         order, descriptors, _, _ = socket.recv_fds(control, 2**18, 3)
@@ -370,9 +375,9 @@ def serve(control: socket.socket) -> None:
 
 
 def run(command: list[str]) -> int:
-    """Run the command of a worker, and return its exit code as a shell does.
+    """Run the worker's command, and return its exit code as a shell would report it.
 
-    This process may be the first one of a container, which gets all signals, and all orphans.
+    This process may be PID 1 in a container, so it forwards signals and reaps orphaned processes.
     """
     own, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     other.set_inheritable(True)

@@ -1,4 +1,4 @@
-"""Schedules: jobs that are written in the program, and are due at fixed times.
+"""Schedules: recurring jobs that are declared in the program's code.
 
-Start with ``runner.py``.  The stored keys and values are in :mod:`uring.recipes.schedules`.
+Start with ``runner.py``.  :mod:`uring.recipes.schedules` defines the stored keys and values.
 """

@@ -1,4 +1,4 @@
-"""The claim of a scheduled run, and the changes to the schedule's state that go with it."""
+"""Claims a scheduled run, and updates the schedule's state in the same transaction."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def put_history(name: str, state: State, attempt: Attempt) -> Operations:
 
 @define(eq=False)
 class ScheduleClaim:
-    """The claim for the attempt ``state.current``."""
+    """This process's claim on the attempt in ``state.current``."""
 
     session: JobSession
     name: str
@@ -47,7 +47,10 @@ class ScheduleClaim:
         return [compare(RUN + self.name, "revision", self.token)]
 
     async def acquire(self, read: Item | None, also: Operations, replaces: int = 0) -> bool:
-        """Replace the state that was ``read``; return False if another process was faster."""
+        """Claim the run, provided that the stored state still matches ``read``.
+
+        Returns False if another process got there first.
+        """
         name, mark = self.name, os.urandom(8).hex()
         changes = [*put_state(name, self.state), *also]
         done = await self._claim.acquire(
@@ -57,7 +60,7 @@ class ScheduleClaim:
         return self.token > 0
 
     async def write(self, changes: Operations) -> None:
-        """Make ``changes`` only while the claim is held."""
+        """Apply ``changes``, provided that this process still holds the claim."""
         await self._claim.retry_txn(self._is_own, changes, self.lease, once=True)
 
     async def release(
@@ -66,9 +69,10 @@ class ScheduleClaim:
         also: Callable[[Item], Operations],
         needs_lease: bool = False,
     ) -> None:
-        """Delete the claim, and change the state unless another attempt has started.
+        """Release the claim, and apply ``change`` to the state unless another attempt has started.
 
-        ``also`` returns further changes, given the current key of the state.
+        ``also`` receives the stored state's Item, and returns further operations for the same
+        transaction.
         """
         key, own, is_superseded = STATE + self.name, self.state, False
 

@@ -1,8 +1,8 @@
-"""The order in which the processes of a schedule try to start a run.
+"""Decides the order in which processes try to start a schedule's runs.
 
-Each client stores which schedules it offers to run.  From these offers, all clients compute the
-same order, so a later release must not compute another one.  The order only spreads the work and
-saves requests: a transaction decides who runs.
+Each client publishes the schedules that it offers to run.  All clients derive the same order from
+those offers, so the algorithm must not change between releases.  The order only spreads the work
+and saves requests; a transaction decides which process actually gets a run.
 """
 
 from __future__ import annotations
@@ -15,25 +15,25 @@ from uring.client.results import Item
 from uring.recipes.schedules.state import Offer, WorkerInfo
 
 TURN_SECONDS = 1.0
-"""The time that each process has for starting a run, before the next one tries as well."""
+"""How long each process has to start a run before the next process tries too."""
 STAND_INS_MAX = 20
-"""How often within that time a process acts in place of others."""
+"""How many times per ``TURN_SECONDS`` a process may step in for other processes."""
 STAND_IN_WAIT_MAX = 10.0
 
 
 class Order(NamedTuple):
-    """The order of the processes for one schedule, according to their offers."""
+    """This process's position among the processes that offer to run a schedule."""
 
     rank: int
     """The number of processes before this one."""
     processes: int
     newest: str
-    """The digest of the timetable that applies."""
+    """The digest of the newest timetable, which is the one in effect."""
     since: int
     """The time of the oldest offer."""
 
     def is_more_urgent(self, before: Order | None) -> bool:
-        """Tell whether this process may have to act earlier than it has planned."""
+        """Return whether this order may require acting sooner than the order ``before`` did."""
         return before is None or self.rank < before.rank or self.newest != before.newest
 
 
@@ -46,16 +46,16 @@ class Ranking:
         self._stand_ins, self._stand_ins_until = 0, 0.0
 
     def read(self, key: str, item: Item | None) -> None:
-        """Take the new offers of the process with this key."""
+        """Update the offers of the process whose worker key is ``key``."""
         self._orders.clear()
         self._offers.pop(key, None)
         if item is not None:
             self._offers[key] = WorkerInfo.decode(item.value).schedules
 
     def order(self, name: str, own: str) -> Order | None:
-        """Return the order of a schedule; None until the process with the key ``own`` is in it.
+        """Return the position of the process ``own`` for a schedule, or None if it has no offer.
 
-        The processes with the newest timetable come first, and then rendezvous hashing decides.
+        Processes with the newest timetable come first.  Ties are broken by rendezvous hashing.
         """
         if name not in self._offers.get(own, ()):
             return None
@@ -71,7 +71,10 @@ class Ranking:
         return any(name in each for key, each in self._offers.items() if key != own)
 
     def wait(self, rank: int, late: float, now: float) -> float:
-        """Return 0 if a process should do now what is ``late`` by some seconds, else its wait."""
+        """Return how long the process at ``rank`` should wait before acting, or 0 to act now.
+
+        ``late`` is the number of seconds by which the action is already overdue.
+        """
         if (left := rank * TURN_SECONDS - late) > 0 or not rank:
             return max(0, left)
         # If the cluster is only slow, requests of all processes for all runs would overwhelm it.

@@ -1,4 +1,4 @@
-"""Reads and changes a schedule from any process, whether or not that runs it."""
+"""Inspects and controls a schedule from any process, including processes that do not run it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from uring.recipes.schedules.state import State, encode, past_attempts
 
 
 async def history(calls: KeyCalls, name: str) -> list[PastRun]:
-    """Return the last attempts that have ended, the newest first.  Raises NotFound."""
+    """Return the most recent finished attempts, newest first, or raise NotFound."""
     reads = [get_op(key) for key in (STATE + name, *history_keys(name))]
     stored, *items = (await calls.txn(then=reads, repeatable=True)).results
     state = State.decode(_existing(name, stored).value)
@@ -37,22 +37,25 @@ async def history(calls: KeyCalls, name: str) -> list[PastRun]:
 
 
 async def pause(calls: KeyCalls, name: str) -> None:
-    """Start no more runs.  Raises NotFound."""
+    """Stop the schedule from starting new runs, or raise NotFound if it does not exist."""
     await _change(calls, name, State.pause)
 
 
 async def resume(calls: KeyCalls, name: str, now: int) -> None:
-    """Continue with the first due time after ``now``.  Raises NotFound."""
+    """Resume the schedule at its first due time after ``now``, or raise NotFound."""
     await _change(calls, name, lambda state: state.resume(now))
 
 
 async def trigger(calls: KeyCalls, name: str, now: int) -> None:
-    """Ask for an additional run, unless one is waiting already.  Raises NotFound."""
+    """Request an extra run unless one is already pending, or raise NotFound."""
     await _change(calls, name, lambda state: state.trigger(now))
 
 
 async def remove(calls: KeyCalls, name: str) -> None:
-    """Delete the state and the history.  Raises NotFound, or Conflict during a run."""
+    """Delete the schedule's state and history.
+
+    Raises NotFound if the schedule does not exist, or Conflict if a run is in progress.
+    """
     deletes = [delete_op(key) for key in all_keys(name)]
     done = await calls.txn([compare(RUN + name, "created", 0)], deletes)
     if not done.succeeded:

@@ -1,7 +1,8 @@
-"""The keys of schedules whose due times another scheduler computes, such as Celery's.
+"""Coordinates schedules whose due times are computed by another scheduler, such as Celery beat.
 
-The processes elect no leader.  Each one tries to claim a run that is due, and a transaction lets
-one of them succeed.  So a process that dies or hangs delays only the run that it has claimed.
+There is no leader election.  Every process tries to claim each due run, and a transaction lets
+exactly one succeed.  A process that dies or hangs therefore delays only the run that it has
+claimed.
 """
 
 from __future__ import annotations
@@ -34,18 +35,21 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 WATCH_SECONDS = 1.0
-"""The longest wait for the watch, which only saves requests: transactions compare revisions."""
+"""How long to wait for the watch to catch up.
+
+Giving up is safe, because transactions compare revisions.  Waiting merely saves requests.
+"""
 REMOVED_SECONDS = 3600
-"""The time for which a schedule that no process offers can return with its state."""
+"""How long a removed schedule's state is kept, in case a process declares the schedule again."""
 
 
 class Stored(NamedTuple):
-    """The keys of a schedule, as the watch has last shown them."""
+    """A schedule's stored keys, as last reported by the watch."""
 
     item: Item | None
-    """The key of the state."""
+    """The key that holds the schedule's state."""
     claim: int
-    """The revision of the key of the run; 0 without one."""
+    """The revision of the current run's claim, or 0 if no run is claimed."""
 
     @property
     def state(self) -> State | None:
@@ -53,9 +57,10 @@ class Stored(NamedTuple):
 
 
 class ExternalSchedules(ScheduleSession):
-    """The schedules of one process.  All other external ones with the ``prefix`` are removed.
+    """The externally timed schedules that this process runs.
 
-    A run cannot be stopped when the lease is lost; another process retries it.
+    External schedules under ``prefix`` are removed once no process offers to run them.  If the
+    lease is lost, the current run cannot be stopped, and another process retries it.
     """
 
     def __init__(self, context: Context, prefix: str, ttl: float) -> None:
@@ -64,7 +69,7 @@ class ExternalSchedules(ScheduleSession):
         self._offered: dict[str, Offer] = {}
 
     async def offer(self, timetables: Mapping[str, Timetable]) -> None:
-        """Tell the other processes which schedules this one has, until :meth:`close`."""
+        """Announce that this process can run these schedules, until :meth:`close` is called."""
         offers, now = {}, self.clock.now_ms()
         for name, timetable in timetables.items():
             new, old = Offer(digest(repr(timetable)), now), self._offered.get(name)
@@ -78,10 +83,11 @@ class ExternalSchedules(ScheduleSession):
         return self._offered
 
     async def own(self) -> list[str]:
-        """Return the schedules for which this process has the newest timetable.
+        """Return the names of the schedules for which this process has the newest timetable.
 
-        There are none while the cluster cannot be reached, or while the clock by which the other
-        scheduler computes due times is wrong.  Raises the errors that will not pass.
+        The list is empty while the cluster is unreachable.  It is also empty while the local clock
+        is wrong, because the external scheduler computes due times from that clock.  Permanent
+        errors are raised.
         """
         if self.error is not None:
             raise self.error
@@ -91,14 +97,14 @@ class ExternalSchedules(ScheduleSession):
         return [name for name, it in orders if it and it.newest == self._offered[name].digest]
 
     def stored(self, name: str) -> Stored:
-        """Return the keys of a schedule.  Any thread can call this."""
+        """Return the stored keys of the schedule ``name``.  This method is thread-safe."""
         item, claim = self.keys.get(STATE + name), self.keys.get(RUN + name)
         return Stored(item, 0 if claim is None else claim.revision)
 
     # -- changes, which have no effect if another process was faster -----------------------------
 
     async def create(self, name: str, stored: Stored, state: State) -> None:
-        """Store ``state``, or the one that the schedule had if it was removed a short time ago."""
+        """Create the schedule with ``state``, or with its old state if it was recently removed."""
         with _transient_errors_ignored():
             removed = State.of(await self.calls.get(REMOVED + name, detail=True))
             await self.change(name, stored, removed or state, [delete_op(REMOVED + name)])
@@ -111,7 +117,7 @@ class ExternalSchedules(ScheduleSession):
     async def claim(
         self, name: str, stored: Stored, state: State, new: Attempt
     ) -> ScheduleClaim | None:
-        """Store ``state`` with the attempt ``new``; return None if that must not begin."""
+        """Claim the attempt ``new``, and return the claim, or None if it could not be acquired."""
         if self.lease is None:
             return None
         begun = evolve(state, current=new, count=state.count + 1)
@@ -126,7 +132,10 @@ class ExternalSchedules(ScheduleSession):
     async def record(
         self, name: str, claim: ScheduleClaim, ended: Attempt, is_retried: bool
     ) -> None:
-        """Finish the attempt, unless another one has begun.  A run that is retried stays open."""
+        """Record the attempt's outcome, unless another attempt has started.
+
+        If ``is_retried`` is True, the run stays pending.
+        """
         stored, history = self.stored(name), put_history(name, claim.state, ended)
         await claim.release(lambda state: state.end(ended, is_retried), lambda _: history)
         if stored.claim == claim.token:

@@ -1,4 +1,4 @@
-"""The work of one process for one schedule: wait for a run, claim it, call the job, record it."""
+"""Runs one schedule in this process: waits for each run, claims it, and records its result."""
 
 from __future__ import annotations
 
@@ -40,8 +40,11 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 FEW_SCHEDULES, EARLY_MS = 200, 4000
-"""A client with more schedules claims each run so long before it is due.  Many runs are due at the
-full minute, and every process has to read the claims of all others, which would delay the jobs."""
+"""A client with more than ``FEW_SCHEDULES`` schedules claims each run ``EARLY_MS`` in advance.
+
+Many runs are due on the minute, and every process has to read all the others' claims.  Claiming at
+the due time would therefore delay the jobs.
+"""
 
 
 class Runner:
@@ -72,7 +75,7 @@ class Runner:
         self._changed.notify()
 
     async def serve(self) -> None:
-        """Work until the job is stopping."""
+        """Claim and execute the schedule's runs until the job is asked to stop."""
         worker = self._worker
         try:
             while not self._job.is_stopping:

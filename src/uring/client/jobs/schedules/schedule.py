@@ -1,4 +1,4 @@
-"""A job that runs at each due time, in one of the processes that offer to run it."""
+"""A recurring job, each run of which is executed by one of the participating processes."""
 
 from __future__ import annotations
 
@@ -33,7 +33,10 @@ T = TypeVar("T")
 
 
 class Schedule(Service):
-    """A recurring job, returned by :meth:`uring.client.Client.schedule`."""
+    """A recurring job, returned by :meth:`uring.client.Client.schedule`.
+
+    Any number of processes can call :meth:`run`, and each due run is executed by one of them.
+    """
 
     def __init__(
         self,
@@ -65,20 +68,24 @@ class Schedule(Service):
 
         SIGTERM and :meth:`stop` let a running job finish.  Cancellation or Ctrl-C tells the job to
         stop, and another process retries the run.  While no node is reachable, the client keeps
-        reconnecting.
+        trying to reconnect.  Raises ValueError if the schedule has neither ``cron`` nor ``every``.
         """
         await self._run(partial(self._begin, job))
 
     def start(self, job: Callable[[Run], Awaitable[Any]]) -> None:
-        """Start :meth:`run` in the background, until :meth:`stop` or ``client.close()``."""
+        """Like :meth:`run`, but return immediately and run the schedule in the background.
+
+        The schedule runs until you call :meth:`stop` or close the client.
+        """
         self._begin(job, None)
 
     def local_run(
         self, due: datetime | None = None, token: int = 1, *, is_last_attempt: bool = True
     ) -> Run:
-        """Return a run that a test can pass to the job, without a cluster.
+        """Return a :class:`Run` that a unit test can pass to the job without a cluster.
 
-        The arguments set the run's attributes, and its ``is_held`` is always true.
+        The arguments become the run's attributes, and ``due`` defaults to now.  The run's
+        ``is_held`` is always True.
         """
         time = now_ms(self._runtime) if due is None else check_time("due", due)
         due = (self._timetable or Timetable(None, None, "UTC")).as_datetime(time)
@@ -125,14 +132,14 @@ class Schedule(Service):
     # -- from any process ------------------------------------------------------------------------
 
     async def history(self) -> list[PastRun]:
-        """Return the most recent finished attempts, newest first.
+        """Return the last 20 finished attempts as :class:`PastRun` objects, newest first.
 
         Raises NotFound if the schedule does not exist.
         """
         return await self._steer(partial(control.history, self._context.calls, self.name))
 
     async def pause(self) -> None:
-        """Stop all processes from starting runs until :meth:`resume`.
+        """Pause the schedule in all processes until :meth:`resume` is called.
 
         Raises NotFound if the schedule does not exist.
         """
@@ -147,7 +154,7 @@ class Schedule(Service):
         await self._steer(partial(control.resume, self._context.calls, self.name, now))
 
     async def trigger(self) -> None:
-        """Request an extra run, even if the schedule is paused.
+        """Request an extra run now, even if the schedule is paused.
 
         Raises NotFound if the schedule does not exist.
         """
@@ -158,7 +165,7 @@ class Schedule(Service):
         """Delete the schedule's state and history.
 
         Any process that still runs the schedule will recreate it.  Raises NotFound if the schedule
-        does not exist, or Conflict during a run.
+        does not exist, or Conflict if a run is in progress.
         """
         await control.remove(self._context.calls, self.name)
 

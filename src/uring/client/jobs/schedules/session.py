@@ -1,4 +1,4 @@
-"""The session that the schedules of a client share, with its offers and its watch."""
+"""The session, including its lease and watch, that all of a client's schedules share."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 SLICE = 50
-"""The number of schedules that are looked at without a break, in which the lease is renewed."""
+"""How many schedules to process before yielding to the event loop, so that leases get renewed."""
 
 
 class Participant(Protocol):
@@ -33,7 +33,7 @@ class Participant(Protocol):
 
 
 class ScheduleSession(JobSession):
-    """Tells the other processes which schedules this one offers to run, and follows theirs."""
+    """Publishes which schedules this process offers to run, and watches other processes' offers."""
 
     def __init__(self, context: Context, ttl: float, silent_for: float | None) -> None:
         super().__init__(context, WORKER, ttl, silent_for)
@@ -45,7 +45,7 @@ class ScheduleSession(JobSession):
             super().open(self._follow(FollowedKeys(self._context, LIVE)), self._react_to_offers())
 
     def order(self, name: str) -> Order | None:
-        """Return the order of the processes of a schedule; None until this one is among them."""
+        """Return this process's position for a schedule, or None until its offer is visible."""
         return self.ranking.order(name, self.key)
 
     def _offers(self) -> dict[str, Offer]:
@@ -75,7 +75,7 @@ class ScheduleSession(JobSession):
 
 
 class ScheduleWorker(ScheduleSession):
-    """Runs from :meth:`add` of the first schedule to :meth:`remove` of the last one."""
+    """The session that a client's schedules share.  It stays open while any schedule uses it."""
 
     def __init__(self, context: Context, ttl: float, silent_for: float | None) -> None:
         super().__init__(context, ttl, silent_for)
@@ -85,7 +85,7 @@ class ScheduleWorker(ScheduleSession):
 
     @classmethod
     def shared(cls, context: Context, ttl: float, silent_for: float | None) -> ScheduleWorker:
-        """Return the worker of a client for leases of this kind."""
+        """Return the client's worker for this ``ttl`` and ``silent_for``, creating it if needed."""
         workers = context.state.shared(ScheduleWorker)
         if (ttl, silent_for) not in workers:
             workers[ttl, silent_for] = cls(context, ttl, silent_for)
@@ -104,7 +104,7 @@ class ScheduleWorker(ScheduleSession):
         return len(self._participants)
 
     def offer(self, participant: Participant, is_offered: bool) -> None:
-        """Say whether this process wants the next runs of a schedule."""
+        """Set whether this process offers to execute a schedule's upcoming runs."""
         named = self._participants.get(participant.name, {})
         if named.get(participant, is_offered) != is_offered:
             named[participant] = is_offered
@@ -119,7 +119,7 @@ class ScheduleWorker(ScheduleSession):
             await self.close()
 
     def is_needed(self, name: str) -> bool:
-        """Return whether this process can run a schedule that no other one offers to run."""
+        """Return whether this process is registered and no other process offers the schedule."""
         return self.key in self.keys and not self.ranking.is_offered_by_others(name, self.key)
 
     def _all(self) -> list[Participant]:

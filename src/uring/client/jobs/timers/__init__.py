@@ -1,4 +1,4 @@
-"""Timers: jobs that any process sets or cancels at run time.
+"""Timers: jobs that any process can set or cancel at run time.
 
-Start with ``timers.py``.  The stored keys and values are in :mod:`uring.recipes.timers`.
+Start with ``timers.py``.  :mod:`uring.recipes.timers` defines the stored keys and values.
 """

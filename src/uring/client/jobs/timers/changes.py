@@ -1,4 +1,4 @@
-"""Sets, cancels and retries timers, while workers and other processes may be changing them too."""
+"""Sets, cancels and retries timers safely while other processes may be changing them too."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ from uring.runtime.base import Task
 CONFLICTS_MAX = 3
 """After this many conflicts, a timer is overwritten without regard to its current state."""
 OPERATIONS_MAX = 124
-"""This leaves room for the marker that makes a transaction idempotent on etcd."""
+"""The maximum operations per transaction, leaving room for the idempotency marker on etcd."""
 BULK_BATCH, BULK_WINDOW = OPERATIONS_MAX // 2, 8
-"""The new timers that fit in a transaction, and the concurrent transactions of a bulk change."""
+"""For bulk changes: the number of new timers per transaction, and of concurrent transactions."""
 
 
 def as_operations(changes: Mapping[str, str | None]) -> list[dict[str, Any]]:
@@ -38,10 +38,10 @@ def as_operations(changes: Mapping[str, str | None]) -> list[dict[str, Any]]:
 
 @frozen
 class TimerChange:
-    """Sets the timer ``name``, or cancels it if ``record`` is None.
+    """A request to set the timer ``name``, or to cancel it if ``record`` is None.
 
-    The change is refused unless ``conditions`` hold.  ``also`` is written in the same transaction,
-    even if the timer stays as it is.
+    The change is applied only if ``conditions`` hold.  The operations in ``also`` run in the same
+    transaction, even if the timer itself is unchanged.
     """
 
     name: str
@@ -55,7 +55,7 @@ class TimerChange:
         return self.record is None
 
     def overwrites(self, old: Record | None) -> bool:
-        """Return whether the result does not depend on the state of the stored timer."""
+        """Return whether this change has the same result whatever state ``old`` is in."""
         new = self.record
         if old is None or new is None:
             return True
@@ -79,7 +79,7 @@ class TimerChange:
 
 @frozen
 class TimerRetry(TimerChange):
-    """Makes the failed run of a timer due ``now``."""
+    """A request to retry a timer's failed run at the time ``now``."""
 
     now: int = 0
 
@@ -105,11 +105,14 @@ class Changed(NamedTuple):
 async def change_timers(
     calls: KeyCalls, keys: Keys, changes: Sequence[TimerChange], expects_new: bool = False
 ) -> list[Changed]:
-    """Apply changes to different timers, in as few transactions as possible.
+    """Apply changes to several distinct timers, in as few transactions as possible.
 
-    The first try assumes that a timer does not exist, so that new ones need a single request.  The
-    timeout starts again whenever a change is done.  After UringError, some changes may be done.
-    With ``expects_new``, the first try omits the reads for a failure, which are a third of it.
+    The first attempt assumes that the timers do not exist, so new timers need only one request.
+    The timeout restarts whenever a change succeeds.  If UringError is raised, some changes may
+    already have been applied.
+
+    With ``expects_new``, the first attempt omits the reads that are needed only after a conflict,
+    which makes the request a third smaller.
     """
     now = now_ms(calls._transport._runtime)
     pending = [_Pending(keys, each, now) for each in changes]
@@ -129,7 +132,7 @@ async def change_timers(
 
 
 async def change_in_bulk(calls: KeyCalls, keys: Keys, changes: Sequence[TimerChange]) -> None:
-    """Like :func:`change_timers`, but in any order, so that client and nodes work in parallel."""
+    """Like :func:`change_timers`, but send several batches concurrently, in no fixed order."""
     runtime, expects_new = calls._transport._runtime, len(changes) > BULK_BATCH
     sending: deque[Task[list[Changed]]] = deque()
     try:

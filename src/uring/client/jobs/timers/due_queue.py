@@ -1,4 +1,4 @@
-"""The timers that are due next, and the order in which one worker takes them."""
+"""Tracks the timers that are due next, and decides the order in which a worker claims them."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 PAGE = 500
-"""The number of keys that are read at once.  A worker keeps up to twice as many."""
+"""How many index keys are read per request.  A worker caches up to twice as many."""
 STAND_IN_MS, STAND_IN_SPREAD_MS = 100, 300
-"""How long a timer is left to the worker whose share it is, before the others try one by one."""
+"""How long other workers leave a timer to its preferred worker, and the spread of their delays."""
 STEP_BACK_MS_MAX = 2000
 
 
 class Due(NamedTuple):
-    """A key of the index, which this worker tries to claim from ``turn`` on."""
+    """An entry in the index of due times.  This worker tries to claim it from the time ``turn``."""
 
     turn: int
     key: str
@@ -40,7 +40,10 @@ class Due(NamedTuple):
 
 
 class DueQueue:
-    """The first keys of the index.  ``on_news`` is called when another one may be the next."""
+    """A cache of the earliest entries in the index of due times.
+
+    ``on_news`` is called whenever the next timer to run may have changed.
+    """
 
     def __init__(self, context: Context, keys: Keys, on_news: Callable[[], None]) -> None:
         self._context, self._runtime = context, context.runtime
@@ -68,7 +71,10 @@ class DueQueue:
         return self._queue[0] if self._queue else None
 
     def take(self) -> Due:
-        """Return the result of :meth:`peek`, until :meth:`put_back` or :meth:`forget`."""
+        """Remove and return the entry from :meth:`peek`.
+
+        Pass the entry to :meth:`put_back` or :meth:`forget` afterwards.
+        """
         return heappop(self._queue)
 
     def put_back(self, due: Due) -> None:
@@ -79,15 +85,19 @@ class DueQueue:
             self._remove(due.key)
 
     def share(self, rank: int, workers: int, seed: int) -> None:
-        """Prefer one of ``workers`` shares.  That only saves conflicts: a transaction decides."""
+        """Split the timers into ``workers`` shares, and make this worker prefer share ``rank``.
+
+        Shares only reduce conflicts; a transaction decides which worker actually gets a timer.
+        """
         self._rank, self._workers, self._seed = rank, workers, seed
         self._reorder()
 
     def step_back(self, taken: Due, asked: int, now: int) -> None:
-        """Note that another worker was faster than a claim that was sent at ``asked``.
+        """Back off after losing the race for a timer whose claim was sent at the time ``asked``.
 
-        If the timer is in another share, its worker is probably only behind.  Each conflict makes
-        both repeat a whole transaction, so leave the other shares alone for some round trips.
+        If the timer belongs to another worker's share, that worker is probably just running late.
+        Each conflict makes both workers retry a whole transaction, so this worker leaves other
+        shares alone for a few round trips.
         """
         if taken.turn > taken.time and now > self._stepped_back:
             self._stepped_back = now + min(4 * (now - asked), STEP_BACK_MS_MAX)
@@ -111,7 +121,7 @@ class DueQueue:
     # -- following -------------------------------------------------------------------------------
 
     async def follow(self) -> None:
-        """Keep the keys up to date, until this is cancelled or refused."""
+        """Keep the cache up to date until cancelled, or until a node rejects the watch."""
         while True:
             self._known, self._queue, self._last, self._cursor = {}, [], "", None
             self._crashed.clear()

@@ -1,4 +1,4 @@
-"""Reads the history of timers, stores how long it is kept, and deletes what has expired."""
+"""Reads the history of timers, stores its retention period, and deletes expired entries."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 BATCH = 60
-"""The number of names that one transaction deletes."""
+"""How many timers' histories one transaction deletes."""
 
 
 async def store_keep(context: Context, keys: Keys, keep: int | None) -> None:
-    """Store the option of a set, once for each client and value."""
+    """Store the set's ``keep`` option, unless this client has already stored the same value."""
     known = context.state.shared(SetOptions)
     if keep is not None and known.get(keys.options) != (options := SetOptions(keep)):
         key, value = keys.options, options.encode()
@@ -58,7 +58,10 @@ def _as_past_run(event: Event) -> PastRun:
 
 
 async def delete_expired(calls: KeyCalls, keys: Keys, before: int) -> int | None:
-    """Delete some names whose last event is older than ``before``; return the oldest time found."""
+    """Delete one batch of histories whose last event is older than ``before``.
+
+    Returns the oldest time found in the expiry index, or None if the index is empty.
+    """
     index = {
         item.key: _parse(keys, item) for item in (await calls.page(keys.expiry, None, BATCH)).items
     }

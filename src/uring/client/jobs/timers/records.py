@@ -1,4 +1,4 @@
-"""Turns the arguments of a timer into its record, and a record into what programs see."""
+"""Converts a timer's arguments into a stored record, and a record into a public Timer."""
 
 from __future__ import annotations
 
@@ -33,23 +33,31 @@ class TimerArguments(TypedDict, total=False):
 
 @frozen
 class Timer:
-    """A timer that is waiting, running, or has been given up."""
+    """A timer that is waiting, running, or has failed for good.
+
+    :ivar name: The name of the timer.
+    :ivar due: The scheduled time of the current or next run.
+    :ivar data: The data that is passed to the job as ``run.data``.
+    :ivar error: The error from the last attempt, or None.
+    :ivar cron: The cron expression of a recurring timer, or None.
+    :ivar every: The interval of a recurring timer in seconds, or None.
+    :ivar zone: The name of the time zone for ``cron`` and ``due``.
+    :ivar attempts: How many attempts of the current run have finished.
+    :ivar failed: Whether the timer has run out of retries.  A failed timer is kept until it is
+        retried, set again or cancelled.
+    :ivar traceback: The last part of the traceback for ``error``, or None.
+    """
 
     name: str
     due: datetime
-    """The time of its present or next run."""
     data: Any
     error: str | None
-    """The error of the last attempt."""
     cron: str | None
     every: float | None
     zone: str
     attempts: int
-    """The number of attempts for ``due`` that are over."""
     failed: bool
-    """Whether it is given up.  It then stays until it is retried, set again or cancelled."""
     traceback: str | None = None
-    """The end of the traceback that belongs to ``error``."""
 
 
 def as_timer(name: str, record: Record) -> Timer:
@@ -82,7 +90,7 @@ def make_record(
     missed: Literal["all", "last"],
     data: Any,
 ) -> Record:
-    """Return a new timer; ``now`` is in seconds.  Raises ValueError or TypeError."""
+    """Build a new timer's record, or raise ValueError or TypeError.  ``now`` is in seconds."""
     if sum(each is not None for each in (after, at, cron, every)) != 1:
         raise InvalidValue("a timer needs exactly one of after=SECONDS, at=, cron= and every=")
     if missed not in ("all", "last"):

@@ -1,4 +1,4 @@
-"""A set of timers, which any process can change, and any number of processes can run."""
+"""A set of timers that any process can edit, and any number of workers can run."""
 
 from __future__ import annotations
 
@@ -52,7 +52,11 @@ CHECKS_PER_TURN = 1000
 
 
 class Timers(Service):
-    """A named set of timers, returned by :meth:`uring.client.Client.timers`."""
+    """A named set of timers, returned by :meth:`uring.client.Client.timers`.
+
+    Any process can :meth:`set` or :meth:`cancel` a timer.  When a timer is due, its job runs in one
+    of the processes that have called :meth:`run`.
+    """
 
     def __init__(
         self, context: Context, name: str, ttl: float, keep: float | timedelta | None
@@ -79,23 +83,35 @@ class Timers(Service):
         data: Any = None,
         replace: bool = True,
     ) -> Timer:
-        """Set the timer ``name``, replacing any existing one, and return it.
+        """Create or replace the timer ``name``, and return it as a :class:`Timer`.
 
-        The timer fires once, ``after`` a number of seconds or ``at`` a given time, or recurs like a
-        schedule.  Setting a recurring timer again with the same ``cron`` or ``every`` keeps its due
-        time and retries.  The job receives ``data``, which is JSON of limited size
-        (docs/reference/limits.md).  With ``replace=False``, an existing timer is left unchanged.
-        Raises ValueError or TypeError for an invalid argument.
+        Pass exactly one of ``after``, ``at``, ``cron`` and ``every``.  Setting a recurring timer
+        again with the same ``cron`` or ``every`` keeps its due time and retry count.  Raises
+        ValueError or TypeError for an invalid argument.
+
+        :param after: Fire once after this delay, in seconds or as a timedelta.
+        :param at: Fire once at this timezone-aware datetime.
+        :param cron: Fire repeatedly according to this cron expression.
+        :param every: Fire repeatedly at this interval, in seconds or as a timedelta.
+        :param zone: The time zone in which ``cron`` is evaluated.
+        :param missed: Which missed runs of a recurring timer to make up after downtime: "all", or
+            only the "last".
+        :param data: A JSON-serializable value of up to 64 KiB, passed to the job as ``run.data``.
+        :param replace: If False, an existing timer is returned unchanged.
         """
         record = make_record(job_time(self._runtime), after, at, cron, every, zone, missed, data)
         change = TimerChange(_check_name(name), record, check_flag("replace", replace))
         return as_timer(name, (await self._change(change)).stored or record)
 
     async def set_many(self, timers: Mapping[str, TimerArguments], *, replace: bool = True) -> None:
-        """Set any number of timers, each with the arguments of :meth:`set`.
+        """Set many timers efficiently.
 
-        All arguments are checked before anything is sent.  The timers are then stored in batches,
-        so some may already be set when UringError is raised.  It is safe to repeat the call.
+        ``timers`` maps each timer's name to the keyword arguments for :meth:`set`, as in
+        ``{"order/17": {"after": 60}}``.  With ``replace=False``, existing timers are left
+        unchanged.
+
+        All arguments are validated before anything is sent.  The timers are then stored in batches,
+        so some may already be set if UringError is raised.  It is safe to retry the call.
         """
         changes = []
         for change in prepare_changes(job_time(self._runtime), timers, replace):
@@ -106,17 +122,23 @@ class Timers(Service):
         await change_in_bulk(self._context.calls, self._keys, changes)
 
     def check(self, name: str, **arguments: Any) -> None:
-        """Validate arguments as :meth:`set` does, without sending a request."""
+        """Raise ValueError or TypeError if :meth:`set` would reject these arguments.
+
+        This method sends no request.
+        """
         prepare_change(job_time(self._runtime), name, arguments)
 
     async def cancel(self, name: str) -> bool:
-        """Delete the timer ``name``, and return whether it existed.  A running job continues."""
+        """Delete the timer ``name``, and return whether it existed.
+
+        If the timer's job is already running, it is not interrupted.
+        """
         return (await self._change(TimerChange(_check_name(name), None))).existed
 
     async def retry(self, name: str) -> bool:
-        """Retry the timer ``name`` now, or return False if it has no failed run.
+        """Retry the timer ``name`` now if its run has failed, and return whether it was retried.
 
-        The run keeps its ``due`` and ``id``.  If it was given up, its retry count is reset.
+        The run keeps its ``due`` and ``id``.  If it had used up its retries, it gets them all back.
         """
         return await self._retry([_check_name(name)]) > 0
 
@@ -144,15 +166,16 @@ class Timers(Service):
         return await change_timers(self._context.calls, self._keys, changes)
 
     async def history(self, name: str) -> list[PastRun]:
-        """Return the recent attempts and cancellations of the timer ``name``, the newest first.
+        """Return the timer's recent attempts and cancellations as :class:`PastRun` objects.
 
-        The list is empty unless the set's ``keep`` option turns the history on.
+        The newest entry comes first.  The list is empty unless history has been enabled with the
+        ``keep`` argument of ``client.timers()``.
         """
         now = now_ms(self._runtime)
         return await read_history(self._context.calls, self._keys, _check_name(name), now)
 
     async def get(self, name: str) -> Timer | None:
-        """Return the timer ``name``, or None if it does not exist."""
+        """Return the :class:`Timer` called ``name``, or None if it does not exist."""
         value = await self._context.calls.get(self._keys.timer + _check_name(name))
         record = None if value is None else Record.decode(value)
         return None if record is None else as_timer(name, record)
@@ -185,8 +208,19 @@ class Timers(Service):
     ) -> None:
         """Call ``job(run)`` for each timer this process claims, until SIGTERM or :meth:`stop`.
 
-        Up to ``concurrency`` jobs run at a time.  The other options and the shutdown behavior are
-        the same as for a schedule.
+        SIGTERM and :meth:`stop` let running jobs finish.  Cancellation or Ctrl-C tells the jobs to
+        stop, and other processes retry them.
+
+        :param concurrency: The maximum number of jobs that this process runs at a time.
+        :param retries: How many times to retry a run whose job raises an exception.
+        :param max_attempts: Give up on a run after this many attempts, including attempts that
+            crashed the process.  By default, crashed runs are retried indefinitely.
+        :param time_limit: How many seconds an attempt may take before it counts as failed.
+        :param on_stuck: Pass "kill" to kill the process if a job keeps running after exceeding
+            ``time_limit`` or losing its run.
+        :param backoff: The first and the longest delay between retries in seconds, such as
+            ``(5, 3600)``.  You can also pass a function that takes the number of failures and
+            returns the delay.
         """
         options = Options.check(retries, max_attempts, time_limit, on_stuck, backoff)
         await self._run(partial(self._begin, job, concurrency, options))
@@ -202,7 +236,10 @@ class Timers(Service):
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
     ) -> None:
-        """Start :meth:`run` in the background, until :meth:`stop` or ``client.close()``."""
+        """Like :meth:`run`, but return immediately and run the timers in the background.
+
+        The timers run until you call :meth:`stop` or close the client.
+        """
         options = Options.check(retries, max_attempts, time_limit, on_stuck, backoff)
         self._begin(job, concurrency, options, None)
 
@@ -215,9 +252,11 @@ class Timers(Service):
         *,
         is_last_attempt: bool = True,
     ) -> Run:
-        """Return a run that a test can pass to the job, without a cluster.
+        """Return a :class:`Run` that a unit test can pass to the job without a cluster.
 
-        The arguments set the run's attributes, and its ``is_held`` is always true.
+        ``name`` becomes the run's ``timer`` attribute, and the other arguments become the
+        attributes of the same name.  ``due`` defaults to now.  The run's ``is_held`` is always
+        True.
         """
         now, after = job_time(self._runtime), 0 if due is None else None
         record = make_record(now, after, due, None, None, "UTC", "last", data)
@@ -268,7 +307,7 @@ class Timers(Service):
 
 
 def prepare_change(now: float, name: str, arguments: Mapping[str, Any]) -> TimerChange:
-    """Return the change that ``set`` makes with these arguments."""
+    """Validate the arguments of ``Timers.set``, and return the corresponding TimerChange."""
     defaults = Timers.set.__kwdefaults__ or {}
     if unknown := arguments.keys() - defaults.keys():
         raise TypeError(f"set() got an unexpected keyword argument {min(unknown)!r}")
@@ -280,7 +319,7 @@ def prepare_change(now: float, name: str, arguments: Mapping[str, Any]) -> Timer
 def prepare_changes(
     now: float, timers: Mapping[str, Mapping[str, Any]], replace: bool
 ) -> Iterator[TimerChange]:
-    """Yield the changes that ``set_many`` makes."""
+    """Validate the arguments of ``Timers.set_many``, and yield a TimerChange for each timer."""
     if not isinstance(timers, Mapping):
         raise InvalidType("set_many needs a dictionary, such as {'order/17': {'after': 60}}")
     for name, arguments in list(timers.items()):

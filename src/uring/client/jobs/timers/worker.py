@@ -1,4 +1,4 @@
-"""The work of one process for a set of timers: claim those that are due, and record their runs."""
+"""The worker for a set of timers, which claims due timers, runs them and records the results."""
 
 from __future__ import annotations
 
@@ -36,12 +36,16 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 CLEAN_SECONDS = 1.0
-"""The shortest wait for history to expire, so that it is deleted in batches."""
+"""The minimum interval between history cleanups, so that expired entries are deleted in batches."""
 Transition: TypeAlias = Callable[[Record], Record | None]
 
 
 class TimerWorker(JobSession):
-    """Claims a timer only when its job can start immediately, so that a crash delays no others."""
+    """Runs a set of timers in this process.
+
+    A timer is claimed only when its job can start immediately, so a crash delays only the timers
+    that were running.
+    """
 
     def __init__(self, context: Context, name: str, ttl: float, job: Job, concurrency: int) -> None:
         super().__init__(context, Keys(name).worker, ttl, job.options.silent_for)
@@ -65,7 +69,7 @@ class TimerWorker(JobSession):
         self._has_history = False
 
     async def serve(self, keep: int | None) -> None:
-        """Work until the job is stopping."""
+        """Claim and run due timers until the job is asked to stop."""
         workers = FollowedKeys(self._context, self._keys.worker)
         tasks = self._queue.follow(), self._recover_orphans(), self._clean_history()
         self.open(self._follow(workers), self._follow_options(keep), *tasks)
