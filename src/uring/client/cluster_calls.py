@@ -152,7 +152,8 @@ class ClusterCalls:
     async def remove_token(self, token_id: str) -> None:
         """Remove the access token with the ID ``token_id``.
 
-        Raises NotFound if the token does not exist, or Conflict if it is the last admin token.
+        Raises NotFound if the token does not exist.  Raises Conflict if it is the last admin token
+        and other tokens still exist.
         """
         await self._remove("RemoveToken", {"id": token_id})
 
@@ -168,9 +169,10 @@ class ClusterCalls:
 
         Raises Conflict if the ring already has a different size.
 
-        :param hold: If True, a worker that exits keeps its vnodes until it returns.  Otherwise, its
-            vnodes move to other workers without their data.  You can change this setting later by
-            calling the method again with the same size.
+        :param hold: If True, a worker that exits keeps its vnodes until it returns.  If False, its
+            vnodes move to other workers without their data.  None keeps the current setting, which
+            is True for a new ring.  To change the setting later, call this method again with the
+            same size.
         """
         await self._do("SetSize", {"size": size, "hold": hold})
 

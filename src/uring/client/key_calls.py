@@ -252,7 +252,10 @@ class KeyCalls:
         return list(map(key_from_json, field(await self._on_lease("Lease", lease), "keys")))
 
     async def lease_ttl(self, lease: int) -> float:
-        """Return the TTL of ``lease`` in seconds, or raise NotFound if the lease has expired."""
+        """Return the TTL that ``lease`` was granted with, in seconds, not its remaining time.
+
+        Raises NotFound if the lease has expired.
+        """
         return float(field(await self._on_lease("Lease", lease), "ttl"))
 
     async def _on_lease(self, name: str, lease: int) -> Any:

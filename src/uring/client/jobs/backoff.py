@@ -14,7 +14,7 @@ from uring.recipes.retry_rules import retry_pause
 Backoff: TypeAlias = (
     tuple[float | timedelta, float | timedelta] | Callable[[int], float | timedelta] | None
 )
-"""The first and the longest delay, or a function of the number of failures."""
+"""A (first, longest) pair of retry delays, or a function from the failure count to a delay."""
 DELAY_SECONDS_MAX = 366 * 24 * 3600
 JITTER = 0.15
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 Operations: TypeAlias = Sequence[dict[str, Any]]
-"""Comparisons or changes of a transaction."""
+"""A list of comparisons or operations for a transaction."""
 Records: TypeAlias = Mapping[str, Item | None]
 """Stored items by key, with None for a key that does not exist."""
 

@@ -15,7 +15,7 @@ from uring.recipes.retry_rules import Rules
 
 
 class Snooze(Exception):
-    """Raise this in a job to run it again after ``seconds``.
+    """Raise this in a job to run the job again after ``seconds``, a number or a timedelta.
 
     Snoozing is not a failure, and does not count as a retry or an attempt.
     """
@@ -26,7 +26,7 @@ class Snooze(Exception):
 
 
 class GiveUp(Exception):
-    """Raise this in a job to fail without further retries."""
+    """Raise this in a job to make the run fail without any further retries."""
 
 
 @frozen

@@ -80,8 +80,11 @@ class Election:
 
     _context: Context
     name: str = field(converter=check_name)
+    """The name of the election."""
     ttl: float = field(converter=check_ttl)
+    """The lease's TTL: if the leader dies, a new one is elected within this many seconds."""
     witness: bool | None = None
+    """Whether a helper process resigns if this process dies, or None for the default."""
     _running: Task[None] | None = field(default=None, init=False)
     _candidacy: Leadership | None = field(default=None, init=False)
     _is_stopping: bool = field(default=False, init=False)

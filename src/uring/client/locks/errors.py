@@ -7,7 +7,10 @@ from uring.errors import Conflict, OutcomeUnknown, Unavailable
 
 
 class LockTimeout(Conflict):
-    """The lock was not acquired within the given time."""
+    """The lock could not be acquired within its ``wait`` time.
+
+    The ``holders`` attribute lists the values that identify the current holders, if they are known.
+    """
 
     holders: tuple[Value, ...] = ()
     """The holders' values (by default, host name and process ID), or empty if unknown."""

@@ -145,7 +145,10 @@ class RingMember:
             Deferred.fromCoroutine(loop()).addErrback(self._failed)
 
     def stop(self) -> None:
-        """Stop serving and renewing the lease.  The member keeps its vnodes for its next start."""
+        """Stop serving vnodes, and stop renewing the lease.
+
+        The member keeps its vnodes, and serves them again when it is restarted.
+        """
         self._running = False
         self._disconnect(self._socket)
         if self._port is not None:

@@ -286,14 +286,17 @@ class Election(Facade, core="uring.client.locks.elections.Election"):
 
     @property
     def name(self) -> str:
+        """The name of the election."""
         return self._get(lambda: self._core.name)
 
     @property
     def ttl(self) -> float:
+        """The lease's TTL: if the leader dies, a new one is elected within this many seconds."""
         return self._get(lambda: self._core.ttl)
 
     @property
     def witness(self) -> bool | None:
+        """Whether a helper process resigns if this process dies, or None for the default."""
         return self._get(lambda: self._core.witness)
 
     def campaign(self, value: Value, wait: float | None = None) -> Leadership:
@@ -1462,7 +1465,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def remove_token(self, token_id: str) -> None:
         """Remove the access token with the ID ``token_id``.
 
-        Raises NotFound if the token does not exist, or Conflict if it is the last admin token.
+        Raises NotFound if the token does not exist.  Raises Conflict if it is the last admin token
+        and other tokens still exist.
         """
         self._wait(self._core.remove_token, token_id)
 
@@ -1475,9 +1479,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
 
         Raises Conflict if the ring already has a different size.
 
-        :param hold: If True, a worker that exits keeps its vnodes until it returns.  Otherwise, its
-            vnodes move to other workers without their data.  You can change this setting later by
-            calling the method again with the same size.
+        :param hold: If True, a worker that exits keeps its vnodes until it returns.  If False, its
+            vnodes move to other workers without their data.  None keeps the current setting, which
+            is True for a new ring.  To change the setting later, call this method again with the
+            same size.
         """
         self._wait(self._core.set_ring_size, size, hold)
 
@@ -1744,7 +1749,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.lease_keys, lease)
 
     def lease_ttl(self, lease: int) -> float:
-        """Return the TTL of ``lease`` in seconds, or raise NotFound if the lease has expired."""
+        """Return the TTL that ``lease`` was granted with, in seconds, not its remaining time.
+
+        Raises NotFound if the lease has expired.
+        """
         return self._wait(self._core.lease_ttl, lease)
 
     @property

@@ -141,7 +141,7 @@ class Feed:
 
 
 class Subscriber(Protocol):
-    """A connection that can carry feeds."""
+    """A connection that can deliver streams of messages, such as watch events, to a Feed."""
 
     def subscribe(self, name: str, fields: dict[str, Any], feed: Feed) -> None:
         """Send a streaming command, and deliver its messages, including any error, to ``feed``."""

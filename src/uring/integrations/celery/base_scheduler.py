@@ -55,6 +55,7 @@ class BaseScheduler(beat.Scheduler):
         raise NotImplementedError
 
     def apply_async(self, *args: Any, **options: Any) -> Any:
+        """Send a task as Celery does, but remember any error so that the send can be retried."""
         try:
             return super().apply_async(*args, **options)
         except Exception as error:

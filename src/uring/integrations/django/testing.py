@@ -50,6 +50,7 @@ class UringMixin(_Base):
         super().setUpClass()
 
     def run(self, result: TestResult | None = None) -> TestResult | None:
+        """Run the test with a new, empty node as ``self.uring_node``."""
         with _fresh_node() as self.uring_node:
             return super().run(result)
 

@@ -25,12 +25,12 @@ class Order(NamedTuple):
     """This process's position among the processes that offer to run a schedule."""
 
     rank: int
-    """The number of processes before this one."""
+    """The number of processes ahead of this one in the order."""
     processes: int
     newest: str
     """The digest of the newest timetable, which is the one in effect."""
     since: int
-    """The time of the oldest offer."""
+    """The time at which the schedule was first offered by a process that is still running."""
 
     def is_more_urgent(self, before: Order | None) -> bool:
         """Return whether this order may require acting sooner than the order ``before`` did."""
