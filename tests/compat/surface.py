@@ -24,6 +24,9 @@ MODULES = (
     "uring.client.ring",
     "uring.client.sync",
     "uring.errors",
+    "uring.integrations.celery",
+    "uring.integrations.django",
+    "uring.integrations.sqlalchemy",
     "uring.recover",
     "uring.server.embedded",
     "uring.server.options",
@@ -31,7 +34,7 @@ MODULES = (
     "uring.store.binding",
     "uring.testing",
 )
-CONSTRUCTED = ("Client", "RingMember", "EmbeddedNode")
+CONSTRUCTED = ("AsyncDatabase", "Database", "Client", "RingMember", "EmbeddedNode")
 """Programs create instances of these classes, and get those of the others from uring."""
 COMPLETELY_PUBLIC = (
     *("Change", "Item", "Leader", "Owner", "Page", "RingNode", "Settings", "Snapshot", "Swap"),

@@ -7,7 +7,7 @@ from pathlib import Path
 
 FIXTURES = Path(__file__).with_name("fixtures")
 FORMAT_1, FORMAT_2 = "ef72481", "7958a1a"
-RELEASE_0_3_3, RELEASE_0_4_1 = "e46cad5", "79edd2db"
+RELEASE_0_3_3, RELEASE_0_4_1, RELEASE_0_5_0 = "e46cad5", "79edd2db", "d5c3699d"
 
 
 def unpack(commit, name, path):

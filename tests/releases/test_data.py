@@ -18,6 +18,7 @@ from tests.releases.fixture import (
     FORMAT_2,
     RELEASE_0_3_3,
     RELEASE_0_4_1,
+    RELEASE_0_5_0,
     files,
     recorded,
     unpack,
@@ -147,6 +148,14 @@ class DirectoryTests(DataTestCase):
         await self.check(RELEASE_0_4_1, "killed")
 
     @slow
+    async def test_0_5_0_stopped(self):
+        await self.check(RELEASE_0_5_0, "stopped")
+
+    @slow
+    async def test_0_5_0_killed(self):
+        await self.check(RELEASE_0_5_0, "killed")
+
+    @slow
     async def test_clients_continue(self):
         """A watch, a hand-off and a repeated request go on where they were with format 1."""
         self.unpack(FORMAT_1, "killed")
@@ -182,6 +191,10 @@ class DirectoryTests(DataTestCase):
     @slow
     async def test_0_4_1_cluster(self):
         await self.check_cluster(RELEASE_0_4_1)
+
+    @slow
+    async def test_0_5_0_cluster(self):
+        await self.check_cluster(RELEASE_0_5_0)
 
     async def check_cluster(self, commit):
         """The members have kept the addresses of make_fixtures.py, and find each other again."""
@@ -265,6 +278,10 @@ class BackupTests(DataTestCase):
     @slow
     async def test_0_4_1(self):
         await self.check(RELEASE_0_4_1)
+
+    @slow
+    async def test_0_5_0(self):
+        await self.check(RELEASE_0_5_0)
 
     @slow
     async def test_damaged(self):
