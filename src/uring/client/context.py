@@ -34,7 +34,10 @@ class Stoppable(Protocol):
 
 
 class Resource(Protocol):
-    """A background user of the connection, which :meth:`Context.close` shuts down."""
+    """Something that uses the connection in the background, such as a watch or a lock.
+
+    :meth:`Context.close` shuts down all resources.
+    """
 
     async def _abandon(self) -> None: ...
 

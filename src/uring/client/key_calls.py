@@ -112,8 +112,8 @@ class KeyCalls:
     async def delete(self, key: str, *, revision: int | None = None) -> Value | None:
         """Delete ``key``, and return its previous value, or None if it did not exist.
 
-        If ``revision`` is given, the key is deleted only if it was last modified at that revision.
-        Otherwise, the call raises PreconditionFailed.
+        Pass ``revision`` to delete the key only if it was last modified at that revision.  Raises
+        PreconditionFailed if that condition is not met.
         """
         fields: dict[str, Any] = {"key": check_text("key", key)}
         if revision is not None:

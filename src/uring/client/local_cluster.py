@@ -86,7 +86,10 @@ def announced(endpoints: Sequence[str], data: Path, access: Access | None = None
 
 
 def clusters() -> list[LocalCluster]:
-    """Return the running clusters, newest first, with those started in this directory on top."""
+    """Return the running clusters, newest first.
+
+    Clusters that were started in the current directory come before all others.
+    """
     found = sorted(
         _announcements(),
         key=lambda each: (os.path.dirname(each[1]["data"]) == os.getcwd(), each[0]),

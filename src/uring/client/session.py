@@ -140,7 +140,10 @@ class Session:
             await self.runtime.sleep(RETRY_SECONDS)
 
     async def publish(self) -> None:
-        """Store the session's key, first creating a lease if necessary, or raise UringError."""
+        """Store the session's key, first creating a lease if necessary.
+
+        Raises UringError if a request fails.
+        """
         lease = self.lease
         if lease is None:
             witness = self._context.witness if self._uses_witness else None

@@ -78,7 +78,7 @@ class Conversation:
         self._changed = Condition(engines.host)
 
     async def open(self, is_shared: bool) -> None:
-        """Open a session with the engine, or raise UringError.
+        """Open a session with the engine.  Raises UringError if etcd cannot be used.
 
         A shared session exchanges Python objects.  Any other session uses the WebSocket's JSON.
         """

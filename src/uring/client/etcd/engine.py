@@ -40,7 +40,10 @@ class RunningEngine:
         self.engine.start()
 
     async def guard(self) -> Guard:
-        """Return the engine, restricted to what the client's token allows, or raise UringError."""
+        """Return a view of the engine that enforces the permissions of the client's token.
+
+        Raises UringError if etcd is unavailable or the token is rejected.
+        """
         if not self.engine.is_current() or self.engine.access.required:
             try:
                 await self.engine.catch_up()

@@ -77,7 +77,7 @@ class EtcdTransport(failover.Transport):
         await self._engines.close()
 
     async def fetch(self, path: str, write: object, limit: float | None = None) -> None:
-        """Raise an error, because the only download is a backup, which needs uring nodes."""
+        """Raise NotSupported.  This method downloads backups, which are not available on etcd."""
         WithoutMembers().begin_backup()
 
     async def connection(self) -> DirectConnection:

@@ -30,7 +30,7 @@ Records: TypeAlias = Mapping[str, Item | None]
 
 
 class JobSession(Session):
-    """The session of a process that runs jobs, which adds a job clock and a batching writer."""
+    """A Session for running jobs, with a clock for due times and a writer that batches writes."""
 
     def __init__(self, context: Context, folder: str, ttl: float, silent_for: float | None) -> None:
         super().__init__(context, folder, ttl, silent_for)

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 AHEAD_SECONDS_MAX = 60
 CHECK_SECONDS, RECHECK_SECONDS, RETRY_SECONDS = 3600, 10, 1
-"""How often to compare clocks: normally, while they disagree, and after an error, respectively."""
+"""The intervals between clock comparisons: normally, while clocks disagree, and after errors."""
 
 
 class JobClock:

@@ -1,4 +1,4 @@
-"""Runs jobs that keep crashing in isolation, so that they do not take other jobs down with them."""
+"""Isolates jobs that keep crashing their process, so that they do not take other jobs down too."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ class CrashIsolation:
             await self._update_marks()
 
     def keep(self, run: object) -> None:
-        """Keep counting a stuck job as running, although its attempt is over."""
+        """Treat a stuck job as still running, even though its attempt has been recorded as over."""
         self._runs[run] = None
 
     def leave(self, run: object) -> None:

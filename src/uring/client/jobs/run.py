@@ -1,4 +1,4 @@
-"""One attempt to run the job of a schedule or a timer."""
+"""The Run class, which represents one attempt to run a scheduled job or timer."""
 
 from __future__ import annotations
 

@@ -84,15 +84,19 @@ class Election:
     ttl: float = field(converter=check_ttl)
     """The lease's TTL: if the leader dies, a new one is elected within this many seconds."""
     witness: bool | None = None
-    """Whether a helper process resigns if this process dies, or None for the default."""
+    """Whether a helper process gives up the leadership as soon as this process dies.
+
+    None means that :meth:`run` uses the helper and :meth:`campaign` does not.
+    """
     _running: Task[None] | None = field(default=None, init=False)
     _candidacy: Leadership | None = field(default=None, init=False)
     _is_stopping: bool = field(default=False, init=False)
 
     def campaign(self, value: Value, wait: float | None = None) -> Leadership:
-        """Return a :class:`Leadership`, whose block is entered once this process is elected.
+        """Return a :class:`Leadership`, a context manager that waits until this process is elected.
 
-        Use it as ``async with election.campaign("me") as leadership``.  Leaving the block resigns.
+        Use it as ``async with election.campaign("me") as leadership``.  The process resigns when it
+        leaves the block.
 
         :param value: The value to publish as the leader, such as this process's address.
         :param wait: How many seconds to wait before raising LockTimeout.  None waits forever.
@@ -190,7 +194,7 @@ class Election:
         return _leader(queue)
 
     async def observe(self) -> AsyncIterator[Leader | None]:
-        """Yield the current :class:`Leader`, and again whenever the leader or its value changes.
+        """Yield the current :class:`Leader`, then yield again whenever it or its value changes.
 
         Yields None when there is no leader.
         """

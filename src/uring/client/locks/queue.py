@@ -91,7 +91,7 @@ class Place:
         return lock_key(self.name, self.lease.id)
 
     async def enter(self, value: Value) -> None:
-        """Join the queue by creating a lease and a key, or raise UringError."""
+        """Join the queue by creating a lease and a key.  Raises UringError if a request fails."""
         await self._calls.former.revoke(self._calls)  # one of them may be in this queue
         lease, sent_at = self.lease, self._context.runtime.seconds()
         lease.id = new_lease_id(os.urandom)  # known before it exists, so that it can be revoked
@@ -111,7 +111,10 @@ class Place:
         await self._list()
 
     async def advance(self) -> None:
-        """Wait until :attr:`is_first` or :attr:`is_gone` may have changed, or raise UringError."""
+        """Wait for news from the queue that may change :attr:`is_first` or :attr:`is_gone`.
+
+        Raises UringError if a request fails.
+        """
         if self._feed.is_open:
             await self._changed.wait()
             return

@@ -53,7 +53,10 @@ class Partition(FencedKey):
     _meter: LoadMeter | None = None
     """None unless the worker reports loads."""
     stop_within: float | None = field(default=None, init=False)
-    """How many seconds work may take to stop before this process is killed, or None."""
+    """The number of seconds that work has to stop before this process is killed.
+
+    None means that the process is never killed.
+    """
     next: str | None = field(default=None, init=False)
     """The name of the partition's next owner, if known."""
     _has_failed: bool = field(default=False, init=False)

@@ -88,7 +88,7 @@ class Membership:
         return Keys(self._partitions)
 
     async def join(self) -> None:
-        """Create the worker's lease and key, or raise UringError."""
+        """Create the worker's lease and key.  Raises UringError if a request fails."""
         try:
             await self._lease.begin()
             lease = self._lease.id
@@ -155,7 +155,7 @@ class Membership:
         await self._lease.end()
 
     async def set_drained(self, is_drained: bool) -> None:
-        """Store whether this worker is drained, or raise UringError."""
+        """Store whether this worker is drained.  Raises UringError if the request fails."""
         if self._is_leaving or self.has_ended:
             self.is_drained = is_drained  # for the next lease
             return

@@ -96,7 +96,7 @@ class Watch(Facade, core="uring.client.watches.watch.Watch"):
         return self._wait(self._core.read, timeout)
 
     def start(self) -> None:
-        """Start connecting to a node.  Iterating over the watch calls this automatically."""
+        """Start the watch in the background.  Iterating over it calls this method automatically."""
         self._call(self._core.start)
 
     def close(self) -> None:
@@ -296,13 +296,17 @@ class Election(Facade, core="uring.client.locks.elections.Election"):
 
     @property
     def witness(self) -> bool | None:
-        """Whether a helper process resigns if this process dies, or None for the default."""
+        """Whether a helper process gives up the leadership as soon as this process dies.
+
+        None means that :meth:`run` uses the helper and :meth:`campaign` does not.
+        """
         return self._get(lambda: self._core.witness)
 
     def campaign(self, value: Value, wait: float | None = None) -> Leadership:
-        """Return a :class:`Leadership`, whose block is entered once this process is elected.
+        """Return a :class:`Leadership`, a context manager that waits until this process is elected.
 
-        Use it as ``with election.campaign("me") as leadership``.  Leaving the block resigns.
+        Use it as ``with election.campaign("me") as leadership``.  The process resigns when it
+        leaves the block.
 
         :param value: The value to publish as the leader, such as this process's address.
         :param wait: How many seconds to wait before raising LockTimeout.  None waits forever.
@@ -333,7 +337,7 @@ class Election(Facade, core="uring.client.locks.elections.Election"):
         return self._wait(self._core.leader)
 
     def observe(self) -> Iterator[Leader | None]:
-        """Yield the current :class:`Leader`, and again whenever the leader or its value changes.
+        """Yield the current :class:`Leader`, then yield again whenever it or its value changes.
 
         Yields None when there is no leader.
         """
@@ -434,7 +438,10 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
 
     @property
     def stop_within(self) -> float | None:
-        """How many seconds work may take to stop before this process is killed, or None."""
+        """The number of seconds that work has to stop before this process is killed.
+
+        None means that the process is never killed.
+        """
         return self._get(lambda: self._core.stop_within)
 
     @property
@@ -1653,8 +1660,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def delete(self, key: str, *, revision: int | None = None) -> Value | None:
         """Delete ``key``, and return its previous value, or None if it did not exist.
 
-        If ``revision`` is given, the key is deleted only if it was last modified at that revision.
-        Otherwise, the call raises PreconditionFailed.
+        Pass ``revision`` to delete the key only if it was last modified at that revision.  Raises
+        PreconditionFailed if that condition is not met.
         """
         return self._wait(self._core.delete, key, revision=revision)
 

@@ -23,8 +23,8 @@ _LEASE_METHODS = {"KeepAlive": "POST", "Revoke": "DELETE", "Lease": "GET"}
 class Command:
     """A command for keys, leases or locks; see docs/reference/websocket.md.
 
-    ``feed`` receives any messages that follow the reply.  If no WebSocket is available and the
-    command has no REST equivalent, the reply has the status of NotSupported.
+    ``feed`` receives any messages that follow the reply.  Commands without a REST equivalent get a
+    NotSupported reply if no WebSocket is available.
     """
 
     __slots__ = (

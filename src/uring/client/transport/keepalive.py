@@ -16,7 +16,7 @@ QUIET_SECONDS = 3.4
 Leases with the default TTL are renewed more often than this, which makes the ping unnecessary.
 """
 SILENT_SECONDS, DEAD_SECONDS = 0.8, 1.2
-"""How long after an unanswered ping a connection counts as silent, and as dead, respectively."""
+"""A connection counts as silent, and later as dead, this long after an unanswered ping."""
 STEP_SECONDS = 0.2
 
 

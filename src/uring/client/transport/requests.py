@@ -75,7 +75,7 @@ class Request(NamedTuple):
         return self.method == "GET"
 
     def unanswered(self, reason: str) -> UringError:
-        """Return the error for a lost response: Unavailable for a read, or OutcomeUnknown."""
+        """Return the error for a lost response, which is OutcomeUnknown if this is a write."""
         return unanswered(self.is_read, reason)
 
     def for_http(self) -> Self:
@@ -83,7 +83,7 @@ class Request(NamedTuple):
 
 
 def unanswered(is_read: bool, reason: str) -> UringError:
-    """Return the error for a lost response: Unavailable for a read, or OutcomeUnknown."""
+    """Return the error for a lost response: Unavailable for reads, OutcomeUnknown for writes."""
     if is_read:
         return Unavailable(reason)
     return OutcomeUnknown(f"{reason}; the request may still take effect")

@@ -24,7 +24,8 @@ PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 1.0
 REJECTED_SECONDS = 5.0
 """How long a watch retries after Unauthorized or InternalError before raising the error.
 
-A lagging node may reject a new token, and one node may fail on a change that another can send.
+Retrying is worthwhile because a lagging node may not know a new token yet, and an internal error
+may affect only one node.
 """
 WAITING_MAX = 1000
 """How many unread changes a watch buffers.  A full watch pauses until half of them are read."""
@@ -157,7 +158,7 @@ class Watch(Subscription[News]):
         return news
 
     def start(self) -> None:
-        """Start connecting to a node.  Iterating over the watch calls this automatically."""
+        """Start the watch in the background.  Iterating over it calls this method automatically."""
         if isinstance(self._end, StopAsyncIteration):
             self._end = None
             self._context.state.resources[self] = None
