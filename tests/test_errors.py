@@ -10,6 +10,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 import uring
+from uring.client import errors as client_errors
 from uring.errors import (
     ERRORS,
     BadRequest,
@@ -19,6 +20,7 @@ from uring.errors import (
     UringError,
     error_class,
 )
+from uring.runtime import errors as runtime_errors
 
 PACKAGE = Path(uring.__file__).parent
 
@@ -103,6 +105,16 @@ class CodeTests(SynchronousTestCase):
             kinds |= more
         declared = [each for each in kinds if each.__module__ == "uring.errors"]
         self.assertEqual(len(declared) - 1, len(ERRORS))
+
+    def test_the_client_exports_every_connection_error(self) -> None:
+        missing = [
+            name
+            for name, kind in vars(runtime_errors).items()
+            if isinstance(kind, type)
+            and issubclass(kind, runtime_errors.Unreachable)
+            and getattr(client_errors, name, None) is not kind
+        ]
+        self.assertEqual(missing, [])
 
     def test_other_programs(self) -> None:
         """A code that only a newer program knows is taken for the usual error of its status."""

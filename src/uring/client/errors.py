@@ -9,7 +9,9 @@ from typing import Any
 from uring.errors import BadRequest, Forbidden, Unauthorized, UringError, error_class
 from uring.recipes.errors import InvalidValue as InvalidValue
 from uring.runtime.errors import CertificateExpired as CertificateExpired
+from uring.runtime.errors import CertificateNotValidYet as CertificateNotValidYet
 from uring.runtime.errors import CertificateRefused as CertificateRefused
+from uring.runtime.errors import OwnCertificateExpired as OwnCertificateExpired
 from uring.runtime.errors import TlsFailed as TlsFailed
 from uring.runtime.errors import TlsNotSpoken as TlsNotSpoken
 from uring.runtime.errors import Unreachable as Unreachable
