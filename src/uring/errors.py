@@ -89,7 +89,7 @@ class Compacted(UringError):
 
 
 class StampExpired(UringError):
-    """The Idempotency-Stamp is too old or from another cluster.
+    """The Idempotency-Stamp header is too old or comes from another cluster.
 
     An earlier attempt may have taken effect.
     """

@@ -74,9 +74,10 @@ class Leases:
     async def keep_alive(self, lease: int) -> Lease:
         """Renew a lease, and make sure that the member that has done so was the leader.
 
-        Renewals do not go through etcd's log.  A leader that was paused or cut off still confirms
-        them, while the others let the lease expire.  A linearizable read in the same term rules
-        that out.  It also lets a leader that is behind apply the grant.
+        Renewals do not go through etcd's log.  Before etcd 3.4.31 and 3.5.13, a leader that was
+        paused or cut off still confirms them, while the other members let the lease expire.  A
+        linearizable read in the same term rules that out.  It also lets a lagging leader apply the
+        grant.
         """
         ttl_ms = self._known.get(lease) or (await self.read(lease))[0].ttl_ms
         cluster, request, was_missing = self._cluster, m.LeaseRequest(signed(lease)), False

@@ -190,8 +190,8 @@ class EtcdWatch:
             self.subscription.next = cluster.header.revision + 1
             self._subscribed(cluster.header.revision)
             await Deferred()
-        # etcd accepts a watch from exactly the compacted revision, but older releases omit its
-        # deletions.  So a watch of the past asks for one revision more.
+        # etcd accepts a watch from exactly the compacted revision, but releases before 3.4.36 and
+        # 3.5.18 omit its deletions.  So a watch of the past asks for one revision more.
         self._first = self._start = self.subscription.next
         if 1 < self._first <= cluster.header.revision:
             self._start -= 1

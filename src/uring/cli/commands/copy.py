@@ -184,13 +184,13 @@ def copy(
 
     FROM and TO are etcd API addresses, such as 10.0.0.1:2379 or https://10.0.0.1:2379, optionally
     followed by ?ca=FILE&cert=FILE&key=FILE.  uring nodes must run with --etcd.  To log in to uring,
-    use an access token as the password, with any name.  An address like etcd://10.0.0.1:2379
-    selects the data that uring stores in etcd, including rings unless you give a PREFIX.
+    use any user name, with an access token as the password.  If uring uses etcd as its engine, give
+    an address like etcd://10.0.0.1:2379.  Rings are then copied too, unless you give a PREFIX.
 
     Existing keys are overwritten; other keys are kept.  Leased keys and partition owners are
-    skipped, because your programs recreate them.  Stop your programs before copying.  With
-    --follow, you can stop them during the copy, then press Ctrl-C and restart them with the new
-    address.
+    skipped, because your programs recreate them.  Stop your programs before copying, or use
+    --follow to shorten the downtime: start the copy, stop your programs, press Ctrl-C, and restart
+    them with the new address.
 
     The target's revision is raised to match the source's, so that fencing tokens never decrease.
     The command warns you if it cannot raise the revision.

@@ -62,7 +62,8 @@ class CommandFailed(Exception):
 @click.option(
     "--keep-output",
     is_flag=True,
-    help="Save the tail of a failed attempt's output.  COMMAND then writes to pipes.",
+    help="Save the end of a failed attempt's output.  COMMAND's output goes to a pipe, not a "
+    "terminal.",
 )
 @TTL
 @reaping_orphans

@@ -43,9 +43,9 @@ def doctor(
 ) -> None:
     """Diagnose the cluster's problems and suggest commands to fix them.
 
-    The doctor queries every endpoint and all known members.  To also check a local node's port,
-    directory, disk and files, even while the node is down, pass its --config file or its command
-    line: "uring doctor twist uring -e HOST:PORT -i 2".
+    The doctor queries every endpoint and all known members.  The doctor can also check a local
+    node's port, disk and files, even while the node is down.  Pass the node's --config file or its
+    command line: "uring doctor twist uring -e HOST:PORT -i 2".
     """
     if data_dir and not (words or config):
         raise click.UsageError(

@@ -43,14 +43,13 @@ def import_(client: Client, settings: Settings, file: IO[bytes], include_running
     The input may also be a JSON array.
 
     Existing keys are overwritten; other keys are kept.  The keys of active locks, elections and
-    workers are skipped.  With --include-running, those keys are stored if missing, which blocks
-    their locks and partitions until the TTL expires.
+    workers are skipped.  If you import them with --include-running, they block their locks and
+    partitions until their TTL expires.  Keys that are in use are never replaced.
 
     A schedule that has run since the export keeps its state, so nothing runs twice.  Existing
     timers are never overwritten.
 
-    Importing does not carry over the source's revision, so fencing tokens start over in another
-    cluster.
+    An import does not copy the cluster's revision, so fencing tokens start over in a new cluster.
     """
     name = name_of(file)
     with progress_bar(

@@ -49,7 +49,7 @@ from uring.cli.settings_file import default_path
 @click.option(
     "--image",
     type=Parsed("image", image_name),
-    help="The container image.  If omitted, Compose builds one from your checkout.",
+    help="The container image.  By default, Compose builds one from your uring checkout.",
 )
 @click.option(
     "--namespace",
@@ -68,7 +68,7 @@ from uring.cli.settings_file import default_path
     *("names", "--name"),
     type=Parsed("name", host_name),
     multiple=True,
-    help="A DNS or load balancer name that clients use for all nodes.  Repeatable.",
+    help="A shared host name for all nodes, such as a load balancer's.  Repeatable.",
 )
 @click.option(
     *("clients", "--client"),
@@ -92,7 +92,7 @@ from uring.cli.settings_file import default_path
     "--settings/--no-settings",
     "installs_settings",
     default=True,
-    help="Create a settings file for the new cluster, unless you have one.  [default: yes]",
+    help="Write a settings file for the new cluster, if none exists yet.  [default: yes]",
 )
 def init(
     hosts: tuple[Address, ...],

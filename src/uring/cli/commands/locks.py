@@ -60,8 +60,8 @@ def break_(client: Client, settings: Settings, name: str, token: int | None) -> 
     nothing happens if the lock has changed hands.
 
     The holder's lease is revoked, which deletes its keys.  Any later write that checks the holder's
-    fencing token fails.  The holder is told to stop, but its other work may continue briefly, or
-    indefinitely if the process hangs.
+    fencing token fails.  The holder is told to stop, but may keep running briefly, or indefinitely
+    if it hangs.
     """
     if not name:
         raise click.UsageError('NAME is empty; "uring locks" lists the names')

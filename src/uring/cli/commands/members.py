@@ -91,7 +91,7 @@ def add(client: Client, settings: Settings, node_id: int, address: str | None) -
 def promote(client: Client, settings: Settings, node_id: int) -> None:
     """Wait until a new member has caught up and become a voter.
 
-    Promotion itself is automatic.  The exit code is 4 if promotion takes longer than --timeout.
+    The leader promotes members automatically.  The exit code is 4 if --timeout expires first.
     """
     if not client.is_member(node_id):
         raise Stop(

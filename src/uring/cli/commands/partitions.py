@@ -146,7 +146,7 @@ def resize(client: Client, settings: Settings, name: str, count: int) -> None:
 @click.option(
     "--wait",
     type=Duration(),
-    help="Wait for the drain to finish; fail after this time.",
+    help="Wait for the drain to finish, and fail if it takes longer than this.",
 )
 @with_client
 def drain(client: Client, settings: Settings, name: str, worker: str, wait: float | None) -> None:

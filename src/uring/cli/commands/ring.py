@@ -57,7 +57,7 @@ def show_(client: Client, settings: Settings) -> None:
 @click.option(
     "--hold/--no-hold",
     default=None,
-    help="Reserve a dead worker's vnodes (the default), or reassign them without their data.",
+    help="Keep a dead worker's vnodes for it (the default), or reassign them without their data.",
 )
 @with_client
 def size(client: Client, settings: Settings, vnodes: int | None, hold: bool | None) -> None:

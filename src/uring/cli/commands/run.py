@@ -24,8 +24,8 @@ def run(name: str, command: tuple[str, ...]) -> None:
     For example, in a container: uring run jobs -- python worker.py
 
     If COMMAND is killed, its partitions fail over immediately.  You need this wrapper only if
-    COMMAND would otherwise be a container's first process, because that process's exit kills the
-    whole container.
+    COMMAND would be PID 1 in a container, where its death would also kill the helper process that
+    reports the crash.
 
     Signals are forwarded to COMMAND, and URING_PARTITIONS is set to NAME.  "uring run" exits with
     COMMAND's exit code.
