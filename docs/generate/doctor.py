@@ -21,7 +21,7 @@ _FINDINGS = {
         "Check the directory's path, owner and permissions.",
     ),
     Kind.PORT_TAKEN: (
-        "Another process uses the node's port. As root, the doctor always names that process.",
+        "Another process uses the node's port. Run the doctor as root to see which one.",
         "Choose another `--endpoint`. If the process is a proxy, check the node behind it.",
     ),
     Kind.WRONG_CLUSTER: (
@@ -34,8 +34,8 @@ _FINDINGS = {
         "deleting anything.",
     ),
     Kind.NO_QUORUM: (
-        "No majority of the voters is connected, so writes fail.",
-        "Start the listed voters. If their data is lost, [recover the "
+        "Writes fail because a majority of the voters cannot reach each other.",
+        "Start the voters that are down. If their data is lost, [recover the "
         "cluster](../operations/lost-quorum.md).",
     ),
     Kind.NO_LEADER: (
@@ -44,8 +44,8 @@ _FINDINGS = {
         "packet loss.",
     ),
     Kind.WIPED: (
-        "A member was started without its data. With `--bootstrap`, it may have created another "
-        "cluster.",
+        "A member was started without its data. If it used `--bootstrap`, it may have created a "
+        "second cluster.",
         "Mount the member's disk, or [remove it and add it again]"
         "(../operations/members.md#a-member-that-lost-its-disk).",
     ),
@@ -63,7 +63,8 @@ _FINDINGS = {
     ),
     Kind.CONNECTION_LIMIT: (
         "A node has too many connections, in total or from one address.",
-        "Find the responsible program, or raise the [limit](limits.md#adjustable-limits).",
+        "Find the program that opens so many connections, or raise the "
+        "[limit](limits.md#adjustable-limits).",
     ),
     Kind.ALARM: (
         "etcd, which stores the data, has raised the CORRUPT alarm.",
@@ -74,7 +75,8 @@ _FINDINGS = {
         "Transfer leadership away from the node. Look for other programs using the disk.",
     ),
     Kind.DISK_FULL: (
-        "The quota is used up, or free space is below twice the reserve, below "
+        "The quota is used up, or free space is low. Low means below twice `--disk-reserve-mb`, "
+        "below "
         f"{size(members.FREE_MIN)}, or below both {members.FREE_SHARE * 100:g} % and "
         f"{size(members.FREE_ENOUGH)}.",
         "[Make room](../operations/emergencies.md#when-the-disk-fills-up).",
@@ -94,7 +96,7 @@ _FINDINGS = {
     ),
     Kind.PAUSED: ("An operator has paused partitions.", "`uring partitions resume`"),
     Kind.IDLE: (
-        "A worker is not running the partitions that it owns. Its work has not started "
+        "A worker is not running the partitions that it owns. Either its work has not started "
         f"within {BEGIN_SECONDS:g} s ({BEGIN_BY_LOAD_SECONDS:g} s when balancing by load), or has "
         f"failed {FAILURES_REPORTED} times in a row, or the worker's key came from an import.",
         "Check the worker's log, and restart it.",
@@ -105,7 +107,7 @@ _FINDINGS = {
     ),
     Kind.NOT_STOPPING: (
         f"A partition should have moved {STOP_SECONDS:g} s ago, but its work has not stopped.",
-        "Restart the worker. Set `stop_within` to prevent this.",
+        "Restart the worker. Set `stop_within` to limit how long work may take to stop.",
     ),
     Kind.NOT_DRAINING: (
         "Drained workers keep their partitions, because no other worker can take them.",
@@ -113,7 +115,8 @@ _FINDINGS = {
     ),
     Kind.TOO_HEAVY: (
         "One partition's load exceeds a worker's fair share.",
-        "Run `uring partitions resize`. If one key causes the load, split its work across keys.",
+        "Add partitions with `uring partitions resize`. If one key causes the load, split its "
+        "work across keys.",
     ),
     Kind.OLD_KEEPER: (
         "On etcd, an older release is assigning the partitions, so load balancing, crash "
@@ -122,39 +125,41 @@ _FINDINGS = {
     ),
     Kind.CRASHING_JOB: (
         f"A job's process died in at least {SUSPECT_CRASHES} consecutive attempts.",
-        "Check the process and kernel logs. `uring schedules pause` or `uring timers cancel` "
+        "Check the worker's log and the kernel log. `uring schedules pause` or `uring timers "
+        "cancel` "
         "prevents further attempts.",
     ),
     Kind.HANGING_JOB: (
-        "The last run exceeded its `time_limit`, or a recurring timer is delaying its next run.",
-        "Find what blocks the job. Only killing the process stops a hung thread.",
+        "The last run exceeded its `time_limit`, or a recurring timer is still running when its "
+        "next run is due.",
+        "Find out where the job is stuck. To stop a hung thread, you must kill its process.",
     ),
     Kind.OVERDUE: (
-        f"A schedule or timer is {OVERDUE_SECONDS} s late: no process runs it, the previous run "
-        "is unfinished, or all workers are busy.",
+        f"A schedule or timer is {OVERDUE_SECONDS} s late. Either no worker is running, all "
+        "workers are busy, or the previous run has not finished.",
         "Start a worker, kill the hung job, or remove the job if it is unused.",
     ),
     Kind.FAILED_RUN: (
         "A schedule's or timer's last run failed.",
-        "Fix the cause. Then use `uring schedules run` or `uring timers retry`.",
+        "Fix the cause, then rerun the job with `uring schedules run` or `uring timers retry`.",
     ),
     Kind.LAGGING: (
         "A member's log is behind, because the member is unresponsive or slow.",
         "Resume the process if it is suspended, or check the network.",
     ),
     Kind.MEMBER_DOWN: (
-        "The other members cannot reach a member.",
+        "A member is unreachable from the rest of the cluster.",
         "Run the suggested start command, or check the network.",
     ),
     Kind.NOT_RUNNING: (
-        "The node whose options you passed is not running.",
+        "You passed a node's options to the doctor, but that node is not running.",
         "Run the suggested start command.",
     ),
     Kind.FOREIGN_BACKUPS: (
         "A member's `--backup-dir` has an unrelated cluster's backups. The node may have lost "
         "its disk and created an empty cluster.",
-        "Mount the disk, [restore](../operations/backups.md#restoring-a-backup) the other "
-        "cluster's backup, or move those files away.",
+        "Mount the node's data disk, or [restore](../operations/backups.md#restoring-a-backup) "
+        "one of those backups. If you do not need the backups, move them away.",
     ),
     Kind.FAILING_BACKUPS: (
         "A member's latest periodic backup failed, is hanging, or is older than two intervals.",
@@ -169,14 +174,14 @@ _FINDINGS = {
         "Run `chmod 700` on [the directory](../internals/disk.md#permissions).",
     ),
     Kind.CLOCK: (
-        f"A machine's clock differs by more than {CLOCK_SECONDS:g} s from most others, which "
-        "affects only certificates and log timestamps. Also reported if a worker's "
-        "[clock](schedules.md#clocks) is more than a minute ahead.",
+        f"A node's clock is over {CLOCK_SECONDS:g} s off from the other nodes', or a worker's "
+        "[clock](schedules.md#clocks) is over a minute ahead. A node's clock affects only "
+        "certificates and log timestamps.",
         "Correct the clock with `timedatectl` or `chronyc`.",
     ),
     Kind.TLS: (
-        "TLS prevents the doctor from connecting to a node.",
-        "Check the endpoint's scheme, and `--ca`, `--cert` and `--key`.",
+        "The doctor's TLS handshake with a node failed.",
+        "Check whether the endpoint needs `https://`. Also check `--ca`, `--cert` and `--key`.",
     ),
     Kind.UNAUTHORIZED: (
         "The doctor has no valid token.",

@@ -48,7 +48,9 @@ _FIXED = {
         "keys per lease": number(keyspace.LEASE_KEYS_MAX),
     },
     "Transactions": {
-        "comparisons, and separately each branch's operations": number(keyspace.TXN_OPERATIONS_MAX),
+        "comparisons per transaction, or operations per branch": number(
+            keyspace.TXN_OPERATIONS_MAX
+        ),
         "nesting depth": number(keyspace.TXN_DEPTH_MAX),
         "comparisons and operations at all levels": number(keyspace.TXN_PARTS_MAX),
         "a write request's size in the log": size(keyspace.COMMAND_BYTES_MAX),
@@ -103,7 +105,7 @@ _FIXED = {
         "a token's name": size(tokens.NAME_BYTES_MAX),
         "leases per page of `GET /lease` or `GET /locks`": number(keyspace.LEASES_SHOWN),
         "keys examined per listed lease": number(keyspace.LEASE_KEYS_SHOWN),
-        "a lock's value in these lists": size(lock_holders.LOCK_VALUE_BYTES),
+        "bytes shown of each listed lock's value": size(lock_holders.LOCK_VALUE_BYTES),
         "sets in `GET /timers` and `GET /assignments`": number(SETS_MAX),
         "failed timers examined per set": number(timer_views.EXAMINED_MAX),
         "timers listed or retried per request": number(timer_search.PAGE_TIMERS_MAX),
@@ -113,9 +115,11 @@ _FIXED = {
     },
     "Files": {
         "a TOML file": size(TOML_BYTES_MAX),
-        "a transaction or ring plan file": size(json_input.DOCUMENT_BYTES_MAX),
+        "a transaction or ring plan file (request limits also apply)": size(
+            json_input.DOCUMENT_BYTES_MAX
+        ),
         "imported keys sharing one lease": number(importer.GROUP_RECORDS_MAX),
-        "one JSON object in an import file": size(json_input.OBJECT_CHARACTERS_MAX),
+        "one JSON object in an import file of any size": size(json_input.OBJECT_CHARACTERS_MAX),
     },
 }
 

@@ -19,13 +19,13 @@ _OF_CLIENTS = {
     "URING_UP_DIR": "Where `uring up` registers its cluster, instead of `/tmp/uring-UID`",
     "URING_OUTPUT": "CLI only: `text` or `json`",
     "URING_SETTINGS": "CLI only: the [settings file](command-line.md#which-cluster)",
-    "URING_PATIENCE": "CLI only, deprecated: the total time to retry. If set, `URING_TIMEOUT` "
-    "limits each attempt",
+    "URING_PATIENCE": "CLI only, deprecated: how long to keep retrying. When this variable is "
+    "set, `URING_TIMEOUT` applies to each attempt",
 }
 _OF_NODES = {
     "URING_CONFIG": "The TOML options file, like `--config`",
     "URING_PEER_SECRET": "The nodes' shared secret, instead of `--peer-secret-file`",
-    "URING_HEALTH": "The address for the container image's health check",
+    "URING_HEALTH": "The address that the container image's health check probes",
 }
 _FOR_PROGRAMS = {
     "URING_LOCK_TOKEN": ("`uring lock`, `elect`, `cron`", "The fencing token"),

@@ -37,8 +37,8 @@ MEANINGS = {
     FAILED: "any other failure",
     LOST: "a lock was lost while it was held",
     FINDINGS: '"uring doctor" found a problem',
-    NOT_EXECUTABLE: "the program to run cannot be executed",
-    NO_COMMAND: "the program to run does not exist",
+    NOT_EXECUTABLE: "the program that you specified is not executable",
+    NO_COMMAND: "the program that you specified was not found",
     BY_SIGNAL: "a signal killed the program; the signal's number is added to 128",
     INTERRUPTED: "interrupted by Ctrl-C",
 }

@@ -34,7 +34,7 @@ class PeerLimits:
     silence_seconds: float = 5.0
     """Timeout for a new connection's first bytes, which identify its protocol."""
     undecided: int = 1024
-    """Maximum connections whose protocol is still unknown.  Beyond this, the oldest is closed."""
+    """Maximum connections whose protocol is still unknown.  New ones displace the oldest."""
     clients_per_address: int = 5000
     """Like ``connections``, but per client address."""
 

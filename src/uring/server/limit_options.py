@@ -19,9 +19,9 @@ class NodeLimits:
     """Limits of the commands that wait for an answer."""
 
     waiting_commands: int = 100_000
-    """Maximum pending commands from all clients.  Further commands receive 503."""
+    """Maximum pending commands from all clients.  Further commands fail with status 503."""
     waiting_bytes: int = 64 << 20
-    """Maximum total size of pending commands.  Further commands receive 503."""
+    """Maximum total size of pending commands.  Further commands fail with status 503."""
 
 
 GROUPS: dict[str, Any] = {"": Limits, "peer_": PeerLimits, "node_": NodeLimits}

@@ -90,7 +90,7 @@ class Settings:
         None, "Store all data in this etcd cluster: etcd://HOST:PORT,HOST:PORT"
     )
     data_dir: str = _option(None, "The data directory [default: ./raft-leveldb-<id>]", short="d")
-    advertise: str | None = _option(None, "HOST:PORT at which other nodes reach this one")
+    advertise: str | None = _option(None, "The HOST:PORT that other nodes use to reach this node")
     insecure: bool = _option(False, "Accept remote connections without TLS or peer authentication")
     client_ca: str | None = _option(None, "Require client certificates signed by this CA")
     peer_ca: str | None = _option(None, "Require peer certificates signed by this CA")
@@ -137,7 +137,7 @@ class Settings:
     backup_keep: int = _number(24, 1, 2**20, "Backups to keep in --backup-dir")
     cluster_name: str = _option("", "Name shown in the dashboard")
     disk_reserve_mb: int = _number(
-        128, 0, 2**30, "Reject new data when fewer MiB are free; 0 disables the check"
+        128, 0, 2**30, "Minimum free disk space for accepting new data, in MiB; 0 disables"
     )
     quota_mb: int = _number(
         0, 0, 2**30, "Maximum total size of keys and values, in MiB; 0 means unlimited"

@@ -28,10 +28,10 @@ _HISTOGRAMS = {
     "reactor_delay": ("reactor_delay_seconds", "Event loop delay"),
 }
 _COUNTERS = {
-    "commands": ("commands_applied", "Client commands applied, whichever node received them"),
+    "commands": ("commands_applied", "Client commands applied, including other nodes' commands"),
     "entries": ("entries_applied", "Log entries applied"),
     "leader_changes": ("leader_changes", "Times this node saw the leader change or disappear"),
-    "journal_waits": ("journal_waits", "Log writes that waited for a flush"),
+    "journal_waits": ("journal_waits", "Log writes that were throttled or waited for a flush"),
     "messages": ("websocket_messages", "WebSocket messages received"),
     "backups": ("backups", "Completed periodic backups"),
     "backup_failures": ("backup_failures", "Failed periodic backups"),
@@ -41,11 +41,11 @@ _PARTITION_DETAILS = {
     "partitions_set_aside": "Partitions set aside for crashing their workers",
     "partitions_too_heavy": "Partitions exceeding a worker's fair share of load",
     "partition_workers_drained": "Drained workers",
-    "partition_workers_on_probation": "Workers that receive no partitions after crashing",
+    "partition_workers_on_probation": "Workers denied partitions after repeated crashes",
     "partition_imbalance": "The busiest worker's load relative to its fair share",
 }
 _SCHEDULES = {
-    "overdue": ("schedule_overdue_seconds", "How overdue the next run is, or 0"),
+    "overdue": ("schedule_overdue_seconds", "How late the next run is; 0 if on time"),
     "failed": ("schedule_failed", "Whether the last run failed"),
     "crashes": ("schedule_crashes", "Consecutive attempts in which the process died"),
     "hanging": ("schedule_hanging", "Whether a run has timed out or is delaying the next run"),
@@ -55,7 +55,7 @@ _SCHEDULES = {
 _TIMERS = {
     "waiting": ("timers_waiting", "Timers not yet due"),
     "late": ("timers_late", f"Timers at least {OVERDUE_SECONDS} s overdue"),
-    "overdue": ("timers_overdue_seconds", "How overdue the oldest late timer is, or 0"),
+    "overdue": ("timers_overdue_seconds", "How late the most overdue timer is; 0 if none"),
     "running": ("timers_running", "Timers whose job is running"),
     "longest_run": ("timers_longest_run_seconds", "Age of the oldest running job"),
     "failed": ("timers_failed", "Timers whose last attempt failed"),
@@ -80,11 +80,11 @@ _GAUGES = {
     "cluster_version_supported": "The highest cluster version this node supports",
     "feature_level": "Alias of uring_cluster_version",
     "feature_level_supported": "Alias of uring_cluster_version_supported",
-    "backup_last_timestamp_seconds": "When the newest periodic backup was taken, or 0",
+    "backup_last_timestamp_seconds": "Time of the newest periodic backup; 0 if none",
     "backup_last_bytes": "Size of the newest periodic backup",
-    "backup_last_duration_seconds": "Duration of the last backup since startup",
+    "backup_last_duration_seconds": "Duration of this process's last backup",
     "backup_interval_seconds": "The backup interval, or 0 without --backup-dir",
-    "backup_foreign_clusters": "Unrelated clusters that have backups in --backup-dir",
+    "backup_foreign_clusters": "Number of other clusters with backups in --backup-dir",
     "disk_free_bytes": "Free space on the data disk; -1 if unknown",
     "uptime_seconds": "Seconds since the node started",
     "connections": "HTTP client connections",
@@ -108,7 +108,7 @@ class NodeCollector(Collector):
         for name, text in _GAUGES.items():
             yield _gauge(name, text, gauges.get(name, status.get(name, 0)))
         roles = {role: int(role == status["role"]) for role in ROLES}
-        yield _labelled("role", "1 for the node's current role", "role", roles)
+        yield _labelled("role", "1 for the current role, otherwise 0", "role", roles)
         yield _gauge("has_leader", "Whether the node has a leader", status["leader"] is not None)
         yield _gauge("faults", "Number of faults in /status", len(status["faults"]))
         yield _labelled("limit", "Current value of each --limit", "name", self.bounds)
