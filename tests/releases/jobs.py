@@ -1,23 +1,14 @@
 """Starts jobs_program.py, and checks that one version continues the jobs of another."""
 
 import json
-import os
 import select
 import subprocess
-import sys
 from contextlib import contextmanager
 
 from tests.releases import jobs_program
 from tests.releases.contents import TIMEOUT_SECONDS
 from tests.releases.jobs_program import DATA, ONCE, SCHEDULE, STATES, jobs_to_resume
-
-
-def environment_for(python):
-    """Return the variables for an interpreter.  A release must not import this checkout."""
-    environment = dict(os.environ)
-    if str(python) != sys.executable:
-        environment.pop("PYTHONPATH", None)
-    return environment
+from tests.support.programs import environment_for
 
 
 @contextmanager

@@ -55,6 +55,13 @@ class Postgres:
         """Return the rows of ``statements``, or their errors."""
         return self.run("psql", "-XAt", *options, self.url, text=statements, check=False).strip()
 
+    def rows(self, query: str) -> list[str]:
+        """Return a line for each row.  Raises AssertionError if the query fails."""
+        return self.run("psql", "-XAtc", query, self.url).splitlines()
+
+    def count(self, rows: str) -> int:
+        return int(self.psql(f"SELECT count(*) FROM {rows}"))
+
 
 def find_programs() -> Path | None:
     """Return the directory of PostgreSQL's programs, if it is installed."""

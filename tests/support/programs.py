@@ -1,14 +1,16 @@
-"""Finds programs, and runs them in the background."""
+"""Finds programs, runs them in the background, and kills and pauses them."""
 
 import os
 import shutil
 import signal
 import subprocess
 import sys
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from importlib.util import find_spec
+from pathlib import Path
 from unittest import SkipTest
 
+from contrib import ROOT, SOURCE
 from tests.support.patience import WAIT_SECONDS
 
 
@@ -30,6 +32,53 @@ def python(*arguments):
     return [sys.executable, *map(str, arguments)]
 
 
+def environment(directory, **variables):
+    """Return variables that lead to no cluster, database or broker of the developer."""
+    foreign = ("URING_", "CELERY_", "DJANGO_", "PG", "DATABASE_URL")
+    return {
+        **{name: value for name, value in os.environ.items() if not name.startswith(foreign)},
+        "PYTHONPATH": f"{SOURCE}{os.pathsep}{ROOT}",
+        "PYTHONUNBUFFERED": "1",
+        "URING_UP_DIR": f"{directory}/up",
+        **variables,
+    }
+
+
+def environment_for(python):
+    """Return the variables for an interpreter.  A release must not import this checkout."""
+    variables = dict(os.environ)
+    if str(python) != sys.executable:
+        variables.pop("PYTHONPATH", None)
+    return variables
+
+
+def children(pid):
+    """Return the processes that the main thread of a process has started.  Raises OSError."""
+    return [int(each) for each in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
+
+
+@contextmanager
+def paused(*pids):
+    for pid in pids:
+        os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        for pid in pids:
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGCONT)
+
+
+@contextmanager
+def killed(*programs):
+    """Kill programs or nodes, and start them again after the block."""
+    for each in programs:
+        each.kill()
+    yield
+    for each in programs:
+        each.start()
+
+
 class Program:
     """A process whose output is appended to the file ``log``.  ``options`` are Popen's.
 
@@ -40,6 +89,10 @@ class Program:
     def __init__(self, command, log, **options):
         self.command, self.log, self._options = command, log, options
         self.process = None
+
+    @property
+    def pid(self):
+        return self.process.pid
 
     @property
     def output(self):
@@ -53,17 +106,19 @@ class Program:
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(self.command, stdout=log, stderr=log, **self._options)
 
+    def send_signal(self, number):
+        self.process.send_signal(number)
+
     def stop(self):
         """Return the exit code after SIGTERM."""
-        self.process.terminate()
-        return self.process.wait(WAIT_SECONDS)
+        return stop_all([self])[0]
 
     def kill(self):
         if self.process is None:
             return
         if self._options.get("start_new_session"):
             with suppress(ProcessLookupError):
-                os.killpg(self.process.pid, signal.SIGKILL)
+                os.killpg(self.pid, signal.SIGKILL)
         self.process.kill()
         self.process.communicate()
 
@@ -73,3 +128,10 @@ class Program:
 
     def __exit__(self, *raised):
         self.kill()
+
+
+def stop_all(programs, seconds=WAIT_SECONDS):
+    """Send SIGTERM to all programs at the same time, and return their exit codes."""
+    for each in programs:
+        each.process.terminate()
+    return [each.process.wait(seconds) for each in programs]

@@ -1,7 +1,5 @@
 """Items are added, changed and removed, while workers and the leader are killed and paused."""
 
-import os
-import signal
 from collections import Counter
 from itertools import count, cycle
 from random import Random
@@ -10,6 +8,7 @@ from twisted.internet.defer import Deferred, gatherResults
 
 from tests.long.assignments.items import Items
 from tests.long.partitions.journal import now
+from tests.support.programs import paused
 from tests.support.waiting import TimedOut
 
 TTL = 3.0
@@ -67,13 +66,11 @@ class Run:
             await self._pause(leader.pid())
 
     async def _pause(self, pid):
-        os.kill(pid, signal.SIGSTOP)
-        await self.workers.sleep(self._random.uniform(0.5, 2 * TTL))
-        os.kill(pid, signal.SIGCONT)
+        with paused(pid):
+            await self.workers.sleep(self._random.uniform(0.5, 2 * TTL))
 
 
 async def run(workers, asked):
-    """Return figures and violations."""
     scenario, wrong = Run(workers, asked), []
     items = scenario.items
     async with items.client:

@@ -37,7 +37,7 @@ class Items:
     def __init__(self, workers):
         self.workers, self.expected = workers, {}
         self.journals = workers.journals = ItemJournals(workers.directory)
-        self.client = Client(*(node.address for node in workers.cluster.servers))
+        self.client = Client(*workers.endpoints)
         self._bots = self.client.assignments("bots")
         self._names = (f"w{number}" for number in count())
 

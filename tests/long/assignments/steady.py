@@ -4,8 +4,9 @@ from collections import Counter
 from functools import partial
 
 from tests.long.assignments.items import WORKERS, Items
-from tests.long.partitions.journal import now, percentile
+from tests.long.partitions.journal import now
 from tests.long.partitions.workers import PATIENCE_SECONDS
+from tests.long.runner import spread
 from tests.support.waiting import until
 from uring.recipes import assignments, partitions
 
@@ -45,7 +46,7 @@ async def add_items(items):
         await items.change(str(number), 0)
         await until(partial(is_served, journals, number), "a new item", PATIENCE_SECONDS)
         times.append(journals.owners[number].begin - began)
-    figure = f"{NEW_ITEMS} new items are served {summary(times)}"
+    figure = f"{NEW_ITEMS} new items are served after {spread(times)}"
     return figure, max(times) <= NEW_ITEM_SECONDS
 
 
@@ -80,10 +81,7 @@ async def kill_workers(items, kills):
         sizes.append(len(lost))
         await items.start_worker()
         await items.until_served(is_balanced=True)
-    figure = f"{kills} kills: {min(sizes)} to {max(sizes)} items are served again {summary(times)}"
+    figure = (
+        f"{kills} kills: {min(sizes)} to {max(sizes)} items are served again after {spread(times)}"
+    )
     return figure, max(times) <= TAKEOVER_SECONDS
-
-
-def summary(times):
-    median = percentile(times, 0.5)
-    return f"after {median * 1000:.0f} ms in the median, and {max(times) * 1000:.0f} ms at most"

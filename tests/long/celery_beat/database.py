@@ -20,7 +20,7 @@ from django_celery_beat.models import (
 
 from tests.long.celery_beat.processes import Beats
 from tests.long.celery_beat.settings import CELERY_URING_TTL
-from tests.long.recipes.cluster import spread
+from tests.long.runner import spread
 from tests.support.programs import python
 from tests.support.waiting import wait_until
 
@@ -34,7 +34,7 @@ def use_database(name, create=False):
         use_database("postgres")
         connection.cursor().execute(f"CREATE DATABASE {name} TEMPLATE postgres")
     connection.close()
-    os.environ["DATABASE"] = connection.settings_dict["NAME"] = name
+    os.environ["PGDATABASE"] = connection.settings_dict["NAME"] = name
 
 
 def add_row(name, **fields):

@@ -9,6 +9,7 @@ from django.db import transaction
 from tests.long.celery_beat.database import use_database
 from tests.long.celery_beat.processes import Beats
 from tests.long.celery_beat.project import app, note
+from tests.support.programs import stop_all
 from tests.support.waiting import wait_until
 from uring.integrations.celery import cancel_later, send_later
 
@@ -38,15 +39,14 @@ def add_tasks():
 def run(site):
     use_database("delayed", create=True)
     with Beats(site) as beats:
-        workers = {name: beats.worker(name) for name in "ab"}
+        workers = cycle([beats.worker(name) for name in "ab"])
         beats.add(), beats.add("uring")
         wait_until(lambda: len(app.control.ping()) == 2)
-        due, names = add_tasks(), cycle(workers)
+        due = add_tasks()
         while time.time() < due[COUNT - 1] + RESTART_SECONDS:
-            name = next(names)
-            workers[name].terminate()
-            workers[name].wait(60)
-            workers[name] = beats.worker(name)
+            worker = next(workers)
+            stop_all([worker], 60)
+            worker.start()
             time.sleep(RESTART_SECONDS)
         wait_until(
             lambda: not site.client.timers("long.celery.project.delayed-tasks").list(limit=1)

@@ -1,11 +1,11 @@
 """The Celery application.  It sends tasks slowly, and logs them."""
 
-import os
 import time
-from pathlib import Path
 
 from celery import Celery, signals
 from celery.schedules import BaseSchedule
+
+from tests.long.celery_beat import log
 
 PERIOD = 2
 SENDING_SECONDS = 0.3
@@ -23,19 +23,14 @@ app = Celery("program")
 app.conf.beat_schedule = {"tick": {"task": "tick", "schedule": Multiples()}}
 
 
-def note(kind, task_id):
-    with Path(os.environ["TASK_LOG"]).open("a") as log:
-        log.write(f"{kind} {os.getpid()} {time.time()} {task_id}\n")
-
-
 @app.task(name="tick", bind=True)
 def tick(task):
-    note("ran", task.request.id)
+    log("ran", task.request.id)
 
 
 @signals.before_task_publish.connect(sender="tick")
 def before(headers, **arguments):
-    note("sends", headers["id"])
+    log("sends", headers["id"])
     time.sleep(SENDING_SECONDS / 2)
 
 

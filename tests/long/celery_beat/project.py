@@ -2,17 +2,13 @@
 
 import os
 import time
-from pathlib import Path
 
 from celery import Celery, signals
 
+from tests.long.celery_beat import log
+
 app = Celery("project")
 app.config_from_object("django.conf:settings", namespace="CELERY")
-
-
-def log(kind, *words):
-    with Path(os.environ["TASK_LOG"]).open("a") as file:
-        file.write(f"{kind} {os.getpid()} {time.time()} {' '.join(words)}\n")
 
 
 @app.task(name="note", bind=True)

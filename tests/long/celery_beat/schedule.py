@@ -8,7 +8,8 @@ from itertools import pairwise
 
 from tests.long.celery_beat.processes import Beats
 from tests.long.celery_beat.program import PERIOD, SENDING_SECONDS
-from tests.long.recipes.cluster import spread
+from tests.long.runner import spread
+from tests.support.programs import killed
 from tests.support.waiting import wait_until
 
 
@@ -58,7 +59,7 @@ def kills(beats, count):
 
 def sigterm(beats):
     began = time.time()
-    victims = [beats.signal_sender(signal.SIGTERM)[0].wait(30) for _ in range(2)]
+    victims = [beats.signal_sender(signal.SIGTERM)[0].process.wait(30) for _ in range(2)]
     yield "SIGTERM during a sending ends beat with the code 0", victims == [0, 0]
     yield from beats.check_tasks(began)
     yield "it causes no copy", not beats.copies
@@ -66,28 +67,24 @@ def sigterm(beats):
 
 def outages(beats):
     """The only beat starts during each outage."""
-    beats.running.popitem()[1].terminate()
-    beats.redis.terminate()
-    beats.redis.wait()
+    beats.running.popitem()[1].send_signal(signal.SIGTERM)
+    beats.redis.stop()
     beats.add()
     beats.wait_joined()
     history = beats.site.client.schedule("celery/program/tick").history
     wait_until(lambda: history()[0].error and history()[0].attempt > 1)
-    beats.start_redis()
+    beats.redis.start()
     wait_until(lambda: not history()[0].error)
     yield (
         "a beat that starts without a broker repeats its sending",
         max(each.attempt for each in history()) > 2,
     )
     beats.next("ran")
-    for node in beats.site.nodes:
-        node.kill()
-    ended = beats.running.popitem()[1]
-    ended.terminate()
-    beats.add()
-    yield "SIGTERM ends beat without a cluster", ended.wait(30) == 0
-    for node in beats.site.nodes:
-        node.start()
+    with killed(*beats.site.nodes):
+        ended = beats.running.popitem()[1]
+        ended.send_signal(signal.SIGTERM)
+        beats.add()
+        yield "SIGTERM ends beat without a cluster", ended.process.wait(30) == 0
     sender = beats.next("sends")[1]
     yield "a beat that starts without a cluster sends when that is back", sender in beats.running
 

@@ -3,13 +3,7 @@
 import os
 
 DATABASES = {
-    "default": {
-        "ENGINE": "django.db.backends.postgresql",
-        "HOST": "127.0.0.1",
-        "PORT": os.environ["POSTGRES_PORT"],
-        "USER": "test",
-        "NAME": os.environ.get("DATABASE", "postgres"),
-    }
+    "default": {"ENGINE": "django.db.backends.postgresql", "NAME": os.environ["PGDATABASE"]}
 }
 INSTALLED_APPS = ["uring.integrations.django", "django_celery_beat"]
 SECRET_KEY = "for tests"

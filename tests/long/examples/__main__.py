@@ -5,20 +5,17 @@
 Every request must succeed, and no two may hold the same lock.
 """
 
-import argparse
-import signal
-import sys
-import tempfile
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from pathlib import Path
+from functools import partial
 
+from tests.long.deployment import run_deployed
 from tests.long.examples.checks import problems_of_ledger
 from tests.long.examples.programs import COMMANDS, running
+from tests.long.runner import Parser, none_of
 from tests.support.etcd import wait_until_healthy
-from tests.support.nodes import leader_of, running_nodes
-from tests.support.waiting import wait_until
+from tests.support.nodes import leader_of
 
 ACCOUNTS = 3
 VICTIMS = ("leader", "follower", "leader", "follower", "leader")
@@ -55,47 +52,19 @@ def load(program, nodes, requests):
     return confirmed, errors
 
 
-def check(name, nodes, requests, directory):
-    """Run one example, print the result, and return whether it has passed."""
-    ledger, log = directory / f"{name}.db", directory / f"{name}.log"
-    endpoints = [node.address for node in nodes]
-    began = time.monotonic()
-    try:
-        with running(name, endpoints, ledger, log) as program:
-            wait_until(program.is_ready, f"the start of {name}", ignoring=OSError)
-            confirmed, errors = load(program, nodes, requests)
-        problems = [f"{count} times: {error}" for error, count in errors.items()]
-        problems += problems_of_ledger(ledger, confirmed)
-    except Exception as error:
-        confirmed, problems = [], [repr(error)]
-    output = log.read_text(errors="replace")
-    if "Traceback" in output:
-        problems.append("the output has a traceback")
-    seconds = time.monotonic() - began
-    print(f"{name}: {len(confirmed)} of {requests} requests in {seconds:.0f} s", flush=True)
-    if problems:
-        print(*problems[:20], output[-6000:], sep="\n", flush=True)
-    return not problems
-
-
-def main():
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # which stops the example
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument("example", nargs="*", help=f"any of {', '.join(COMMANDS)} [all]")
-    parser.add_argument("--requests", type=int, default=1000, help="to each example [1000]")
-    options = parser.parse_args()
-    if unknown := set(options.example) - COMMANDS.keys():
-        parser.error(f"unknown: {', '.join(unknown)}. There are {', '.join(COMMANDS)}.")
-    with (
-        tempfile.TemporaryDirectory(prefix="uring-examples-") as place,
-        running_nodes(Path(place), 3) as nodes,
-    ):
-        names = options.example or COMMANDS
-        passed = [check(name, nodes, options.requests, Path(place)) for name in names]
-    return 0 if all(passed) else 1
+def checks(name, site, requests):
+    ledger, began = site.directory / "ledger.db", time.monotonic()
+    with running(name, site, ledger) as program:
+        confirmed, errors = load(program, site.nodes, requests)
+    print(f"{len(confirmed)} of {requests} requests in {time.monotonic() - began:.0f} s")
+    yield none_of("errors", [f"{count} times: {error}" for error, count in errors.items()])
+    yield none_of("problems of the ledger", problems_of_ledger(ledger, confirmed))
+    output = (site.directory / f"{name}.log").read_text(errors="replace")
+    yield "the output has no traceback", "Traceback" not in output
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    parser = Parser(__doc__, COMMANDS)
+    parser.add_argument("--requests", type=int, default=1000, help="to each example [1000]")
+    asked = parser.parse_args()
+    run_deployed(asked.scenarios, partial(checks, requests=asked.requests))

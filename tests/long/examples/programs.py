@@ -7,9 +7,8 @@ import sqlite3
 from contextlib import closing, contextmanager
 
 from bench.cluster import fetch
-from contrib import ROOT, SOURCE
 from contrib.cluster import free_ports
-from tests.support.programs import Program, python
+from tests.support.programs import python
 from tests.support.waiting import wait_until
 
 REQUEST_SECONDS = 120
@@ -69,19 +68,13 @@ class CeleryWorker:
 
 
 @contextmanager
-def running(name, endpoints, ledger, log):
+def running(name, site, ledger):
     """Start an example, and yield its client.  At the end, it must stop on SIGTERM."""
-    (port,) = free_ports(1)
+    (port,), log = free_ports(1), site.directory / f"{name}.log"
     program = CeleryWorker(ledger, log) if name.startswith("celery") else WebServer(port)
-    environment = {
-        **{name: value for name, value in os.environ.items() if not name.startswith("CELERY_")},
-        "URING_ENDPOINTS": ",".join(endpoints),
-        "LEDGER": str(ledger),
-        "PYTHONPATH": f"{SOURCE}{os.pathsep}{ROOT}",
-    }
+    os.environ["LEDGER"] = str(ledger)
     command = python("-m", *COMMANDS[name].format(port=port).split())
-    with Program(
-        command, log, env=environment, cwd=ledger.parent, start_new_session=True
-    ) as server:
-        yield program
-        server.stop()
+    server = site.start(name, command, start_new_session=True)
+    wait_until(program.is_ready, f"the start of {name}", ignoring=OSError)
+    yield program
+    server.stop()

@@ -11,7 +11,6 @@ from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
-from http.client import HTTPConnection
 from unittest import SkipTest
 from urllib.request import Request, urlopen
 
@@ -19,6 +18,7 @@ from attrs import define
 
 from tests.support.etcd import Server
 from tests.support.programs import find
+from tests.support.requests import request
 from tests.support.waiting import wait_until
 from uring.keyspace.limits import DELETED_KEYS_MAX, LEASE_KEYS_MAX, TXN_CHANGES_MAX
 from uring.store.cache import CACHE_BYTES
@@ -49,13 +49,7 @@ class Target:
 
     def post(self, address, path, body, status=200):
         """Return the body of the response.  It is not decoded, because it may be very large."""
-        connection = HTTPConnection(address, timeout=PATIENCE_SECONDS)
-        try:
-            connection.request("POST", path, json.dumps(body))
-            response = connection.getresponse()
-            data = response.read()
-        finally:
-            connection.close()
+        response, data = request(address, "POST", path, json.dumps(body), timeout=PATIENCE_SECONDS)
         if response.status != status:
             raise AssertionError(f"{path}: {response.status} instead of {status}: {data[:300]}")
         return data
@@ -163,9 +157,9 @@ def watches(node):
         node.etcd("kv/deleterange", prefix("watched/"))
         assert len(stream.read(30_000_000)) == 30_000_000
 
-    for name, request in requests.items():
+    for name, watch in requests.items():
         node.fill("watched/", DELETED_KEYS_MAX, 3000)
-        with urlopen(request, timeout=PATIENCE_SECONDS) as stream:
+        with urlopen(watch, timeout=PATIENCE_SECONDS) as stream:
             yield f"watch 30 MB as {name}", partial(delete, stream)
 
 

@@ -6,24 +6,17 @@ Each name must end in the state of its last commit, and each timer that was left
 one effect.  Then the cluster is down while requests fill the outbox with 10,000 rows.
 """
 
-import argparse
-import shutil
-import signal
 import subprocess
-import sys
-import tempfile
 import time
-from contextlib import ExitStack, suppress
-from pathlib import Path
+from contextlib import suppress
+from functools import partial
 
+from tests.long.deployment import run_deployed
 from tests.long.outbox import BACKLOG, TIMERS
-from tests.long.outbox.faults import cause_faults, killed, paused
-from tests.long.shop.processes import environment
-from tests.support.nodes import running_nodes
-from tests.support.postgres import running_postgres
-from tests.support.programs import Program, python
+from tests.long.outbox.faults import cause_faults
+from tests.long.runner import Parser, none_of
+from tests.support.programs import killed, paused, python
 from tests.support.waiting import TimedOut, wait_until
-from uring.client.sync import Client
 
 FRAMEWORKS = ("django", "sqlalchemy", "asyncio")
 DELAY_SECONDS_MAX, BACKLOG_SECONDS_MAX = 0.5, 30
@@ -51,118 +44,66 @@ WRONG_ROWS = {
 }
 
 
-class Stage:
-    """All servers and the workers, until ``stack`` is closed."""
-
-    def __init__(self, stack, directory, framework):
-        self._stack, self._directory, self._framework = stack, directory, framework
-        self.postgres = postgres = stack.enter_context(
-            running_postgres("track_commit_timestamp=on")
-        )
-        self.nodes = stack.enter_context(running_nodes(directory, 3))
-        addresses = ",".join(node.address for node in self.nodes)
-        self.client = stack.enter_context(Client(addresses, timeout=60))
-        self._variables = environment(
-            directory,
-            PGDATABASE=postgres.database,
-            PGHOST=postgres.host,
-            PGPORT=str(postgres.port),
-            PGUSER=postgres.user,
-            URING_ENDPOINTS=addresses,
-        )
-        postgres.psql(TABLES)
-        self.run("migrate")
-        self.workers = [self.start("worker", number) for number in range(2)]
-
-    def _command(self, role):
-        return python("-m", "tests.long.outbox.program", self._framework, role)
-
-    def run(self, role):
-        return subprocess.check_output(self._command(role), env=self._variables, timeout=300)
-
-    def start(self, role, number):
-        log = self._directory / f"{role}-{number}.log"
-        return self._stack.enter_context(Program(self._command(role), log, env=self._variables))
-
-    def count(self, rows):
-        return int(self.postgres.psql(f"SELECT count(*) FROM {rows}"))
+def command(framework, role):
+    return python("-m", "tests.long.outbox.program", framework, role)
 
 
-def check_faults(stage, transactions):
-    """Print what has happened, and return the problems."""
-    webs = [stage.start("web", number) for number in range(3)]
-    programs = webs + stage.workers
+def check_faults(site, postgres, webs, workers, transactions):
+    programs, count = webs + workers, postgres.count
 
     def is_over():
-        has_failed = any(each.has_exited for each in programs)
-        return has_failed or stage.count("transactions") >= transactions
+        return any(each.has_exited for each in programs) or count("transactions") >= transactions
 
-    faults = cause_faults(stage.nodes, webs, stage.workers, is_over)
-    problems = [f"{each.log.name} shows a crash" for each in programs if each.has_exited]
+    faults = cause_faults(site.nodes, webs, workers, is_over)
+    yield none_of("crashed programs", [each.log.name for each in programs if each.has_exited])
     for each in webs:
         each.kill()
     last = "SELECT name, token FROM history WHERE superseded IS NULL AND kind = 'distant'"
-    expected = dict(line.split("|") for line in stage.postgres.psql(last).split())
+    expected = dict(line.split("|") for line in postgres.rows(last))
 
     def differences():
-        stored = {timer.name: timer.data for timer in stage.client.timers(TIMERS).list()}
+        stored = {timer.name: timer.data for timer in site.client.timers(TIMERS).list()}
         return sorted(stored.items() ^ expected.items())
 
     with suppress(TimedOut):
-        wait_until(lambda: not stage.count("uring_outbox") and not differences(), interval=1)
-    if found := differences():
-        problems.append(f"timers that differ from their last commit: {found}")
-    for text, query in WRONG_ROWS.items():
-        if rows := stage.postgres.psql(query).split():
-            problems.append(f"{text}: {rows}")
+        wait_until(lambda: not count("uring_outbox") and not differences(), interval=1)
+    yield none_of("timers that differ from their last commit", differences())
+    yield from (none_of(text, postgres.rows(query)) for text, query in WRONG_ROWS.items())
     print(f"faults: {dict(faults)}")
     alone, rolled_back = "changes WHERE kind = 'left alone'", "transactions WHERE NOT is_committed"
     print(
-        f"transactions: {stage.count('transactions')}, rolled back: {stage.count(rolled_back)}; "
-        f"committed changes: {stage.count('changes')}, left alone: {stage.count(alone)}; "
-        f"effects: {stage.count('effects')}"
+        f"transactions: {count('transactions')}, rolled back: {count(rolled_back)}; "
+        f"committed changes: {count('changes')}, left alone: {count(alone)}; "
+        f"effects: {count('effects')}"
     )
-    return problems
 
 
-def check_outage(stage):
-    with paused([node.pid for node in stage.nodes]):  # which takes longer to notice than a crash
-        delay = float(stage.run("outage"))
-    rows = stage.count("uring_outbox")
-    with killed(stage.nodes):
+def check_outage(site, postgres, framework):
+    with paused(*(node.pid for node in site.nodes)):  # which takes longer to notice than a crash
+        delay = float(subprocess.check_output(command(framework, "outage"), timeout=300))
+    rows = postgres.count("uring_outbox")
+    with killed(*site.nodes):
         pass
     began = time.monotonic()
-    wait_until(lambda: not stage.count("uring_outbox"), "the backlog", 300, interval=0.5)
-    seconds, timers = time.monotonic() - began, len(stage.client.timers(BACKLOG).list())
-    print(f"outage: a request was delayed by {delay:.2f} s; {rows} rows took {seconds:.1f} s")
-    checks = {
-        "the request was too slow": delay <= DELAY_SECONDS_MAX,
-        "the relay was too slow": seconds <= BACKLOG_SECONDS_MAX,
-        f"{timers} timers of the backlog have arrived": timers == 10_000,
-    }
-    return [problem for problem, holds in checks.items() if not holds]
+    wait_until(lambda: not postgres.count("uring_outbox"), "the backlog", 300, interval=0.5)
+    seconds, timers = time.monotonic() - began, len(site.client.timers(BACKLOG).list())
+    yield f"the outage delays a request by {delay:.2f} s", delay <= DELAY_SECONDS_MAX
+    yield f"{rows} rows are relayed in {seconds:.1f} s", seconds <= BACKLOG_SECONDS_MAX
+    yield f"{timers} timers of the backlog have arrived", timers == 10_000
 
 
-def main():
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # which stops all servers
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument("framework", nargs="?", choices=FRAMEWORKS, help="[all]")
-    parser.add_argument("--transactions", type=int, default=5000, help="at least [5000]")
-    options, has_failed = parser.parse_args(), False
-    for framework in [options.framework] if options.framework else FRAMEWORKS:
-        directory = Path(tempfile.mkdtemp(prefix="uring-outbox-"))
-        print(f"{framework}: after a failure, the logs remain in {directory}", flush=True)
-        with ExitStack() as stack:
-            stage = Stage(stack, directory, framework)
-            problems = check_faults(stage, options.transactions) + check_outage(stage)
-        print(*problems or ["passed"], sep="\n", flush=True)
-        has_failed = has_failed or bool(problems)
-        if not problems:
-            shutil.rmtree(directory)
-    return 1 if has_failed else 0
+def checks(framework, site, transactions):
+    postgres = site.start_postgres("track_commit_timestamp=on")
+    postgres.psql(TABLES)
+    subprocess.run(command(framework, "migrate"), check=True, timeout=300)
+    workers = [site.start(f"worker-{n}", command(framework, "worker")) for n in range(2)]
+    webs = [site.start(f"web-{n}", command(framework, "web")) for n in range(3)]
+    yield from check_faults(site, postgres, webs, workers, transactions)
+    yield from check_outage(site, postgres, framework)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    parser = Parser(__doc__, FRAMEWORKS)
+    parser.add_argument("--transactions", type=int, default=5000, help="at least [5000]")
+    asked = parser.parse_args()
+    run_deployed(asked.scenarios, partial(checks, transactions=asked.transactions))

@@ -1,51 +1,27 @@
 """Kills and pauses web processes, workers, the leader, and the whole cluster."""
 
-import os
 import random
-import signal
 import time
 from collections import Counter
-from contextlib import contextmanager
 from itertools import cycle
 
 from tests.long.outbox import TTL_SECONDS
 from tests.support.nodes import leader_of
+from tests.support.programs import killed, paused
 from tests.support.waiting import wait_until
-
-
-@contextmanager
-def paused(pids):
-    for pid in pids:
-        os.kill(pid, signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        for pid in pids:
-            os.kill(pid, signal.SIGCONT)
-
-
-@contextmanager
-def killed(processes):
-    for each in processes:
-        each.kill()
-    try:
-        yield
-    finally:
-        for each in processes:
-            each.start()
 
 
 def cause_faults(nodes, webs, workers, is_over):
     """Cause each fault at least once, and return how often each has happened."""
     faults = {
-        "pause a web process": lambda: paused([random.choice(webs).process.pid]),
-        "kill a web process": lambda: killed([random.choice(webs)]),
-        "kill the leader": lambda: killed([leader_of(nodes)]),
-        "pause a worker": lambda: paused([random.choice(workers).process.pid]),
-        "kill a worker": lambda: killed([random.choice(workers)]),
-        "pause the leader": lambda: paused([leader_of(nodes).pid]),
-        "pause the cluster": lambda: paused([node.pid for node in nodes]),
-        "kill the cluster": lambda: killed(nodes),
+        "pause a web process": lambda: paused(random.choice(webs).pid),
+        "kill a web process": lambda: killed(random.choice(webs)),
+        "kill the leader": lambda: killed(leader_of(nodes)),
+        "pause a worker": lambda: paused(random.choice(workers).pid),
+        "kill a worker": lambda: killed(random.choice(workers)),
+        "pause the leader": lambda: paused(leader_of(nodes).pid),
+        "pause the cluster": lambda: paused(*(node.pid for node in nodes)),
+        "kill the cluster": lambda: killed(*nodes),
     }
     counts = Counter()
     for name in cycle(faults):

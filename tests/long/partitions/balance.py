@@ -19,8 +19,7 @@ def imbalance(workers):
     return max(totals.values()) / max(sum(rates) / WORKERS, max(rates))
 
 
-async def measure(workers):
-    """Return figures and violations."""
+async def measure(workers, asked):
     await workers.begin([f"w{number}" for number in range(WORKERS)])
     began, before = now(), imbalance(workers)
     await until(lambda: imbalance(workers) <= 1.2, "balance", BALANCING_SECONDS)

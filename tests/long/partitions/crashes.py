@@ -31,8 +31,7 @@ async def supervise(workers, seconds):
     return crashes
 
 
-async def bad_partition(workers):
-    """Return figures and violations."""
+async def bad_partition(workers, asked):
     await workers.begin([])
     for name in "abc":
         await workers.start(name)
@@ -41,7 +40,7 @@ async def bad_partition(workers):
     workers.journals.read()
     running, settled = {f"{name}-0" for name in workers.pids}, now()
     served = {part for part, each in workers.journals.owners.items() if each.worker in running}
-    words = ["-m", "uring", "-e", workers.cluster.servers[0].address, "doctor"]
+    words = ["-m", "uring", "-e", workers.endpoints[0], "doctor"]
     doctor = getProcessOutputAndValue(sys.executable, words, os.environ, reactor=workers.reactor)
     retries = await supervise(workers, 60)
     workers.journals.read()
@@ -64,8 +63,8 @@ async def bad_partition(workers):
     return figures, [*workers.journals.overlaps(), *(text for text, it in checks.items() if it)]
 
 
-async def crashing_worker(workers):
-    """Kill a named worker every two seconds.  Return figures and violations."""
+async def crashing_worker(workers, asked):
+    """Kill a named worker every two seconds."""
     await workers.begin(["a", "b", "c"])
     starts = []
     for _ in range(STARTS):

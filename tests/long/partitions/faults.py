@@ -8,7 +8,6 @@ import signal
 from collections import Counter
 from contextlib import suppress
 from itertools import count
-from pathlib import Path
 from random import Random
 from typing import Any
 
@@ -20,6 +19,7 @@ from tests.long.partitions.journal import now
 from tests.long.partitions.store import Store
 from tests.long.partitions.worker import Options
 from tests.long.partitions.workers import Workers
+from tests.support.programs import children
 from tests.support.waiting import TimedOut
 from uring.client import Client
 from uring.client.partitions import operator_actions
@@ -112,7 +112,9 @@ class Faults:
                 await self.workers.sleep(self.random.uniform(0, 1))
                 await self.start_worker()
             case "kill the witness":
-                _kill_children(self.workers.pids[victim])
+                with suppress(OSError):  # the worker or its witness has just ended
+                    for child in children(self.workers.pids[victim]):
+                        os.kill(child, signal.SIGKILL)
             case "pause":
                 self.workers.signal(victim, signal.SIGSTOP)
                 await self.workers.sleep(self.random.uniform(*PAUSE_SECONDS))
@@ -129,17 +131,8 @@ class Faults:
                 self.workers.signal(victim, signal.SIGUSR2)
 
 
-def _kill_children(pid: int) -> None:
-    try:
-        children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-        for child in children:
-            os.kill(int(child), signal.SIGKILL)
-    except OSError:  # the worker or its witness has just ended
-        return
-
-
-async def run(workers: Workers, number: int, seed: int, rate: float) -> Any:
-    """Return figures and violations."""
+async def run(workers: Workers, asked: Any) -> Any:
+    number, seed, rate = asked.faults, asked.seed, asked.rate
     faults, wrong = Faults(workers, Random(seed)), []
     store = Store(workers.directory)
     store.create()
@@ -148,7 +141,7 @@ async def run(workers: Workers, number: int, seed: int, rate: float) -> Any:
         await faults.start_worker()
     await workers.until_served()
     began = now()
-    async with Client(*(node.address for node in workers.cluster.servers)) as client:
+    async with Client(*workers.endpoints) as client:
         beside = [
             Deferred.fromCoroutine(each(client)) for each in (faults.count_moves, faults.steer)
         ]

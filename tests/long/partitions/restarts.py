@@ -1,17 +1,17 @@
 """Checks that restarts move no partition, and that other workers are not interrupted."""
 
-from __future__ import annotations
+from functools import partial
 
 from tests.long.partitions.journal import now, percentile
 from tests.long.partitions.worker import Options
-from tests.long.partitions.workers import Workers
+from tests.support.waiting import until
 
 WORKERS, PARTITIONS = 16, 1024
 OPTIONS = Options([], "", PARTITIONS, 10.0, is_named=True)
 
 
-async def restart(workers: Workers) -> tuple[list[str], list[str]]:
-    """Restart all workers, one by one.  Return figures and violations."""
+async def restart(workers, asked):
+    """Restart all workers, one by one."""
     names = [f"w{number}" for number in range(WORKERS)]
     await workers.begin(names)
     began = now()
@@ -19,8 +19,7 @@ async def restart(workers: Workers) -> tuple[list[str], list[str]]:
         own, stopped_at = workers.journals.owned_by(f"{name}-0"), now()
         await workers.stop(name)
         await workers.start(name)
-        while not workers.are_served_since(own, stopped_at):
-            await workers.sleep(0.01)
+        await until(partial(workers.are_served_since, own, stopped_at), name, interval=0.01)
     changes = list(workers.journals.changes(began))
     moved = sum(before.worker != after.worker for _, before, after in changes)
     silences = [after.begin - before.end for _, before, after in changes]
@@ -31,19 +30,19 @@ async def restart(workers: Workers) -> tuple[list[str], list[str]]:
     ], [f"{moved} partitions moved"] if moved else []
 
 
-async def join(workers: Workers, joins: int) -> tuple[list[str], list[str]]:
-    """Let another worker join and leave, ``joins`` times.  Return figures and violations."""
+async def join(workers, asked):
+    """Let another worker join and leave, ``--joins`` times."""
     await workers.begin([f"w{number}" for number in range(WORKERS)])
     began = now()
-    for number in range(joins):
+    for number in range(asked.joins):
         await workers.start(f"guest{number}", is_named=False)
         await workers.until_settled()
         await workers.stop(f"guest{number}")
         await workers.until_settled()
     changes = list(workers.journals.changes(began))
     interrupted = sum(before.worker == after.worker for _, before, after in changes)
-    fewest = 2 * joins * (PARTITIONS // (WORKERS + 1))
+    fewest = 2 * asked.joins * (PARTITIONS // (WORKERS + 1))
     return [
-        f"another worker joined and left {joins} times: {len(changes)} moves (at least {fewest} "
-        f"are necessary), {interrupted} other partitions interrupted"
+        f"another worker joined and left {asked.joins} times: {len(changes)} moves "
+        f"(at least {fewest} are necessary), {interrupted} other partitions interrupted"
     ], [f"{interrupted} interrupted"] if interrupted or len(changes) > fewest else []

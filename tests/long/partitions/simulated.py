@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import argparse
 import sys
 from collections import Counter
 from itertools import count, product
 
 from attrs import frozen
 
+from tests.long.runner import Parser
 from tests.partitions.fleet import Fleet, zipf
 
 SIZES = ((128, 4), (128, 8), (128, 16), (128, 32), (256, 8), (256, 16), (1024, 32))
@@ -137,15 +137,12 @@ def kill_at_random(partitions, workers, seconds_between, seed, kills=30):
     return Kills(bool(aside) or len(fleet.served()) < partitions, take_overs)
 
 
-def main(arguments):
-    parser = argparse.ArgumentParser(
-        prog="python -m tests.long.partitions.simulated", description=__doc__
-    )
-    parser.add_argument("parts", nargs="*", metavar="PART", help="balance, large, bad, kills")
+def main():
+    parser = Parser(__doc__, ("balance", "large", "bad", "kills"))
     parser.add_argument("--seeds", type=int, default=6)
     parser.add_argument("--first", type=int, default=0, help="the first seed")
-    asked, failures = parser.parse_args(arguments), 0
-    parts = asked.parts or ("balance", "large", "bad", "kills")
+    asked, failures = parser.parse_args(), 0
+    parts = asked.scenarios
     seeds = range(asked.first, asked.first + asked.seeds)
     sizes = [*(SIZES if "balance" in parts else ()), *([LARGE] if "large" in parts else ())]
     for (partitions, workers), skew in product(sizes, SKEWS):
@@ -184,4 +181,4 @@ def main(arguments):
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    main()

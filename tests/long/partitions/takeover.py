@@ -1,12 +1,9 @@
 """Measures the time from the end of a worker until others serve all of its partitions."""
 
-from __future__ import annotations
-
 from itertools import count
 
 from tests.long.partitions.journal import now, percentile
 from tests.long.partitions.worker import Options
-from tests.long.partitions.workers import Workers
 
 WORKERS, PARTITIONS = 16, 256
 FORGETTING_SECONDS = 0.3
@@ -15,8 +12,9 @@ LIMITS = (0.1, 0.3)
 """Seconds of the median, and of the 99th percentile."""
 
 
-async def measure(workers: Workers, kills: int) -> tuple[list[str], list[str]]:
-    """Kill a worker and start another one, ``kills`` times.  Return figures and violations."""
+async def measure(workers, asked):
+    """Kill a worker and start another one, again and again."""
+    kills = asked.kills if workers.options.has_witness else asked.joins
     names = (f"w{number}" for number in count())
     await workers.begin([next(names) for _ in range(WORKERS)])
     times = []

@@ -39,11 +39,14 @@ class Workers:
     """How many workers each of them has."""
 
     def __attrs_post_init__(self) -> None:
-        self.directory.mkdir(parents=True)
         self.options = evolve(self.options, directory=str(self.directory))
         self.cluster = Cluster.on_free_ports(3, self.directory, reactor=self.reactor)
         self.journals = Journals(self.directory)
         self.launcher = Launcher(self.reactor)
+
+    @property
+    def endpoints(self) -> list[str]:
+        return [server.address for server in self.cluster.servers]
 
     async def begin(self, names: Iterable[str]) -> None:
         await form(self.cluster)
@@ -58,8 +61,7 @@ class Workers:
 
     async def start(self, name: str, **options: Any) -> None:
         """Start a worker process."""
-        endpoints = [server.address for server in self.cluster.servers]
-        chosen = evolve(self.options, **{"name": name, "endpoints": endpoints, **options})
+        chosen = evolve(self.options, **{"name": name, "endpoints": self.endpoints, **options})
         self.members[name] = chosen.members
         self.pids[name] = await self.launcher.start(chosen)
 
@@ -84,7 +86,7 @@ class Workers:
         nodes = self.cluster.servers
         if not all(node.running for node in nodes):
             return None
-        async with Client(*(node.address for node in nodes)) as client:
+        async with Client(*self.endpoints) as client:
             status = await client.status()
         return next((node for node in nodes if node.node_id == status["leader"]), nodes[0])
 

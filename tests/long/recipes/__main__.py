@@ -1,11 +1,11 @@
-"""``python -m tests.long.recipes [RUN...]`` prints figures, and checks promises."""
+"""``python -m tests.long.recipes [SCENARIO...]`` prints figures, and checks promises."""
 
-import argparse
 import json
 import random
 import shutil
 import signal
 import sqlite3
+import subprocess
 import sys
 import time
 from bisect import bisect
@@ -13,9 +13,11 @@ from collections import Counter
 from contextlib import closing
 from itertools import cycle, pairwise
 
-from tests.long.recipes import rate_limits
-from tests.long.recipes.cluster import Site, spread
+from tests.long.deployment import run_deployed
+from tests.long.recipes import rate_limits, start_worker, wait_ready
 from tests.long.recipes.timers import timers
+from tests.long.runner import Parser, spread
+from tests.support.programs import paused, python
 from tests.support.waiting import wait_until
 
 TABLES = """
@@ -55,7 +57,7 @@ def faults(site, given):
     """Kill the processes of a schedule, and the leader."""
     create_tables(site)
     kills, pythons = given.kills, cycle([sys.executable, given.beside])
-    first = [site.worker("schedule", python=next(pythons)) for _ in range(3)]
+    first = [start_worker(site, "schedule", python=next(pythons)) for _ in range(3)]
     workers = {each.pid: each for each in first}
     killed, leader_kills = {}, []
     rounds, signals = kills // 2, [signal.SIGKILL, signal.SIGTERM]
@@ -70,11 +72,10 @@ def faults(site, given):
                 killed[victim.pid] = time.time()
             victim.send_signal(number)
         if count % 10 == 0:
-            leader_kills.append(time.time())
-            site.kill_leader()
+            leader_kills.append(site.kill_leader())
         time.sleep(0.2)
         for _ in victims:
-            new = site.worker("schedule", python=next(pythons))
+            new = start_worker(site, "schedule", python=next(pythons))
             workers[new.pid] = new
     catch_up(site)
     print(f"{kills} signals, {len(leader_kills)} kills of the leader")
@@ -120,13 +121,13 @@ def is_each_second_once(dues):
 
 def locks(site, given):
     """Kill the holders of a semaphore and of a shared lock, and the leader."""
-    holders = [site.worker("holder") for _ in range(9)]
+    holders = [start_worker(site, "holder") for _ in range(9)]
     for count in range(1, given.kills + 1):
-        site.wait_ready("holder", holders[:-1])
+        wait_ready(site, "holder", holders[:-1])
         time.sleep(random.uniform(0, 0.3))
         victim = holders.pop(random.randrange(len(holders)))
         victim.send_signal(random.choice([signal.SIGKILL, signal.SIGTERM]))
-        holders.append(site.worker("holder"))
+        holders.append(start_worker(site, "holder"))
         if count % 20 == 0:
             site.kill_leader()
     turns = {it[3]: it for it in site.events("holder", "limit", "reader", "writer")}.values()
@@ -141,26 +142,27 @@ def locks(site, given):
     yield "readers share, and a writer is alone", is_alone and most["reader"] > 1
 
 
+def uring(*words):
+    subprocess.run(python("-m", "uring", *words), stdout=subprocess.DEVNULL, check=True)
+
+
 def restore(site, given):
     """Stop a process during its run, and then restore an earlier backup while all keep running."""
     create_tables(site)
-    workers = {each.pid: each for each in (site.worker("schedule") for _ in range(2))}
-    site.wait_ready("schedule", workers.values())
-    stopped = workers[next_run(site)[1]]
-    stopped.send_signal(signal.SIGSTOP)
-    backup = site.directory / "backup"
-    site.uring("backup", backup)
-    history = site.client.schedule("tick", every=1).history
-    before = history()
-    next_run(site)
-    stopped.send_signal(signal.SIGCONT)
+    workers = {each.pid: each for each in (start_worker(site, "schedule") for _ in range(2))}
+    wait_ready(site, "schedule", workers.values())
+    backup, history = site.directory / "backup", site.client.schedule("tick", every=1).history
+    with paused(workers[next_run(site)[1]].pid):
+        uring("backup", backup)
+        before = history()
+        next_run(site)
     catch_up(site)
     for node in site.nodes:
         node.kill()
     data = site.nodes[0].server.data_dir
     shutil.rmtree(data)
     own = f"--advertise={site.addresses[0]}", f"--data-dir={data}"
-    site.uring("restore", backup, "--id=1", *own)
+    uring("restore", backup, "--id=1", *own)
     site.nodes[0].start()
     yield "the history is that of the backup", history() == before
     catch_up(site)
@@ -170,7 +172,7 @@ def restore(site, given):
 
 def many(site, given, role="many"):
     """Run 1000 schedules that are due at the same time in 10 blocking processes."""
-    site.wait_ready(role, [site.worker(role, str(given.every)) for _ in range(10)])
+    wait_ready(site, role, [start_worker(site, role, str(given.every)) for _ in range(10)])
 
     def are_created():
         return sum(each["processes"] for each in site.client.all_schedules()) == 10_000
@@ -199,12 +201,12 @@ def election(site, given):
     workers, delays = {}, []
     for _ in range(given.kills // 10):
         while len(workers) < 3:
-            new = site.worker("leader")
+            new = start_worker(site, "leader")
             workers[new.pid] = new
         wait_until(lambda: len(list(site.client.keys("boss/"))) == 3)
         terms = wait_until(lambda: site.events("leader", "leads"))
         seen, stopped_at = len(terms), time.time()
-        workers.pop(terms[-1][1]).terminate()
+        workers.pop(terms[-1][1]).send_signal(signal.SIGTERM)
         following = wait_until(lambda seen=seen: site.events("leader", "leads")[seen:])
         delays.append(following[0][2] - stopped_at)
     print(f"a successor leads after {spread(delays)}")
@@ -214,8 +216,7 @@ def election(site, given):
 def main():
     scenarios = faults, locks, restore, many, many_asyncio, election, timers
     runs = {each.__name__: each for each in (*scenarios, *rate_limits.SCENARIOS)}
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("runs", nargs="*", default=list(runs), help=", ".join(runs))
+    parser = Parser(__doc__, runs)
     parser.add_argument("--kills", type=int, default=200, help="signals, at least 20")
     parser.add_argument(
         "--beside",
@@ -228,15 +229,9 @@ def main():
     parser.add_argument("--timers", type=int, default=20_000, help="timers: their number")
     parser.add_argument("--rate", type=int, default=200, help="timers: how many are due a second")
     parser.add_argument("--seconds", type=int, default=40, help="the duration of calls at a limit")
-    given, has_failed = parser.parse_args(), False
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    for name in given.runs:
-        with Site() as site:
-            for promise, holds in runs[name](site, given):
-                print("ok:" if holds else "FAILED:", promise, flush=True)
-                has_failed |= not holds
-    return int(has_failed)
+    given = parser.parse_args()
+    run_deployed(given.scenarios, lambda name, site: runs[name](site, given))
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

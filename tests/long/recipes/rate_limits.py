@@ -5,7 +5,9 @@ import random
 import time
 from functools import partial
 
+from tests.long.recipes import start_worker, wait_ready
 from tests.support.nodes import leader_of
+from tests.support.programs import killed
 from tests.support.waiting import wait_until
 from uring.client.rate_limits.rate_limit import LATE_SECONDS
 from uring.errors import UringError
@@ -31,19 +33,19 @@ def fail_over(site):
     """Kill the leader, restart it, and return the time for which the cluster had none."""
     node = leader_of(site.nodes)
     began = time.time()
-    node.kill()
-    leader_of([each for each in site.nodes if each is not node])
-    seconds = time.time() - began
-    node.start()
-    return seconds
+    with killed(node):
+        leader_of([each for each in site.nodes if each is not node])
+        return time.time() - began
 
 
 def share_limit(site, given, rate, burst, wait):
     """Eight processes want ten times the limit.  Each one that is killed is replaced."""
     role = "caller"
-    start = partial(site.worker, role, str(rate), str(burst), str(wait), str(10 * rate / PROCESSES))
+    start = partial(
+        start_worker, site, role, str(rate), str(burst), str(wait), str(10 * rate / PROCESSES)
+    )
     callers = [start() for _ in range(PROCESSES)]
-    site.wait_ready(role, callers)
+    wait_ready(site, role, callers)
     began, kills, leaderless = time.time(), 0, 0
     while time.time() < began + given.seconds:
         time.sleep(random.uniform(0.5, 1.5) * KILL_SECONDS)
@@ -90,7 +92,7 @@ def limited_timers(site, given):
     timers, count = site.client.timers("limited"), 5000
     timers.set_many({str(number): {"after": 0} for number in range(count)})
     for _ in range(2):
-        site.worker("limited")
+        start_worker(site, "limited")
     wait_until(lambda: not timers.list(limit=1), seconds=180, interval=0.5)
     attempts, ended = site.events("limited", "began"), site.events("limited", "granted")
     seconds = ended[-1][2] - attempts[0][2]
@@ -115,11 +117,11 @@ def postponed(site, given):
     def is_running():
         return any(it["running"] for it in site.client.all_timers() + site.client.all_schedules())
 
-    worker = site.worker("postponing", "first")
+    worker = start_worker(site, "postponing", "first")
     wait_until(lambda: len(first_runs("postponed")) == 8 and not is_running(), ignoring=UringError)
     worker.kill()
     cancelled = [timers.cancel(f"{way}/cancelled") for way in ("snoozed", "retried")]
-    site.worker("postponing", "successor", python=given.beside)
+    start_worker(site, "postponing", "successor", python=given.beside)
     wait_until(lambda: kept <= first_runs("finished").keys())
     time.sleep(3)
     before, after = first_runs("postponed"), first_runs("finished")

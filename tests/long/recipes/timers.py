@@ -1,20 +1,20 @@
 """Timers that are set, replaced and cancelled while their workers and the leader fail."""
 
 import json
-import os
 import random
 import re
-import signal
 import time
 from collections import Counter, defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
+from functools import partial
 from itertools import cycle, pairwise
 from threading import Event
 from typing import NamedTuple
 
-from tests.long.recipes.cluster import spread
-from tests.support.nodes import leader_of
+from tests.long.recipes import start_worker
+from tests.long.runner import spread
+from tests.support.programs import paused, stop_all
 from tests.support.waiting import wait_until
 from uring.recipes.timers import Keys
 
@@ -42,7 +42,7 @@ class Attempt(NamedTuple):
         return self.name, self.version, self.due
 
 
-class Program:
+class Application:
     """Sets and cancels timers, and notes what must come of that."""
 
     def __init__(self, client):
@@ -114,10 +114,11 @@ class Faults:
 
     def __init__(self, site):
         self.site = site
-        self.workers = [site.worker("timers") for _ in range(WORKERS)]
+        self.workers = [start_worker(site, "timers") for _ in range(WORKERS)]
         self.killed, self.paused = set(), set()
         self.of_leader = {"killed": [], "paused": []}
-        self._leader_faults = cycle([self._kill_leader, self._pause_leader])
+        pause_leader = partial(site.pause_leader, LEADER_PAUSE_SECONDS)
+        self._leader_faults = cycle([("killed", site.kill_leader), ("paused", pause_leader)])
         wait_until(lambda: len(self._processes(KEYS.worker)) == WORKERS)
 
     def _processes(self, prefix):
@@ -128,66 +129,47 @@ class Faults:
     def strike(self):
         """Pause a worker until it has lost its runs; meanwhile, another one and the leader fail."""
         wait_until(lambda: self._processes(KEYS.worker) >= {each.pid for each in self.workers})
-        paused, killed = random.sample(self.workers, 2)
-        self.paused.add(paused.pid)
-        paused.send_signal(signal.SIGSTOP)
-        time.sleep(random.uniform(0, 1))
-        self.killed.add(killed.pid)
-        killed.kill()
-        self.workers[self.workers.index(killed)] = self.site.worker("timers")
-        time.sleep(random.uniform(0, 1))
-        next(self._leader_faults)()
-        wait_until(lambda: paused.pid not in self._processes(KEYS.run))
-        time.sleep(random.uniform(0, 1))
-        paused.send_signal(signal.SIGCONT)
+        sleeper, victim = random.sample(self.workers, 2)
+        self.paused.add(sleeper.pid)
+        with paused(sleeper.pid):
+            time.sleep(random.uniform(0, 1))
+            self.killed.add(victim.pid)
+            victim.kill()
+            victim.start()
+            time.sleep(random.uniform(0, 1))
+            kind, fault = next(self._leader_faults)
+            self.of_leader[kind].append(fault())
+            wait_until(lambda: sleeper.pid not in self._processes(KEYS.run))
+            time.sleep(random.uniform(0, 1))
         time.sleep(2)
-
-    def _kill_leader(self):
-        node = leader_of(self.site.nodes)
-        self.of_leader["killed"].append(time.time())
-        node.kill()
-        node.start()
-
-    def _pause_leader(self):
-        process = leader_of(self.site.nodes).pid
-        self.of_leader["paused"].append(time.time())
-        os.kill(process, signal.SIGSTOP)
-        try:
-            time.sleep(LEADER_PAUSE_SECONDS)
-        finally:
-            os.kill(process, signal.SIGCONT)
 
 
 def timers(site, given):
     """Run timers, and change some of them, while workers and the leader are killed and paused."""
-    program, faults = Program(site.client), Faults(site)
+    app, faults = Application(site.client), Faults(site)
     end = time.time() + given.timers / given.rate
     with ThreadPoolExecutor() as threads:
-        setting = threads.submit(program.set_all, given.timers, given.rate)
-        changing = threads.submit(program.keep_changing)
-        replacing = threads.submit(program.keep_replacing_waiting)
+        setting = threads.submit(app.set_all, given.timers, given.rate)
+        changing = threads.submit(app.keep_changing)
+        replacing = threads.submit(app.keep_replacing_waiting)
         try:
             time.sleep(3)
             while time.time() < end or not setting.done():
                 faults.strike()
             setting.result()
-            wait_until(lambda: replacing.done() or program.have_run_once(), seconds=DRAIN_SECONDS)
+            wait_until(lambda: replacing.done() or app.have_run_once(), seconds=DRAIN_SECONDS)
         finally:
-            program.is_over.set()
+            app.is_over.set()
         changing.result(), replacing.result()
-    wait_until(
-        program.have_run_once, seconds=DRAIN_SECONDS
-    )  # there may have been a last replacement
-    recurred_until = program.end_recurring()
-    yield "no worker has ended by itself", all(each.poll() is None for each in faults.workers)
-    for each in faults.workers:
-        each.terminate()
-    yield "they stop after SIGTERM", all(each.wait(90) == 0 for each in faults.workers)
+    wait_until(app.have_run_once, seconds=DRAIN_SECONDS)  # there may have been a last replacement
+    recurred_until = app.end_recurring()
+    yield "no worker has ended by itself", not any(each.has_exited for each in faults.workers)
+    yield "they stop after SIGTERM", not any(stop_all(faults.workers, 90))
     yield "no key is left", not list(site.client.keys(KEYS.prefix))
     attempts = [read_attempt(*each[1:]) for each in site.events("timers", "began")]
     effects = read_effects(site, attempts)
-    yield from check_effects(program, attempts, effects, recurred_until)
-    yield from check_changes(program, attempts, effects)
+    yield from check_effects(app, attempts, effects, recurred_until)
+    yield from check_changes(app, attempts, effects)
     yield from check_faults(site, faults, attempts)
 
 
@@ -201,20 +183,20 @@ def read_effects(site, attempts):
     return {by_key[each.key]: each.created for each in site.client.keys("effects/")}
 
 
-def check_effects(program, attempts, effects, recurred_until):
+def check_effects(app, attempts, effects, recurred_until):
     needed, allowed = set(), set()
-    for (name, version), due in program.due.items():
+    for (name, version), due in app.due.items():
         if name.startswith("again-"):
             times = range(int(due), int(time.time()) + 1, EVERY)
             allowed |= {(name, version, each) for each in times}
             needed |= {(name, version, each) for each in times if each <= recurred_until}
         else:
             allowed.add((name, version, due))
-            if version == 2 or name not in program.withdrawn:
+            if version == 2 or name not in app.withdrawn:
                 needed.add((name, version, due))
     counts = Counter(each.run for each in effects)
     delays = [each.began - each.due for each in attempts]
-    print(f"{len(program.due)} timers, {len(attempts)} attempts, {len(effects)} effects")
+    print(f"{len(app.due)} timers, {len(attempts)} attempts, {len(effects)} effects")
     print(f"late by {spread(delays)}")
     yield "each run has an effect", needed <= counts.keys()
     yield "none has two", set(counts.values()) == {1}
@@ -232,11 +214,11 @@ def check_effects(program, attempts, effects, recurred_until):
     )
 
 
-def check_changes(program, attempts, effects):
+def check_changes(app, attempts, effects):
     """A token is the revision of its claim."""
-    withdrawn = program.withdrawn
+    withdrawn = app.withdrawn
     former = [each for each in attempts if each.version == 1 and each.name in withdrawn]
-    replaced = {name for name, version in program.due if version == 2}
+    replaced = {name for name, version in app.due if version == 2}
     during_run = replaced & {
         each.name
         for each in former

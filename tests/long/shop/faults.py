@@ -6,13 +6,11 @@ import random
 import signal
 import time
 from collections import Counter
-from contextlib import suppress
 from itertools import cycle
-from pathlib import Path
 
 from tests.long.shop import REPORT_SECONDS
 from tests.support.etcd import wait_until_healthy
-from tests.support.nodes import leader_of
+from tests.support.programs import children, paused
 from tests.support.waiting import TimedOut, wait_until
 from uring.recipes.schedules.keys import STATE
 
@@ -23,8 +21,8 @@ LONG_PAUSE_SECONDS = 11
 
 
 class Faults:
-    def __init__(self, nodes, client, web, workers):
-        self._nodes, self._client, self._web, self._workers = nodes, client, web, workers
+    def __init__(self, site, web, workers):
+        self._site, self._web, self._workers = site, web, workers
         self.counts = Counter()
 
     def run(self, is_over):
@@ -40,13 +38,12 @@ class Faults:
             self.counts[fault.__name__.replace("_", " ")] += 1
 
     def kill_leader(self):
-        node = self._leader()
-        node.kill()
-        time.sleep(1)
-        node.start()
+        wait_until_healthy(self._site.nodes)  # so that the cluster can lose its leader
+        self._site.kill_leader(1)
 
     def pause_leader(self):
-        _pause(self._leader().pid, PAUSE_SECONDS)
+        wait_until_healthy(self._site.nodes)
+        self._site.pause_leader(PAUSE_SECONDS)
 
     def kill_worker(self):
         worker = self._busy_worker()
@@ -55,25 +52,22 @@ class Faults:
         worker.start()
 
     def pause_worker(self):
-        _pause(self._busy_worker().process.pid, PAUSE_SECONDS)
+        with paused(self._busy_worker().pid):
+            time.sleep(PAUSE_SECONDS)
 
     def kill_web_worker(self):
-        os.kill(self._web_worker(), signal.SIGKILL)
+        os.kill(random.choice(children(self._web.pid)), signal.SIGKILL)
 
     def pause_web_worker(self):
-        _pause(self._web_worker(), LONG_PAUSE_SECONDS)
-
-    def _leader(self):
-        """Return the leader as soon as the cluster can lose it."""
-        wait_until_healthy(self._nodes)
-        return leader_of(self._nodes)
+        with paused(random.choice(children(self._web.pid))):
+            time.sleep(LONG_PAUSE_SECONDS)
 
     def _busy_worker(self):
         """Return the worker that has just begun a report, at a random point of this run."""
-        by_pid = {str(worker.process.pid): worker for worker in self._workers}
+        by_pid = {str(worker.pid): worker for worker in self._workers}
 
         def busy():
-            state = json.loads(self._client.get(STATE + "report"))
+            state = json.loads(self._site.client.get(STATE + "report"))
             return by_pid.get((state.get("current") or {}).get("process", " ").split(" ")[1])
 
         try:
@@ -82,18 +76,3 @@ class Faults:
             return random.choice(self._workers)
         time.sleep(random.uniform(0, REPORT_SECONDS / 2))
         return worker
-
-    def _web_worker(self):
-        master = self._web.process.pid
-        return int(
-            random.choice(Path(f"/proc/{master}/task/{master}/children").read_text().split())
-        )
-
-
-def _pause(pid, seconds):
-    os.kill(pid, signal.SIGSTOP)
-    try:
-        time.sleep(seconds)
-    finally:
-        with suppress(ProcessLookupError):
-            os.kill(pid, signal.SIGCONT)

@@ -5,27 +5,22 @@
 Each trial must expire once, unless its tenant has subscribed, and each tenant must get one report.
 """
 
-import argparse
 import os
 import random
 import signal
 import subprocess
-import sys
-import tempfile
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from http.client import HTTPException
 from pathlib import Path
 
 from contrib.cluster import free_ports
+from tests.long.deployment import run_deployed
+from tests.long.runner import Parser, none_of
 from tests.long.trials.service import TRIALS, ask, environment
-from tests.support.nodes import running_nodes
-from tests.support.postgres import running_postgres
-from tests.support.programs import Program, python
+from tests.support.programs import children, python
 from tests.support.waiting import wait_until
-from uring.client.sync import Client
 
 TRIAL_SECONDS, REPORT_SECONDS, KILLS = 10, 15, 5
 WRONG_ROWS = {
@@ -56,27 +51,21 @@ def sign_up(port, number):
 
 
 def workers_of(web):
-    children = Path(f"/proc/{web.process.pid}/task/{web.process.pid}/children").read_text().split()
-    return [int(it) for it in children if b"spawn_main" in Path(f"/proc/{it}/cmdline").read_bytes()]
+    found = children(web.pid)
+    return [pid for pid in found if b"spawn_main" in Path(f"/proc/{pid}/cmdline").read_bytes()]
 
 
-def check(stack, directory, tenants):
-    (port,), postgres = free_ports(1), stack.enter_context(running_postgres())
-    nodes = ",".join(node.address for node in stack.enter_context(running_nodes(directory, 3)))
-    stack.enter_context(Client(nodes, timeout=60)).put("trials/seconds", str(TRIAL_SECONDS))
+def checks(site, tenants):
+    (port,), postgres = free_ports(1), site.start_postgres()
+    site.client.put("trials/seconds", str(TRIAL_SECONDS))
     url = postgres.url.replace("postgresql", "postgresql+psycopg")
-    options = {
-        "env": environment(directory, DATABASE_URL=url, URING_ENDPOINTS=nodes),
-        "cwd": TRIALS,
-    }
-    subprocess.run(python("-m", "trials.database"), check=True, **options)
+    os.environ.update(environment(site.directory), DATABASE_URL=url)
+    subprocess.run(python("-m", "trials.database"), check=True, cwd=TRIALS)
     command = python("-m", "uvicorn", "trials.app:app", "--workers=3", f"--port={port}")
-    web = stack.enter_context(
-        Program(command, directory / "log", start_new_session=True, **options)
-    )
+    web = site.start("web", command, start_new_session=True, cwd=TRIALS)
 
     def has(count, rows):
-        return int(postgres.psql(f"SELECT count(*) FROM {rows}")) >= count
+        return postgres.count(rows) >= count
 
     with ThreadPoolExecutor(4) as callers:
         signing_up = callers.map(partial(sign_up, port), range(tenants))
@@ -88,21 +77,11 @@ def check(stack, directory, tenants):
     wait_until(lambda: not has(1, "tenants WHERE state = 'trial'"), "the expiries", interval=1)
     wait_until(lambda: has(tenants, "messages WHERE text LIKE '%report%'"), "reports", interval=1)
     web.stop()
-    return [f"{text}: {rows}" for text, sql in WRONG_ROWS.items() if (rows := postgres.psql(sql))]
-
-
-def main():
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # which stops all servers
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument("--tenants", type=int, default=500, help="that sign up [500]")
-    tenants = parser.parse_args().tenants
-    with tempfile.TemporaryDirectory(prefix="uring-trials-") as directory, ExitStack() as stack:
-        problems = check(stack, Path(directory), tenants)
-    print(*problems or [f"passed: {tenants} tenants, {KILLS} kills"], sep="\n")
-    return 1 if problems else 0
+    yield from (none_of(text, postgres.rows(query)) for text, query in WRONG_ROWS.items())
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    parser = Parser(__doc__)
+    parser.add_argument("--tenants", type=int, default=500, help="that sign up [500]")
+    asked = parser.parse_args()
+    run_deployed(["trials"], lambda _, site: checks(site, asked.tenants))

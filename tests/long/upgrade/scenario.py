@@ -15,7 +15,7 @@ from tests.long.upgrade.participant import END, PARTITIONS, PREFIX, SHARED_LOCK
 from tests.long.upgrade.programs import CURRENT, TIMERS_VERSION, MixedCluster
 from tests.releases import jobs
 from tests.support.nodes import form
-from tests.support.programs import Program
+from tests.support.programs import Program, environment_for
 from tests.support.waiting import TimedOut, until
 from uring.client import Client
 from uring.keyspace.state_machine import StateMachine
@@ -94,7 +94,7 @@ class Upgrade:
         path = self.directory / f"{name}.notes"
         path.touch()
         command = [python, "-P", Path(module.__file__), name, path, *self.endpoints]
-        options = {"env": jobs.environment_for(python), "stdin": subprocess.PIPE}
+        options = {"env": environment_for(python), "stdin": subprocess.PIPE}
         self.programs[name] = Program(command, self.directory / f"{name}.log", **options)
         self.programs[name].start()
         return checks.Notes(name, path)
