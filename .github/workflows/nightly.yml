@@ -23,6 +23,7 @@ jobs:
           - package
           - docs
           - tutorial
+          - assignments
           - celery
           - etcd-faults
           - examples
@@ -30,12 +31,14 @@ jobs:
           - flood
           - fuzz
           - limits
+          - outbox
           - partitions
           - placement
           - recipes
           - schema
           - shop
           - soak
+          - trials
           - upgrade
           - watching
         include:

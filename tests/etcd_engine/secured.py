@@ -134,10 +134,7 @@ class SecuredEtcd(ExitStack):
         self.call(_CHANGE_PASSWORD, m.AuthenticateRequest(name, password))  # it has these fields
 
     def pause(self, number):
-        self.members[number].process.send_signal(signal.SIGSTOP)
-
-    def resume(self, number):
-        self.members[number].process.send_signal(signal.SIGCONT)
+        self.members[number].send_signal(signal.SIGSTOP)
 
     def replace(self, number):
         """Replace a member by one without data, which is a learner at first."""

@@ -15,6 +15,7 @@ from contrib import SOURCE, sandbox
 from contrib.sandbox import run
 from tests.manual.pages import ROOT, blocks
 from tests.manual.terminal import Terminal
+from tests.support.namespaces import add_bridge, add_namespace
 from tests.support.patience import WAIT_SECONDS
 from tests.support.waiting import wait_until
 
@@ -43,26 +44,14 @@ class Machines:
 
     def __init__(self, folder):
         self.folder, self.terminals = folder, {}
-        for path in ("/run", "/mnt"):
-            run("mount", "-t", "tmpfs", "none", path)
+        run("mount", "-t", "tmpfs", "none", "/mnt")
         Path("/mnt/backups").mkdir()
         self.resolve(ADDRESSES.items())
         run("mount", "--bind", str(folder / "hosts"), "/etc/hosts")
-        for words in ("set lo up", "add lan type bridge", "set lan up"):
-            run("ip", "link", *words.split())
-        run("ip", "address", "add", "10.99.0.9/24", "dev", "lan")
+        add_bridge("10.99.0.9")
         for name, address in ADDRESSES.items():
-            (folder / name).mkdir()
-            for words in (
-                f"netns add {name}",
-                f"link add {name} type veth peer name eth0 netns {name}",
-                f"link set {name} master lan up",
-                f"-n {name} address add {address}/24 dev eth0",
-                f"-n {name} link set eth0 up",
-                f"-n {name} link set lo up",
-            ):
-                run("ip", *words.split())
-        for name in ("admin", "bin"):
+            add_namespace(name, address, link=name)
+        for name in (*ADDRESSES, "admin", "bin"):
             (folder / name).mkdir()
         (folder / "bin/scp").write_text(SCP)
         (folder / "bin/scp").chmod(0o755)

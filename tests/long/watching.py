@@ -5,12 +5,8 @@ python -m tests.long.watching --changes 100000 --disconnects 100 --kills 10
 
 from __future__ import annotations
 
-import argparse
 import random
-import sys
-import tempfile
 import time
-from pathlib import Path
 from typing import Any
 
 from attrs import define, field
@@ -18,6 +14,7 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.task import deferLater, react
 
 from contrib.cluster import Cluster
+from tests.long.runner import Parser, Report, none_of
 from tests.support.nodes import running_cluster
 from tests.support.waiting import until
 from uring.client import Change, Client, Snapshot, Watch
@@ -128,35 +125,24 @@ class Trial:
         return found
 
 
-async def _main(reactor: Any, asked: argparse.Namespace) -> None:
-    directory = Path(tempfile.mkdtemp(prefix="uring-watching-"))
-    async with running_cluster(directory, 3) as cluster:
-        seed = asked.seed if asked.seed is not None else int(time.time())
-        trial = Trial(
-            cluster, reactor, asked.changes, asked.disconnects, asked.kills, random.Random(seed)
-        )
-        began = time.monotonic()
-        await trial.run()
-        print(
-            f"seed {seed}: {len(trial.seen)} changes told in {time.monotonic() - began:.0f} s, "
-            f"{trial.dropped} connections dropped, {trial.killed} nodes killed"
-        )
-        for mistake in trial.mistakes():
-            print(mistake)
-        if trial.mistakes():
-            raise SystemExit(1)
-
-
-def main(arguments: list[str]) -> None:
-    """Run one trial; exit with 1 if anything was missed or told twice."""
-    parser = argparse.ArgumentParser(description=__doc__)
+async def main(reactor: Any) -> None:
+    parser = Parser(__doc__)
     parser.add_argument("--changes", type=int, default=100_000)
     parser.add_argument("--disconnects", type=int, default=100)
     parser.add_argument("--kills", type=int, default=10)
-    parser.add_argument("--seed", type=int)
-    asked = parser.parse_args(arguments)
-    react(_main, [asked])
+    parser.add_argument("--seed", type=int, default=int(time.time()))
+    asked = parser.parse_args()
+    with Report() as report, report.scenario("watching") as directory:
+        async with running_cluster(directory, 3) as cluster:
+            began, chance = time.monotonic(), random.Random(asked.seed)
+            trial = Trial(cluster, reactor, asked.changes, asked.disconnects, asked.kills, chance)
+            await trial.run()
+        print(
+            f"seed {asked.seed}: {len(trial.seen)} changes in {time.monotonic() - began:.0f} s, "
+            f"{trial.dropped} connections dropped, {trial.killed} nodes killed"
+        )
+        report.check([none_of("mistakes", trial.mistakes())])
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    react(main)

@@ -10,7 +10,6 @@ from tests.long.partitions.journal import Journals
 from tests.long.partitions.workers import PATIENCE_SECONDS
 from tests.support.waiting import until
 from uring.client import Client
-from uring.errors import UringError
 
 WORKERS, WRITERS = 8, 32
 
@@ -62,12 +61,12 @@ class Items:
 
     async def change(self, name, data):
         """Add or change an item; remove it if ``data`` is None."""
-        while True:
-            try:
-                await (self._bots.remove(name) if data is None else self._bots.add(name, data))
-                break
-            except UringError:
-                await self.workers.sleep(0.1)
+
+        async def is_changed():
+            await (self._bots.remove(name) if data is None else self._bots.add(name, data))
+            return True
+
+        await until(is_changed, f"a change of the item {name}", interval=0.1)
         self.expected[name] = data
 
     async def states(self):

@@ -1,7 +1,6 @@
 """Runs the services that ``docker compose config`` finds in the projects."""
 
 import json
-import subprocess
 import sys
 from contextlib import contextmanager
 from pathlib import Path
@@ -10,7 +9,7 @@ from contrib.sandbox import run, works
 from tests.long.containers.checks import Cluster, passed, uring
 from tests.long.containers.engine import PATIENCE, Container
 from tests.long.containers.image import CHECKOUT
-from tests.support.programs import find
+from tests.support.programs import Program, find
 from tests.support.waiting import wait_until
 
 
@@ -48,13 +47,10 @@ def published(service, node):
     command = [sys.executable, "-m", "twisted", "portforward", f"--host={node.address}"]
     command.append(f"--port=tcp:{port['published']}:interface={port['host_ip']}")
     command.append(f"--dest_port={port['target']}")
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
-        try:
-            connect = f"echo > /dev/tcp/{port['host_ip']}/{port['published']}"
-            wait_until(lambda: works("bash", "-c", connect), "the published port", PATIENCE)
-            yield
-        finally:
-            process.kill()
+    with Program(command, node.log.with_suffix(".forwarding")):
+        connect = f"echo > /dev/tcp/{port['host_ip']}/{port['published']}"
+        wait_until(lambda: works("bash", "-c", connect), "the published port", PATIENCE)
+        yield
 
 
 def development(engine):

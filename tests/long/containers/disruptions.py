@@ -2,8 +2,6 @@
 
 import os
 import re
-import signal
-import subprocess
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -13,7 +11,7 @@ from tests.long.containers.checks import passed
 from tests.long.containers.engine import PATIENCE
 from tests.long.containers.image import CHECKOUT
 from tests.long.etcd_clients.control_plane import controller_manager, scheduler
-from tests.support.programs import find
+from tests.support.programs import Program, find
 from tests.support.waiting import wait_until
 
 PODS = "/api/v1/namespaces/uring/pods"
@@ -96,15 +94,11 @@ def _upgrade(server, folder):
         "KUBECONFIG": str(server.kubeconfig),
         "PATH": f"{Path(find('kubectl')).parent}:{os.environ['PATH']}",
     }
-    command = ["bash", "-c", script]
-    with subprocess.Popen(command, cwd=folder, env=environment, start_new_session=True) as upgrade:
-        try:
-            _hold(lambda: images(["uring-2"]) == ["1", "1"], 15)
-            wait_until(lambda: images() == ["2"] * 3, "the upgrade", 3 * PATIENCE)
-            assert upgrade.wait(PATIENCE) == 0
-        finally:
-            with suppress(ProcessLookupError):
-                os.killpg(upgrade.pid, signal.SIGKILL)
+    options = {"cwd": folder, "env": environment, "start_new_session": True}
+    with Program(["bash", "-c", script], folder / "upgrade.log", **options) as upgrade:
+        _hold(lambda: images(["uring-2"]) == ["1", "1"], 15)
+        wait_until(lambda: images() == ["2"] * 3, "the upgrade", 3 * PATIENCE)
+        assert upgrade.process.wait(PATIENCE) == 0, upgrade.output
     passed("the guide's upgrade waits for a pod that is not ready, and keeps the quorum")
 
 

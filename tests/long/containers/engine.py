@@ -11,6 +11,8 @@ from attrs import define, field
 
 from contrib.sandbox import run
 from tests.long.containers.image import Image, entering
+from tests.support.namespaces import add_bridge, add_namespace
+from tests.support.programs import children
 
 PATIENCE = 120
 
@@ -25,10 +27,7 @@ class Engine:
     _names: dict = field(factory=dict, init=False)
 
     def __attrs_post_init__(self):
-        run("mount", "-t", "tmpfs", "tmpfs", "/run")  # for the names of network namespaces
-        run("ip", "link", "set", "lo", "up")
-        run("ip", "link", "add", "hub", "up", "type", "bridge")
-        run("ip", "address", "add", "10.78.0.1/24", "dev", "hub")
+        add_bridge("10.78.0.1")
         self.publish("127.0.0.1", ["localhost"])
 
     @property
@@ -44,13 +43,8 @@ class Engine:
     def new_address(self):
         """Return an address that nobody has had.  It is also the name of its namespace."""
         number = next(self._numbers)
-        address, link = f"10.78.0.{number}", f"link{number}"
-        run("ip", "netns", "add", address)
-        run("ip", "link", "add", link, "type", "veth", "peer", "eth0", "netns", address)
-        run("ip", "link", "set", link, "master", "hub", "up")
-        run("ip", "-n", address, "address", "add", f"{address}/24", "dev", "eth0")
-        for each in ("lo", "eth0"):
-            run("ip", "-n", address, "link", "set", each, "up")
+        address = f"10.78.0.{number}"
+        add_namespace(address, address, f"link{number}")
         return address
 
     def release(self, address):
@@ -121,9 +115,8 @@ class Container:
 
     def stop(self, number=signal.SIGTERM, seconds=30):
         """Send a signal to the first process, and return its exit code."""
-        pid = self.process.pid
-        for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split():
-            os.kill(int(child), number)
+        for child in children(self.process.pid):
+            os.kill(child, number)
         code = self.process.wait(seconds)
         self.engine.release(self.address)
         return code

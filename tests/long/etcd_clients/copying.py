@@ -22,9 +22,7 @@ def check(directory: Path) -> int:
     with ExitStack() as stack:
         servers: list[Server] = []
         for number, kind in enumerate(("etcd", "uring", "etcd")):
-            place = directory / str(number)
-            place.mkdir()
-            servers += stack.enter_context(RUNNING[kind](place, 1))
+            servers += stack.enter_context(RUNNING[kind](directory / str(number), 1))
         for number in range(KEYS):
             key, value = (b64encode(each).decode() for each in (b"\xff%d" % number, b"\0" * number))
             servers[0].call("kv/put", key=key, value=value)

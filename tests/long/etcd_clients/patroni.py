@@ -259,9 +259,4 @@ def run(kind: str, directory: Path) -> int:
 def check(directory: Path) -> int:
     """Return the number of lost rows."""
     directory.chmod(0o755)
-    lost = 0
-    for kind in ("etcd", "uring"):
-        place = directory / kind
-        place.mkdir()
-        lost += run(kind, place)
-    return lost
+    return sum(run(kind, directory / kind) for kind in RUNNING)

@@ -59,7 +59,6 @@ def check(directory: Path) -> int:
         failed = {}
         for kind in ("etcd", "uring"):
             place = directory / f"{name}-{kind}"
-            place.mkdir()
             with RUNNING[kind](place, 1) as (server,):
                 failed[kind], summary = run(os.environ[name], tests, server, place)
             print(f"{name} with {kind}: {summary}", flush=True)

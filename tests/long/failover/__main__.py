@@ -1,6 +1,5 @@
 """Measure fail-over through the real clients, and print each time beside its target."""
 
-import argparse
 import logging
 import os
 import sys
@@ -12,30 +11,27 @@ from twisted.python.failure import Failure
 
 from tests.long.failover import faults, slow
 from tests.long.failover.stage import Report, Stage
+from tests.long.runner import Parser
 
 PARTS = {"faults": faults.measure, "slow": slow.slow_link, "load": slow.full_load}
 
 
-def main(arguments):
-    parser = argparse.ArgumentParser(prog="python -m tests.long.failover", description=__doc__)
-    parser.add_argument("parts", nargs="*", metavar="part", help=f"{', '.join(PARTS)} [all]")
+def main():
+    parser = Parser(__doc__, PARTS)
     parser.add_argument("--nodes", type=int, choices=(3, 5), help="[faults: both; otherwise 3]")
     parser.add_argument("--minutes", type=float, default=0.5, help="the duration of the load")
     parser.add_argument("--only", default="", help="the faults whose names contain this text")
-    asked = parser.parse_args(arguments)
-    if unknown := set(asked.parts) - set(PARTS):
-        parser.error(f"no such part: {', '.join(unknown)}")
-
+    asked = parser.parse_args()
     logging.getLogger("uring").setLevel(logging.ERROR)  # closed clients warn about their locks
 
     def run():
         report = Report()
-        for part in asked.parts or PARTS:
+        for part in asked.scenarios:
             for size in [asked.nodes] if asked.nodes else [3, 5] if part == "faults" else [3]:
                 with tempfile.TemporaryDirectory() as directory, Stage(size, directory) as stage:
                     PARTS[part](stage, report, asked)
-        print(f"{report.misses} of {report.count} targets are missed")
-        return report.misses
+        print(f"{report.failures} of {report.count} targets are missed")
+        return report.failures
 
     def end(outcome):
         """Threads that wait for the reactor would keep the process alive after a signal."""
@@ -51,4 +47,4 @@ def main(arguments):
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    main()

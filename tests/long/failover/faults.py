@@ -30,7 +30,7 @@ def measure(stage, report, asked):
     }
     for name, run in (runs | {"an outage longer than the TTL": _outage}).items():
         if asked.only in name:
-            report.section(f"{stage.size} nodes, {name}")
+            print(f"\n{stage.size} nodes, {name}")
             run(stage, report, f"{name}/")
             stage.close_users()
 
@@ -48,10 +48,10 @@ def _lose(stage, report, prefix, who, fault):
     writers = {"a write": users()}
     if leader in lost:
         writers["a write at a follower"] = users(followers[:1])
-    watches = {kind: (user, user.watch(f"{prefix}news")) for kind, user in users().items()}
+    watches = {kind: user.watch(f"{prefix}news") for kind, user in users().items()}
     # Without a leader, no lease can be renewed.
     ttl = 10.0 if leader in lost else TTL
-    held = {kind: (user, user.hold(f"{prefix}held-{kind}", ttl)) for kind, user in users().items()}
+    held = {kind: user.hold(f"{prefix}held-{kind}", ttl) for kind, user in users().items()}
     gates = [other.hold(prefix + kind, 60) for kind in KINDS]
     waiters = {
         kind: stage.timed(partial(it.hold, prefix + kind, 60)) for kind, it in users().items()
@@ -68,7 +68,7 @@ def _lose(stage, report, prefix, who, fault):
         what: {kind: stage.timed(partial(_put, user)) for kind, user in group.items()}
         for what, group in writers.items()
     }
-    reads = {kind: stage.timed(partial(_read, *each)) for kind, each in watches.items()}
+    reads = {kind: stage.timed(partial(_read, each)) for kind, each in watches.items()}
     new = _new_clients(stage, lost, other, worker, f"{prefix}witness") if hangs else {}
     prober = stage.user("blocking", [healthy], timeout=0.1, retry=False)
     recovered(lambda: prober.client.put(f"{prefix}news", "1"))
@@ -92,17 +92,16 @@ def _lose(stage, report, prefix, who, fault):
         subprocess.run([*command, "put", "a", "b"], check=True, stdout=subprocess.DEVNULL)
         report.row("uring put", {"": time.monotonic() - started}, 0.5 + 0.5 * len(lost))
     time.sleep(max(0.0, began + min(ttl, 5) + 1 - time.monotonic()))
-    losses = {kind: user.do(lambda it=it: not it.is_held) for kind, (user, it) in held.items()}
-    report.row(f"lost leases of {ttl:g} s", losses, 0)
+    report.row(f"lost leases of {ttl:g} s", {kind: not it.is_held for kind, it in held.items()}, 0)
     stage.heal()
 
 
 def _put(user):
-    user.do(lambda: user.client.put("a", "b"))
+    user.client.put("a", "b")
 
 
-def _read(user, watch):
-    if user.do(lambda: watch.read(PATIENCE)) is None:
+def _read(watch):
+    if watch.read(PATIENCE) is None:
         raise TimeoutError("the watch has got nothing")
 
 
@@ -132,12 +131,9 @@ def _outage(stage, report, prefix):
             elected[user.kind].append(time.monotonic())
             return leadership.wait_lost()
 
-        async def lead_async(leadership):
-            await lead(leadership)
-
-        election = user.do(lambda: user.client.election(prefix + user.kind, ttl=OUTAGE_TTL))
-        elections.append((user, election))
-        user.do(lambda: election.run(lead_async if user.kind in ("asyncio", "Twisted") else lead))
+        election = user.client.election(prefix + user.kind, ttl=OUTAGE_TTL)
+        elections.append(election)
+        election.run(user.flavour.work(lead))
 
     for kind in KINDS:
         stage.timed(partial(run, stage.user(kind, stage.endpoints([0], kind))))
@@ -148,5 +144,5 @@ def _outage(stage, report, prefix):
     began = time.monotonic()
     recovered(lambda: all(len(times) > 1 for times in elected.values()))
     report.row("an election", {kind: times[1] - began for kind, times in elected.items()}, 3)
-    for user, election in elections:
-        user.do(election.stop)
+    for election in elections:
+        election.stop()

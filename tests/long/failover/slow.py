@@ -22,19 +22,19 @@ TASKS = 64
 
 
 def slow_link(stage, report, asked):
-    report.section(f"{stage.size} nodes, 1 Mbit/s and a round trip of {ROUND_TRIP * 1000:g} ms")
+    print(f"\n{stage.size} nodes, 1 Mbit/s and a round trip of {ROUND_TRIP * 1000:g} ms")
     stage.roles()
     users = {}
     for kind in KINDS:
         link = partial(Link, has_websockets=kind != "REST", rate=RATE, delay=ROUND_TRIP / 2)
-        links = [in_reactor(partial(link, server.port)) for server in stage.servers]
+        links = [in_reactor(link, server.port) for server in stage.servers]
         users[kind] = stage.user(kind, [each.endpoint for each in links])
     locks = {kind: user.hold(kind, TTL) for kind, user in users.items()}
     moves = {kind: user.moves for kind, user in users.items()}
 
     def transfer(user):
-        user.do(lambda: user.client.put(f"large/{user.kind}", LARGE))
-        user.do(lambda: user.client.get(f"large/{user.kind}"))
+        user.client.put(f"large/{user.kind}", LARGE)
+        user.client.get(f"large/{user.kind}")
 
     began = time.monotonic()
     transfers = {kind: stage.timed(partial(transfer, user)) for kind, user in users.items()}
@@ -45,7 +45,7 @@ def slow_link(stage, report, asked):
 
 def full_load(stage, report, asked):
     """One process for each node writes, reads and takes locks as fast as it can."""
-    report.section(f"{stage.size} nodes, full load without faults for {asked.minutes:g} minutes")
+    print(f"\n{stage.size} nodes, full load without faults for {asked.minutes:g} minutes")
     stage.roles()
     addresses = [server.address for server in stage.servers]
     users = {kind: stage.user(kind, stage.endpoints([], kind)) for kind in KINDS}
@@ -99,8 +99,7 @@ def _printing_client_log():
 
 def _report_stability(report, users, locks, moves):
     report.row("moves", {kind: user.moves - moves[kind] for kind, user in users.items()}, 0)
-    lost = {kind: users[kind].do(lambda it=it: not it.is_held) for kind, it in locks.items()}
-    report.row("lost leases", lost, 0)
+    report.row("lost leases", {kind: not it.is_held for kind, it in locks.items()}, 0)
 
 
 def _load(seconds, endpoints):

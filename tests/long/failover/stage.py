@@ -1,76 +1,49 @@
 """A cluster behind relays, and its clients.  All of this is used outside the reactor's thread."""
 
-import asyncio
-import inspect
 import math
-import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from functools import cache
 
 from twisted.internet import reactor
-from twisted.internet.defer import Deferred
-from twisted.internet.threads import blockingCallFromThread
 
 from contrib import Cluster
 from contrib.relay import Network
+from tests.client.all_classes.flavours import Asyncio, Sync, Twisted
+from tests.long import runner
 from tests.long.failover.links import Link
 from tests.support.nodes import form
 from tests.support.waiting import wait_until
-from uring.client import Client, sync
-from uring.client.asyncio import Client as AsyncioClient
 from uring.errors import UringError
 
 KINDS = ("blocking", "asyncio", "Twisted", "REST")
 """REST is the blocking client behind a proxy without WebSockets."""
 PATIENCE = 20.0
-
-
-async def _result(function):
-    result = function()
-    return await result if inspect.isawaitable(result) else result
-
-
-def in_reactor(function):
-    return blockingCallFromThread(reactor, lambda: Deferred.fromCoroutine(_result(function)))
-
-
-@cache
-def _loop():
-    loop = asyncio.new_event_loop()
-    threading.Thread(target=loop.run_forever, daemon=True).start()
-    return loop
-
-
-def in_asyncio(function):
-    return asyncio.run_coroutine_threadsafe(_result(function), _loop()).result()
+_FLAVOURS = {"asyncio": Asyncio(), "Twisted": Twisted()}
+in_reactor = _FLAVOURS["Twisted"].call
 
 
 class User:
-    """A client with default options.  ``do`` calls a function in its loop, and waits for it."""
+    """A client with default options, whose methods block."""
 
     def __init__(self, kind, endpoints, **options):
-        create, self.do = {
-            "asyncio": (AsyncioClient, in_asyncio),
-            "Twisted": (Client, in_reactor),
-        }.get(kind, (sync.Client, lambda function: function()))
-        self.kind, self.client = kind, create(*endpoints, **options)
+        self.kind, self.flavour = kind, _FLAVOURS.get(kind, Sync())
+        self.client = self.flavour.client(*endpoints, **options)
 
     @property
     def moves(self):
         """How often the client has given up a node or a connection."""
-        core = getattr(self.client, "_core", self.client)
-        return self.do(lambda: core._context.transport.moves)
+        core = self.client._wrapped if self.kind in _FLAVOURS else self.client._core
+        return core._context.transport.moves
 
     def watch(self, prefix):
-        watch = self.do(lambda: self.client.watch(prefix=prefix))
-        self.do(watch.start)
-        recovered(lambda: self.do(lambda: watch.is_connected))
+        watch = self.client.watch(prefix=prefix)
+        watch.start()
+        recovered(lambda: watch.is_connected)
         return watch
 
     def hold(self, name, ttl):
-        lock = self.do(lambda: self.client.lock(name, ttl=ttl, witness=False))
-        self.do(lock.acquire)
+        lock = self.client.lock(name, ttl=ttl, witness=False)
+        lock.acquire()
         return lock
 
 
@@ -79,20 +52,12 @@ def recovered(condition):
     return wait_until(condition, seconds=PATIENCE, ignoring=UringError)
 
 
-class Report:
-    def __init__(self):
-        self.count = self.misses = 0
-
-    def section(self, title):
-        print(f"\n{title}", flush=True)
-
+class Report(runner.Report):
     def row(self, what, figures, target):
         """Print the figure of each kind of client, none of which may exceed the target."""
-        is_missed = max(figures.values()) > target
-        self.count, self.misses = self.count + 1, self.misses + is_missed
         shown = "  ".join(f"{kind} {round(each, 2):g}" for kind, each in figures.items())
-        verdict = "MISSED" if is_missed else "met"
-        print(f"  {what:30} target {round(target, 2):<4g} {verdict:6}  {shown}", flush=True)
+        text = f"{what:30} target {round(target, 2):<4g} {shown}"
+        self.check([(text, max(figures.values()) <= target)])
 
 
 class Stage:
@@ -155,7 +120,7 @@ class Stage:
     def close_users(self):
         users, self._users = self._users, []
         for user in users:
-            user.do(user.client.close)
+            user.client.close()
 
     def timed(self, work):
         """Begin ``work`` in a thread; return the future of the time of its end."""
@@ -187,7 +152,7 @@ class Stage:
 
     def pause(self, nodes):
         for node in nodes:
-            in_reactor(lambda node=node: self.servers[node].signal("STOP"))
+            in_reactor(self.servers[node].signal, "STOP")
 
     def cut_off(self, nodes):
         """Drop all data between each of these nodes and the other nodes."""

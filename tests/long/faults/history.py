@@ -51,11 +51,6 @@ class Fault:
     members: int = 1
     """and how many there were."""
 
-    @property
-    def majority(self) -> bool:
-        """Whether, as far as this fault goes, a majority could still work together."""
-        return 2 * self.down < self.members
-
 
 @define(eq=False)
 class Span:

@@ -10,6 +10,7 @@ from attrs import define, field
 
 from contrib.cluster import PortTaken, free_ports
 from contrib.sandbox import run, works
+from tests.support.namespaces import add_bridge, add_namespace
 
 HUB = "10.77.0.254"
 """The clients' address on the bridge; the namespaces lead nowhere else."""
@@ -51,12 +52,7 @@ class Namespaces:
     _slots: list[int] = field(factory=list, init=False)
 
     def __attrs_post_init__(self) -> None:
-        # Names of network namespaces are mounts below /run: this one is nobody else's.
-        run("mount", "-t", "tmpfs", "none", "/run")
-        run("ip", "link", "set", "lo", "up")
-        run("ip", "link", "add", "hub", "type", "bridge")
-        run("ip", "link", "set", "hub", "up")
-        run("ip", "address", "add", f"{HUB}/24", "dev", "hub")
+        add_bridge(HUB)
         run("iptables", "--list")
         self.delays = self._shapes("netem", "delay", "1ms")
         self.throttles = self._shapes("tbf", *_bucket(1000))
@@ -73,13 +69,7 @@ class Namespaces:
         name, host = f"n{slot}", f"10.77.0.{slot}"
         if slot in self._slots:
             raise PortTaken(f"{host} is taken")
-        run("ip", "netns", "add", name)
-        peer = ("type", "veth", "peer", "name", "eth0", "netns", name)
-        run("ip", "link", "add", f"v{slot}", *peer)
-        run("ip", "link", "set", f"v{slot}", "master", "hub", "up")
-        run("ip", "-n", name, "link", "set", "lo", "up")
-        run("ip", "-n", name, "address", "add", f"{host}/24", "dev", "eth0")
-        run("ip", "-n", name, "link", "set", "eth0", "up")
+        add_namespace(name, host, f"v{slot}")
         for chain in ("faults", "sealed"):
             self._iptables(slot, "--new-chain", chain)
             self._iptables(slot, "--append", "INPUT", "--jump", chain)

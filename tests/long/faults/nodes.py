@@ -229,10 +229,6 @@ class Cluster:
         term = f"term {status['term']}" if status.get("role") == "Leader" else ""
         self.history.span(slot.number, "role", "leader" if term else "", term)
 
-    def finish(self) -> None:
-        """Look no more."""
-        self._polling = False
-
     # -- waiting ---------------------------------------------------------------------------------
 
     async def sleep(self, seconds: float) -> None:
@@ -332,7 +328,7 @@ class Cluster:
 
     async def end(self) -> None:
         """Kill every node."""
-        self.finish()
+        self._polling = False
         for slot in self.slots.values():
             slot.excused = True
             self.thaw(slot)

@@ -10,19 +10,17 @@ from __future__ import annotations
 
 import resource
 import sys
-import tempfile
 from pathlib import Path
 from typing import Any
 
-from attrs import define, field, frozen
+from attrs import define, field
 from twisted.internet.defer import Deferred, DeferredList
-from twisted.internet.protocol import ProcessProtocol, connectionDone
 from twisted.internet.task import deferLater, react
-from twisted.python import usage
-from twisted.python.failure import Failure
+from twisted.internet.utils import getProcessValue
 
 from contrib import ROOT, Cluster, RaftClient, UringServer
 from tests.long.flood.attackers import Attack
+from tests.long.runner import Parser, Report, none_of
 from tests.support.nodes import running_cluster
 from uring.errors import UringError
 
@@ -35,25 +33,6 @@ REST_SECONDS = 100.0
 """After the flood, for idle connections to be closed."""
 FACTOR_MAX = 3.0
 GROWTH_MAX = 1.10
-
-
-class Options(usage.Options):
-    """The command line."""
-
-    optParameters = [
-        ["minutes", "m", 10.0, "How long to flood", float],
-        ["target", "t", "follower", "Whom: leader or follower"],
-    ]
-
-
-class Attacker(ProcessProtocol):
-    """One process of attackers."""
-
-    def __init__(self) -> None:
-        self.ended: Deferred[None] = Deferred()
-
-    def processEnded(self, reason: Failure = connectionDone) -> None:
-        self.ended.callback(None)
 
 
 @define
@@ -94,21 +73,14 @@ class Flood:
             await deferLater(self.reactor, PAUSE_SECONDS, lambda: None)
         await client.close()
 
-    def attack(self, port: int, seconds: float) -> list[Attacker]:
-        """Start the attackers; they end by themselves."""
-        attackers = []
-        for kind, _ in Attack.KINDS:
-            attacker = Attacker()
-            words = [sys.executable, "-m", "tests.long.flood.attackers", kind, str(port)]
-            self.reactor.spawnProcess(
-                attacker,
-                sys.executable,
-                [*words, str(seconds)],
-                env={"PYTHONPATH": f"{ROOT / 'src'}:{ROOT}", "PATH": "/usr/bin:/bin"},
-                path=str(ROOT),
-            )
-            attackers.append(attacker)
-        return attackers
+    def attack(self, port: int, seconds: float) -> list[Deferred[int]]:
+        """Start a process for each kind of attack, and return their ends."""
+        words = ["-m", "tests.long.flood.attackers", str(port), str(seconds)]
+        variables = {"PYTHONPATH": f"{ROOT / 'src'}:{ROOT}", "PATH": "/usr/bin:/bin"}
+        return [
+            getProcessValue(sys.executable, [*words, kind], variables, str(ROOT))
+            for kind, _ in Attack.KINDS
+        ]
 
     async def terms(self) -> list[tuple[int, int]]:
         """Return term and leader as every node sees them."""
@@ -131,60 +103,8 @@ def memory(servers: list[UringServer]) -> list[int]:
     return [int(each) * resource.getpagesize() for each in pages]
 
 
-async def run(reactor: Any, words: list[str]) -> None:
-    """Run it, print what came of it, and exit with 1 if it is not good enough."""
-    options = Options()
-    options.parseOptions(words)
-    with tempfile.TemporaryDirectory() as directory:
-        async with running_cluster(directory, 3) as cluster:
-            flood = Flood(reactor, cluster, options["minutes"])
-            outcome = await measure(flood, options["target"])
-    print(f"flooded: the {options['target']}, for {flood.minutes:g} minutes")
-    outcome.show()
-    if not all(outcome.checks().values()):
-        raise SystemExit(1)
-
-
-@frozen
-class Outcome:
-    """The results of one run: times in ms, memory in bytes."""
-
-    quiet: float
-    flooded: float
-    later: float
-    held: list[int]
-    """Of each node before, the flooded one first; meanwhile; and after."""
-    peak: list[int]
-    kept: list[int]
-    before: list[tuple[int, int]]
-    after: list[tuple[int, int]]
-    errors: list[str]
-
-    def checks(self) -> dict[str, bool]:
-        """Return what must hold, and whether it does."""
-        return {
-            "no election": self.before == self.after,
-            f"p99 within {FACTOR_MAX:g} x": self.flooded <= FACTOR_MAX * self.quiet,
-            "memory back within 10 %": self.kept[0] <= GROWTH_MAX * self.held[0],
-            "no errors": not self.errors,
-        }
-
-    def show(self) -> None:
-        """Print everything."""
-        print(
-            f"p99 of others, ms: {self.quiet:.1f} before, {self.flooded:.1f} meanwhile, "
-            f"{self.later:.1f} after"
-        )
-        for name, sizes in (("before", self.held), ("meanwhile", self.peak), ("after", self.kept)):
-            print(f"memory {name}, MiB:", *(f"{each / (1 << 20):.1f}" for each in sizes))
-        print(f"terms and leaders: {self.before} before, {self.after} after")
-        print(f"errors of others: {len(self.errors)}", *sorted(set(self.errors))[:5], sep="\n  ")
-        for name, is_met in self.checks().items():
-            print(f"{'ok  ' if is_met else 'FAIL'} {name}")
-
-
-async def measure(flood: Flood, target: str) -> Outcome:
-    """Let others use the cluster: alone, while a node is flooded, and afterwards."""
+async def measure(flood: Flood, target: str) -> list[tuple[str, bool]]:
+    """Return the checks of other clients: alone, while a node is flooded, and afterwards."""
     cluster = flood.cluster
     await cluster.clients[0].put("flood", "v" * 100)
     await cluster.clients[0].put("flood-large", "v" * 500_000)
@@ -200,11 +120,29 @@ async def measure(flood: Flood, target: str) -> Outcome:
     attackers = flood.attack(port, flood.minutes * 60)
     flooded = p99(await flood.use(good, flood.minutes * 60))
     errors, peak = list(flood.errors), memory(servers)
-    await DeferredList([each.ended for each in attackers])
+    await DeferredList(attackers, consumeErrors=True)
     later = p99(await flood.use(good, REST_SECONDS))
     after, kept = await flood.terms(), memory(servers)
-    return Outcome(quiet, flooded, later, held, peak, kept, before, after, errors)
+    print(f"p99 of others, ms: {quiet:.1f} before, {flooded:.1f} meanwhile, {later:.1f} after")
+    for name, sizes in (("before", held), ("meanwhile", peak), ("after", kept)):
+        print(f"memory {name}, MiB:", *(f"{each / (1 << 20):.1f}" for each in sizes))
+    return [
+        (f"no election: terms and leaders {before} before, {after} after", before == after),
+        (f"p99 within {FACTOR_MAX:g} x", flooded <= FACTOR_MAX * quiet),
+        ("memory of the flooded (first) node back within 10 %", kept[0] <= GROWTH_MAX * held[0]),
+        none_of("errors of others", errors),
+    ]
+
+
+async def main(reactor: Any) -> None:
+    parser = Parser(__doc__)
+    parser.add_argument("-m", "--minutes", type=float, default=10.0, help="how long to flood")
+    parser.add_argument("-t", "--target", choices=("follower", "leader"), default="follower")
+    asked = parser.parse_args()
+    with Report() as report, report.scenario(f"flood-{asked.target}") as directory:
+        async with running_cluster(directory, 3) as cluster:
+            report.check(await measure(Flood(reactor, cluster, asked.minutes), asked.target))
 
 
 if __name__ == "__main__":
-    react(run, [sys.argv[1:]])
+    react(main)

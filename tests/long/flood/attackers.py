@@ -1,4 +1,4 @@
-"""Floods: ``python -m tests.long.flood.attackers KIND PORT SECONDS``, one process each.
+"""Floods: ``python -m tests.long.flood.attackers PORT SECONDS KIND``, one process each.
 
 Plain sockets in threads: what a script of a stranger would be.  They run at the lowest priority, so
 that on a small machine they compete with the node that they attack, not with everybody.
@@ -165,7 +165,7 @@ def drain(connection: socket.socket, size: int) -> None:
         size -= len(data)
 
 
-def main(kind: str, port: str, seconds: str) -> None:
+def main(port: str, seconds: str, kind: str) -> None:
     """Attack, then say how often."""
     os.nice(19)
     attack = Attack(int(port), float(seconds))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import subprocess
 import sys
 import tempfile
@@ -10,6 +9,8 @@ from importlib import import_module
 from pathlib import Path
 from random import Random
 from typing import Any
+
+from tests.long.runner import Parser, Report
 
 SECONDS = 10
 """For each target, if it is not said otherwise."""
@@ -33,39 +34,32 @@ def mutated(good: bytes, random: Any) -> bytes:
     return bytes(data)
 
 
-def main(arguments: list[str]) -> int:
-    """Return 0 if no decoder did what it must not, or atheris is not there; else 1."""
-    asked = _parser().parse_args(arguments)
+def main() -> None:
+    parser = Parser(__doc__)
+    parser.add_argument("--seconds", type=int, default=SECONDS, help="for each target")
+    parser.add_argument("--target", help="this one only")
+    asked = parser.parse_args()
     try:
         atheris = import_module("atheris")
     except ImportError:
         print("SKIPPED: atheris is not installed here; hypothesis fuzzes in the tests all the same")
-        return 0
+        return
     if asked.target:
-        return _fuzz(atheris, asked.target, asked.seconds)
+        _fuzz(atheris, asked.target, asked.seconds)
+        return
     from tests.long.fuzz.targets import TARGETS
 
-    failed = []
-    for name in TARGETS:
-        words = ["-m", "tests.long.fuzz", "--target", name, "--seconds", str(asked.seconds)]
-        # A process for each: libFuzzer ends its own.
-        run = subprocess.run([sys.executable, *words], capture_output=True, text=True)
-        said = [line for line in run.stderr.splitlines() if line.startswith("Done ")]
-        print(f"{name}: {'ok' if run.returncode == 0 else 'FAILED'} {' '.join(said)}", flush=True)
-        if run.returncode:
-            failed.append(name)
-            print(run.stdout + run.stderr)
-    return 1 if failed else 0
+    with Report() as report:
+        for name in TARGETS:
+            words = ["-m", "tests.long.fuzz", "--target", name, "--seconds", str(asked.seconds)]
+            # A process for each: libFuzzer ends its own.
+            run = subprocess.run([sys.executable, *words], capture_output=True, text=True)
+            said = [line for line in run.stderr.splitlines() if line.startswith("Done ")]
+            details = run.stdout + run.stderr if run.returncode else " ".join(said)
+            report.check([(f"{name}: {details}", not run.returncode)])
 
 
-def _parser() -> argparse.ArgumentParser:
-    found = argparse.ArgumentParser(prog="python -m tests.long.fuzz", description=__doc__)
-    found.add_argument("--seconds", type=int, default=SECONDS, help="for each target")
-    found.add_argument("--target", help="this one only")
-    return found
-
-
-def _fuzz(atheris: Any, name: str, seconds: int) -> int:
+def _fuzz(atheris: Any, name: str, seconds: int) -> None:
     """Fuzz one target in this process, which atheris ends."""
     with atheris.instrument_imports(include=["uring"]):
         from tests.long.fuzz.targets import TARGETS
@@ -79,8 +73,7 @@ def _fuzz(atheris: Any, name: str, seconds: int) -> int:
         options += [f"-artifact_prefix={tempfile.gettempdir()}/uring-fuzz-", corpus]
         atheris.Setup(["fuzz", *options], target.run)
         atheris.Fuzz()
-    return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    main()

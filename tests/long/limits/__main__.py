@@ -1,17 +1,12 @@
 """Measure how long the largest requests delay another client of the same node."""
 
-from __future__ import annotations
-
-import argparse
-import sys
-import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
+from tests.long.deployment import run_deployed
 from tests.long.limits.probe import probing
 from tests.long.limits.scenarios import KILLING, SCENARIOS, Target
-from tests.support.nodes import running_nodes
+from tests.long.runner import Parser
 from tests.support.waiting import wait_until
 
 DELAY_SECONDS_MAX = 0.5
@@ -30,7 +25,7 @@ def restart(server):
 
 
 def measure(title, request, leader, killed):
-    """Print the figures of one request, and tell whether they are within the targets."""
+    """Return the figures of one request, and whether they are within the targets."""
     term = leader.call("maintenance/status")["raftTerm"]
     with probing(leader.address) as (longest, failures), ThreadPoolExecutor(1) as pool:
         restarted = killed and pool.submit(restart, killed)
@@ -47,28 +42,20 @@ def measure(title, request, leader, killed):
     if restarted:
         line += f", a killed node serves after {restarted.result():.1f} s"
     missed = [name for name, is_missed in problems.items() if is_missed]
-    print(line + (f"  MISSED: {', '.join(missed)}" if missed else ""), flush=True)
-    return not missed
+    return line + (f"  MISSED: {', '.join(missed)}" if missed else ""), not missed
 
 
-def main():
-    parser = argparse.ArgumentParser(prog="tox -e limits --", description=__doc__)
-    parser.add_argument("scenarios", nargs="*", metavar="|".join(SCENARIOS))
-    parser.add_argument("--keys", type=int, default=1_000_000)
-    parser.add_argument("--leases", type=int, default=100_000)
-    arguments = parser.parse_args()
-    if unknown := set(arguments.scenarios) - set(SCENARIOS):
-        parser.error(f"there is no scenario {', '.join(sorted(unknown))}")
-    passed = []
-    with tempfile.TemporaryDirectory() as path, running_nodes(Path(path), 3) as servers:
-        Target(servers[0], 0).fill("key/", arguments.keys)
-        for name in arguments.scenarios or SCENARIOS:
-            follower, _, leader = sorted(servers, key=lambda each: each.is_leader())
-            scenario = SCENARIOS[name]
-            for title, request in scenario(Target(leader, arguments.leases)):
-                passed.append(measure(title, request, leader, scenario in KILLING and follower))
-    return 0 if all(passed) else 1
+def checks(nodes, asked):
+    Target(nodes[0], 0).fill("key/", asked.keys)
+    for scenario in map(SCENARIOS.get, asked.scenarios):
+        follower, _, leader = sorted(nodes, key=lambda each: each.is_leader())
+        for title, request in scenario(Target(leader, asked.leases)):
+            yield measure(title, request, leader, scenario in KILLING and follower)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    parser = Parser(__doc__, SCENARIOS)
+    parser.add_argument("--keys", type=int, default=1_000_000)
+    parser.add_argument("--leases", type=int, default=100_000)
+    asked = parser.parse_args()
+    run_deployed(["limits"], lambda _, site: checks(site.nodes, asked))

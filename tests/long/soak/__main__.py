@@ -1,9 +1,7 @@
 """Take lock turns with new names, and fail if memory, files or disk grow in the second half."""
 
-import argparse
 import csv
 import json
-import signal
 import sys
 import time
 from collections import Counter
@@ -11,6 +9,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from tests.long.runner import Parser, Report
 from tests.long.soak.plot import plot
 from tests.long.soak.samples import Sample, curves, growth, measure
 from tests.support.nodes import running_nodes
@@ -116,24 +115,19 @@ class Soak:
                 with Client(node.server.address, timeout=START_SECONDS) as client:
                     client.get("any")
 
-    def judge(self):
-        """Print the results, and return whether all of them are good."""
+    def checks(self):
         for kind in self.clients:
             print(f"{kind} client:", dict(sorted(self.counts(kind).items())))
         counts, turns = self.counts(), self.samples[-1].turns
-        checks = [(f"{name}: {counts[name]:,} times", counts[name] > 0) for name in ACTIVITIES]
-        checks.append((f"node 3 was restarted {self.restarts} times", self.restarts > 0))
+        yield from ((f"{name}: {counts[name]:,} times", counts[name] > 0) for name in ACTIVITIES)
+        yield f"node 3 was restarted {self.restarts} times", self.restarts > 0
         for (name, process), points in sorted(curves(self.samples).items()):
             mean, peak = growth(points, turns), growth(points, turns, max)
-            text = f"{name:20} {process:15} mean {mean}, peak {peak}"
-            checks.append((text, mean.is_tolerable(name)))
-        for text, holds in checks:
-            print("ok:    " if holds else "FAILED:", text)
-        return all(holds for _, holds in checks)
+            yield f"{name:20} {process:15} mean {mean}, peak {peak}", mean.is_tolerable(name)
 
 
 def main():
-    parser = argparse.ArgumentParser(prog="python -m tests.long.soak", description=__doc__)
+    parser = Parser(__doc__)
     parser.add_argument(
         "--turns",
         type=int,
@@ -147,8 +141,7 @@ def main():
     if given.turns < 20_000:
         parser.error("--turns must be at least 20000, so that each window has samples")
     given.output.mkdir(parents=True, exist_ok=True)
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    with ExitStack() as stack:
+    with Report() as report, ExitStack() as stack:
         soak = Soak(stack, given.output.absolute())
         try:
             soak.run(given.turns)
@@ -156,8 +149,8 @@ def main():
             if soak.samples:
                 plot(soak.samples, given.output / "soak.svg")
                 print("The curves are in", given.output / "soak.svg")
-        return int(not soak.judge())
+        report.check(soak.checks())
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

@@ -29,7 +29,7 @@ STEP_WRITES = 50
 """The writes that each participant must complete in each state of the cluster."""
 
 
-class Stuck(Exception):
+class Stuck(TimedOut):
     """A step cannot be completed."""
 
 
@@ -67,7 +67,7 @@ class Upgrade:
             if self.release_version < VERSION:
                 await self.refuse_release(2)
             wrong = await self.finish()
-        except Stuck as problem:
+        except TimedOut as problem:
             wrong = [str(problem)]
         finally:
             await self.stop()
@@ -245,20 +245,17 @@ class Upgrade:
 
         try:
             await self.until("the participants make no progress", has_progressed)
-        except Stuck as problem:
+        except TimedOut as problem:
             raise Stuck(f"{problem}; missing: {', '.join(lacking)}") from None
 
     async def until(self, otherwise, condition):
-        """Wait until ``condition`` is true.  Raises Stuck with the text ``otherwise``."""
+        """Wait until ``condition`` is true.  Raises TimedOut with the text ``otherwise``."""
 
         def checked():
             self.check_processes()
             return condition()
 
-        try:
-            await until(checked, otherwise, PATIENCE_SECONDS, interval=0.25)
-        except TimedOut as error:
-            raise Stuck(error) from None
+        await until(checked, otherwise, PATIENCE_SECONDS, interval=0.25)
         self.check_processes()
 
     def check_processes(self):
