@@ -11,26 +11,12 @@ from uring.store.database import range_of
 from uring.store.value_log import Value
 
 
-@define
-class MemoryState:
-    """A state in memory, for tests and simulations; a transaction over itself."""
-
-    _values: dict[bytes, bytes] = field(factory=dict)
-    _keys: list[bytes] = field(factory=list)
-
-    def get(self, key: bytes) -> bytes | None:
-        """Return the value under ``key``, or None."""
-        return self._values.get(key)
+class _Keys:
+    """What a state and a transaction derive from ``get``, ``put`` and ``delete``."""
 
     def get_all(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
         """Return the values under ``keys``."""
         return {key: self.get(key) for key in keys}
-
-    def put(self, key: bytes, value: bytes) -> None:
-        """Store ``value`` under ``key``."""
-        if key not in self._values:
-            insort(self._keys, key)
-        self._values[key] = value
 
     def put_all(self, values: Mapping[bytes, bytes | None]) -> None:
         """Store several values; None deletes a key."""
@@ -42,6 +28,24 @@ class MemoryState:
 
     def append(self, key: bytes, value: Value) -> None:
         self.put(key, bytes(value))
+
+
+@define
+class MemoryState(_Keys):
+    """A state in memory, for tests and simulations; a transaction over itself."""
+
+    _values: dict[bytes, bytes] = field(factory=dict)
+    _keys: list[bytes] = field(factory=list)
+
+    def get(self, key: bytes) -> bytes | None:
+        """Return the value under ``key``, or None."""
+        return self._values.get(key)
+
+    def put(self, key: bytes, value: bytes) -> None:
+        """Store ``value`` under ``key``."""
+        if key not in self._values:
+            insort(self._keys, key)
+        self._values[key] = value
 
     def delete(self, key: bytes) -> None:
         """Remove ``key``; that it does not exist is no error."""
@@ -68,7 +72,7 @@ class MemoryState:
 
 
 @define
-class MemoryTransaction:
+class MemoryTransaction(_Keys):
     """The writes since :meth:`MemoryState.begin`, over the present state."""
 
     _state: MemoryState
@@ -79,20 +83,9 @@ class MemoryTransaction:
         """Return the value under ``key``, or None."""
         return self._written[key] if key in self._written else self._state.get(key)
 
-    def get_all(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
-        """Return the values under ``keys``."""
-        return {key: self.get(key) for key in keys}
-
     def put(self, key: bytes, value: bytes) -> None:
         """Store ``value`` under ``key``."""
         self._written[key] = value
-
-    def put_all(self, values: Mapping[bytes, bytes | None]) -> None:
-        """Store several values; None deletes a key."""
-        self._written.update(values)
-
-    def append(self, key: bytes, value: Value) -> None:
-        self.put(key, bytes(value))
 
     def delete(self, key: bytes) -> None:
         """Remove ``key``; that it does not exist is no error."""

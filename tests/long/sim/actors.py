@@ -27,7 +27,7 @@ def violated(world: World, what: str) -> None:
 
 
 class Actor:
-    """Runs ``_work``, which returns some time after ``_over`` is set."""
+    """Runs ``_work``, which returns some time after ``_over`` is set, in its ``process``."""
 
     _working = None
     _over = False
@@ -38,6 +38,24 @@ class Actor:
     def finish(self) -> None:
         self._over = True
 
+    def lost(self, life) -> None:
+        self.process.lost(life)
+
     @property
     def finished(self) -> bool:
         return self._over and self._working is not None and bool(self._working.called)
+
+
+class Repeater:
+    """Calls ``_act`` about ``RATE`` times a second, as long as that calls ``_later``."""
+
+    _over = False
+
+    def begin(self) -> None:
+        self._later()
+
+    def finish(self) -> None:
+        self._over = True
+
+    def _later(self) -> None:
+        self.world.schedule(self.random.expovariate(self.RATE), "", self._act)

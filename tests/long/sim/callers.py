@@ -31,7 +31,6 @@ from uring.keyspace.keys import AUTH
 from uring.keyspace.records import CLIENT, KeyValue
 
 if TYPE_CHECKING:
-    from tests.long.sim.process import Life
     from tests.long.sim.world import World
 
 SUBJECTS = ("keys", "leases", "locks", "members", "ring", "tokens", "partitions")
@@ -60,7 +59,7 @@ class Caller(Actor):
     id: str
     """Its subject."""
     random: Any = field(init=False)
-    program: Program = field(init=False)
+    process: Program = field(init=False)
     _numbers: Iterator[int] = field(factory=count, init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -68,19 +67,16 @@ class Caller(Actor):
         self.random = world.random(f"caller {self.id}")
         allowed = (ADMIN, PREFIXED) if self.id == "locks" else (ADMIN,)
         token = text_of(self.random.choice(allowed)) if world.has_tokens else None
-        self.program = Program(world, self.random, token, list(range(1, world.size + 1)))
-
-    def lost(self, life: Life) -> None:
-        self.program.lost(life)
+        self.process = Program(world, self.random, token, list(range(1, world.size + 1)))
 
     async def _work(self) -> None:
         while not self._over:
             await self._rest()
             with suppress(UringError):
-                await getattr(self, f"_{self.id}")(self.program.client)
+                await getattr(self, f"_{self.id}")(self.process.client)
 
     async def _rest(self) -> None:
-        await deferLater(self.program.clock, self.random.expovariate(5.0))
+        await deferLater(self.process.clock, self.random.expovariate(5.0))
 
     async def _call(self, effect: str, call: Awaitable[Any], has_key: bool = False) -> Any:
         result = await self.world.effects.call(effect, call, has_key)
@@ -105,7 +101,7 @@ class Caller(Actor):
         lock = client.lock(f"{LOCK}/{next(self._numbers)}", 3.0, wait=2.0, value="caller")
         await lock.acquire()
         if self.random.random() < 0.6:
-            await write_and_unlock(self.program, lock)
+            await write_and_unlock(self.process, lock)
         await lock.release()
 
     async def _members(self, client: Any) -> None:

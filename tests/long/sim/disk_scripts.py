@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator
 from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
 
 from attrs import define
 
+from tests.long.sim.stage import Script, Stage, add
 from uring.raft.messages import Append, Vote
 from uring.raft.types import Role
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Host, Life
-    from tests.long.sim.stage import Stage
-    from tests.long.sim.world import World
-
-Script = Generator[tuple[Callable[[], object], float], None, None]
 
 
 @define
@@ -57,9 +53,7 @@ def lost_disk(stage: Stage, random: Random, *, unaware: bool = False) -> Script:
     it has a vote, the others get no further entries.  With ``unaware`` the candidate hears of the
     new member only when it is already connected with the empty disk.
     """
-    yield lambda: stage.settled() is not None, 3.0
-    leader = stage.settled()
-    assert leader is not None
+    leader = yield from stage.wait_for_leader()
     world, raft = stage.world, leader.node.raft
     spares = sorted(world.hosts.keys() - world.replicas.members())
     if not spares:
@@ -71,13 +65,7 @@ def lost_disk(stage: Stage, random: Random, *, unaware: bool = False) -> Script:
     if new.life is not None:
         world.end(new.life, "a script restarts it", power=False)
         yield lambda: new.id not in leader.mesh.links, 1.0
-    leader.later(
-        0.0,
-        f"a script adds {new.id}",
-        lambda: leader.node.engine.add_member(new.id, f"node{new.id}:1").addErrback(
-            lambda failure: None
-        ),
-    )
+    add(leader, new.id)
     yield lambda: leader.alive and new.id in raft.conf_state.voters, 5.0
     losses.last = raft.last_index
     if not unaware:
@@ -94,7 +82,7 @@ def lost_disk(stage: Stage, random: Random, *, unaware: bool = False) -> Script:
     # Before another script begins, the member is removed and added again.
     while new.id not in world.replicas.members() or not _is_connected(stage, leader.id, new):
         world.operators.mend()
-        yield partial(_is_past, world, world.now + 0.3), 1.0
+        yield from stage.sleep(0.3)
 
 
 def lost_disk_of_the_founder(stage: Stage, random: Random) -> Script:
@@ -120,15 +108,11 @@ def lost_disk_of_the_founder(stage: Stage, random: Random) -> Script:
     yield lambda: founder not in leader.mesh.links, 1.0
     leader.node.engine.add_member(founder, f"node{founder}:1").addErrback(lambda failure: None)
     yield lambda: _knows_vote(stage, founder, founder), 4.0
-    is_cut, until = True, world.now + 1.5
-    yield partial(_is_past, world, until), 2.0
+    is_cut = True
+    yield from stage.sleep(1.5)
 
 
 _AT_REST = (Role.LEADER, Role.FOLLOWER)
-
-
-def _is_past(world: World, time: float) -> bool:
-    return world.now >= time
 
 
 def _lose_disk(stage: Stage, host: Host) -> None:

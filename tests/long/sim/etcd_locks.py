@@ -26,7 +26,6 @@ from uring.keyspace.commands import Grant, Revoke
 from uring.keyspace.leases import ID_END
 
 if TYPE_CHECKING:
-    from tests.long.sim.process import Life
     from tests.long.sim.world import World
 
 TTL = 4.0
@@ -55,9 +54,6 @@ class EtcdContender(Actor):
     def held_key(self) -> str:
         """Its key while it believes that it holds the lock; otherwise empty."""
         return self._key if self.world.now < self._held_until else ""
-
-    def lost(self, life: Life) -> None:
-        self.process.lost(life)
 
     async def _work(self) -> None:
         while not self._over:

@@ -47,6 +47,8 @@ RATES: dict[str, float] = {
     "lose disk": 0.3,
 }
 """How often each kind comes, in a second."""
+OF_DISKS = ("stall", "slow disk", "broken disk", "full disk")
+OF_ONE_NODE = ("kill", "power", "crash at", "pause", "stop", "rest", *OF_DISKS)
 OF_MEMBERS = ("add", "remove", "replace", "lose disk")
 """Changes of the members: some worlds have none, or only lose disks."""
 
@@ -107,7 +109,11 @@ class Faults:
         work = self.world.operators.faults.get(kind)
         if work is None:
             work = getattr(self, "_" + kind.replace("-", " ").replace(" ", "_"))
-        told = work(random)
+        if kind in OF_ONE_NODE:
+            life = self.life(random)
+            told = None if life is None else work(random, life)
+        else:
+            told = work(random)
         if told is not None:
             self.counts[kind] += 1
             self.world.note(None, f"fault: {kind}: {told}")
@@ -246,23 +252,15 @@ class Faults:
 
     # -- processes -------------------------------------------------------------------------------
 
-    def _end(self, random: Random, why: str, power: bool) -> str | None:
-        life = self.life(random)
-        if life is None:
-            return None
-        self.world.end(life, why, power)
+    def _kill(self, random: Random, life: Life) -> str:
+        self.world.end(life, "it was killed", power=False)
         return f"node {life.id}"
 
-    def _kill(self, random: Random) -> str | None:
-        return self._end(random, "it was killed", power=False)
+    def _power(self, random: Random, life: Life) -> str:
+        self.world.end(life, "its power failed", power=True)
+        return f"node {life.id}"
 
-    def _power(self, random: Random) -> str | None:
-        return self._end(random, "its power failed", power=True)
-
-    def _crash_at(self, random: Random) -> str | None:
-        life = self.life(random)
-        if life is None:
-            return None
+    def _crash_at(self, random: Random, life: Life) -> str:
         life.host.files.crash_in = random.randrange(1, 20)
         return f"node {life.id} in {life.host.files.crash_in} touches"
 
@@ -271,19 +269,13 @@ class Faults:
             self.world.end(life, "the power failed everywhere", power=True)
         return "everywhere"
 
-    def _pause(self, random: Random) -> str | None:
-        life = self.life(random)
-        if life is None:
-            return None
+    def _pause(self, random: Random, life: Life) -> str:
         seconds = random.choice((0.1, 0.2, 0.7, 2.5)) * random.uniform(0.5, 1.5)
         life.pause(seconds)
         return f"node {life.id} for {seconds:.2f} s"
 
-    def _stop(self, random: Random) -> str | None:
+    def _stop(self, random: Random, life: Life) -> str:
         """Stop as the service does: hand over, answer what waits, sync."""
-        life = self.life(random)
-        if life is None:
-            return None
 
         def stop() -> None:
             if not life.stopped:
@@ -300,10 +292,7 @@ class Faults:
 
     # -- the disk --------------------------------------------------------------------------------
 
-    def _stall(self, random: Random) -> str | None:
-        life = self.life(random)
-        if life is None:
-            return None
+    def _stall(self, random: Random, life: Life) -> str:
         seconds = random.choice((0.2, 1.0, 2.0)) * random.uniform(0.5, 1.5)
         self.stall(life.id, seconds)
         return f"node {life.id} for {seconds:.2f} s"
@@ -312,10 +301,7 @@ class Faults:
         """Let no write of a node end before this time has passed."""
         self._stalled[node] = self.world.now + seconds
 
-    def _slow_disk(self, random: Random) -> str | None:
-        life = self.life(random)
-        if life is None:
-            return None
+    def _slow_disk(self, random: Random, life: Life) -> str:
         seconds = random.choice((0.01, 0.05, 0.2))
         self.slow_down(life.id, seconds, random.uniform(0.1, 3.0))
         return f"node {life.id}: {seconds} s"
@@ -329,25 +315,19 @@ class Faults:
 
         self.world.schedule(lasting, "", recover)
 
-    def _fail(self, random: Random, error: int) -> str | None:
-        life = self.life(random)
-        if life is None:
-            return None
+    def _fail(self, random: Random, life: Life, error: int) -> str:
         life.disk_faulty = True
         files = life.host.files
         files.error, files.only_syncs = error, random.random() < 0.3
         return f"node {life.id}{', syncs only' if files.only_syncs else ''}"
 
-    def _broken_disk(self, random: Random) -> str | None:
-        return self._fail(random, BROKEN)
+    def _broken_disk(self, random: Random, life: Life) -> str:
+        return self._fail(random, life, BROKEN)
 
-    def _full_disk(self, random: Random) -> str | None:
-        return self._fail(random, FULL)
+    def _full_disk(self, random: Random, life: Life) -> str:
+        return self._fail(random, life, FULL)
 
-    def _rest(self, random: Random) -> str | None:
+    def _rest(self, random: Random, life: Life) -> str:
         """Let a node take what it does for the end of a load."""
-        life = self.life(random)
-        if life is None:
-            return None
         life.later(0.0, "rests", lambda: life.node.release_caches())
         return f"node {life.id}"

@@ -24,20 +24,13 @@ if TYPE_CHECKING:
     from tests.long.sim.process import Life
 
 
-def _another(life: Life, random: Random) -> int:
-    """Return another voter."""
-    voters = life.node.raft.conf_state.voters
-    return int(random.choice([voter for voter in voters if voter != life.id]))
-
-
 def _leader_and_another(
     stage: Stage, random: Random
 ) -> Generator[tuple[Condition, float], None, tuple[Life, Life]]:
     """Wait for a settled leader, and return it with another voter."""
-    yield lambda: stage.settled() is not None, 3.0
-    leader = stage.settled()
-    assert leader is not None
-    other = stage.life(_another(leader, random))
+    leader = yield from stage.wait_for_leader()
+    voters = leader.node.raft.conf_state.voters
+    other = stage.life(random.choice([voter for voter in voters if voter != leader.id]))
     assert other is not None
     return leader, other
 
@@ -71,8 +64,7 @@ def late_read_index(stage: Stage, random: Random) -> Script:
     stage.read(b)
     yield lambda: len(kept) > 1, 1.0
     stage.deliver()
-    until = stage.world.now + 0.1
-    yield lambda: stage.world.now > until, 1.0
+    yield from stage.sleep(0.1)
 
 
 def late_heartbeat_answers(stage: Stage, random: Random) -> Script:
@@ -80,9 +72,7 @@ def late_heartbeat_answers(stage: Stage, random: Random) -> Script:
 
     They confirm that it led when they were sent, and say nothing about reads that came later.
     """
-    yield lambda: stage.settled() is not None, 3.0
-    a = stage.settled()
-    assert a is not None
+    a = yield from stage.wait_for_leader()
     term, voters = a.node.raft.term, [i for i in a.node.raft.conf_state.voters if i != a.id]
     random.shuffle(voters)
     late = {*voters[: (len(voters) + 1) // 2]}
@@ -104,11 +94,9 @@ def late_heartbeat_answers(stage: Stage, random: Random) -> Script:
     commit = a.node.raft.commit
     yield lambda: stage.leads(voters[-1], term) and stage.world.properties.highest > commit, 1.0
     stage.read(a)
-    asked = stage.world.now + 0.01
-    yield lambda: stage.world.now > asked, 1.0
+    yield from stage.sleep(0.01)
     stage.deliver()
-    until = stage.world.now + 0.1
-    yield lambda: stage.world.now > until, 1.0
+    yield from stage.sleep(0.1)
 
 
 def late_batch(stage: Stage, random: Random) -> Script:
@@ -124,7 +112,7 @@ def late_batch(stage: Stage, random: Random) -> Script:
     stage.lose(lost)
     stage.write(b)
     yield lambda: stage.kept_of(Forward) and not b.node.proposals.waiting, 1.0
-    stage.world.end(b, "it is restarted by a script", power=random.random() < 0.5)
+    stage.restart(b, random)
     yield lambda: (life := stage.life(b.id)) is not None and life.node.raft.leader_id == a.id, 4.0
     again = stage.life(b.id)
     assert again is not None
@@ -132,8 +120,7 @@ def late_batch(stage: Stage, random: Random) -> Script:
     stage.write(again, random.randrange(1, 4))
     yield lambda: again.node.proposals._sequence and not again.node.proposals.waiting, 1.0
     stage.deliver()
-    until = stage.world.now + 0.1
-    yield lambda: stage.world.now > until, 1.0
+    yield from stage.sleep(0.1)
 
 
 def tail_above_snapshot(stage: Stage, random: Random) -> Script:
@@ -141,21 +128,14 @@ def tail_above_snapshot(stage: Stage, random: Random) -> Script:
 
     It restarts at once: nothing of its tail may be there again.
     """
-    yield lambda: stage.settled() is not None, 3.0
-    a = stage.settled()
-    assert a is not None
+    a = yield from stage.wait_for_leader()
     term, index = a.node.raft.term, a.node.raft.last_index + 1
     cut = {a.id}
     stage.lose(lambda sender, receiver, message: between(sender, receiver, cut))
     stage.write(a, 20)
     yield lambda: a.alive and is_durable(a, index + 18, term), 1.5
-
-    def successor() -> Life | None:
-        leader = stage.world.leader()
-        return leader if leader is not None and leader.node.raft.term > term else None
-
-    yield lambda: successor() is not None, 4.0
-    b = successor()
+    yield lambda: stage.successor(term) is not None, 4.0
+    b = stage.successor(term)
     assert b is not None
     for life in stage.world.lives():
         if life is not a:
@@ -166,7 +146,7 @@ def tail_above_snapshot(stage: Stage, random: Random) -> Script:
     installed = a.directory.state.installed
     yield lambda: a.alive and a.directory.state.installed != installed, 4.0
     yield lambda: a.alive and not a.node.context.installing, 1.0
-    stage.world.end(a, "it is restarted by a script", power=random.random() < 0.5)
+    stage.restart(a, random)
     yield lambda: stage.life(a.id) is not None, 4.0
 
 
@@ -194,8 +174,7 @@ def late_snapshot(stage: Stage, random: Random) -> Script:
     b.later(0.0, "", lambda: _shorten(b))
     yield lambda: b.directory.log.first_index() > index + 1, 1.0
     stage.deliver()
-    until = stage.world.now + 0.5
-    yield lambda: stage.world.now > until, 1.0
+    yield from stage.sleep(0.5)
 
 
 def late_acknowledgements(stage: Stage, random: Random) -> Script:
@@ -240,9 +219,7 @@ def longer_log(stage: Stage, random: Random) -> Script:
 
     Its log is longer than those of the others, which have the committed entries of a later term.
     """
-    yield lambda: stage.settled() is not None, 3.0
-    a = stage.settled()
-    assert a is not None
+    a = yield from stage.wait_for_leader()
     term, index, cut, is_alone = a.node.raft.term, a.node.raft.last_index + 1, {a.id}, False
 
     def lost(sender: Life, receiver: Life, message: Any) -> bool:
@@ -252,13 +229,8 @@ def longer_log(stage: Stage, random: Random) -> Script:
     stage.lose(lost)
     stage.write(a, 9)
     yield lambda: a.alive and is_durable(a, index + 7, term), 1.0
-
-    def successor() -> Life | None:
-        leader = stage.world.leader()
-        return leader if leader is not None and leader.node.raft.term > term else None
-
-    yield lambda: (b := successor()) is not None and b.node.raft.commit >= index, 4.0
-    b = successor()
+    yield lambda: (b := stage.successor(term)) is not None and b.node.raft.commit >= index, 4.0
+    b = stage.successor(term)
     assert b is not None
     cut, is_alone = {b.id}, True
     yield lambda: stage.leads(a.id, term), 2.5
@@ -272,11 +244,8 @@ def replaced_during_write(stage: Stage, random: Random) -> Script:
     together.
     """
     earlier = random.choice((0, 2))
-    yield lambda: stage.settled() is not None, 3.0
-    a = stage.settled()
-    assert a is not None
-    raft, faults, b = a.node.raft, stage.world.faults, stage.life(_another(a, random))
-    assert b is not None
+    a, b = yield from _leader_and_another(stage, random)
+    raft, faults = a.node.raft, stage.world.faults
     term, last, cut = raft.term, raft.last_index + earlier, set[int]()
 
     def lost(sender: Life, receiver: Life, message: Any) -> bool:
@@ -295,16 +264,11 @@ def replaced_during_write(stage: Stage, random: Random) -> Script:
     yield lambda: b.alive and b.node.raft.last_index > last, 0.4
     cut = {b.id}
     stage.world.end(a, "a script takes its power", power=True)
-
-    def has_successor() -> bool:
-        leader = stage.world.leader()
-        return leader is not None and leader.node.raft.term > term
-
-    yield has_successor, 5.0
+    yield lambda: stage.successor(term), 5.0
     cut = set()
     yield lambda: b.alive and b.directory.log.last_index() > last, 6.0
     if b.alive:
-        stage.world.end(b, "it is restarted by a script", power=random.random() < 0.5)
+        stage.restart(b, random)
 
 
 def _shorten(life: Life) -> None:

@@ -13,16 +13,10 @@ SECONDS = 1.0
 """The length of the leases."""
 
 
-def wait(stage: Stage, seconds: float) -> Script:
-    until = stage.world.now + seconds
-    yield lambda: stage.world.now >= until, seconds + 1.0
-
-
 def grant(stage: Stage):
     """Return the leader, and a lease that it has just granted."""
-    yield lambda: stage.settled() is not None, 3.0
-    leader, answers = stage.settled(), []
-    submit = leader.node.engine.submit
+    leader = yield from stage.wait_for_leader()
+    submit, answers = leader.node.engine.submit, []
     leader.later(0.0, "", lambda: submit([Grant(int(1000 * SECONDS))], single(answers.append)))
     yield lambda: answers and type(answers[0]) is Lease, 1.0
     return leader, answers[0].id
@@ -43,33 +37,33 @@ def deposed_renewer(stage: Stage, random: Random) -> Script:
     yield from successor(stage, term)
     yield lambda: a.alive and stage.world.now >= a.paused_until, 3.0
     stage.world.deadlines.renew(a, lease)
-    yield from wait(stage, 0.3)
+    yield from stage.sleep(0.3)
 
 
 def forwarded_end(stage: Stage, random: Random) -> Script:
     """A leader proposes an end that nobody gets, and returns when its successor has renewed."""
     a, lease = yield from grant(stage)
     term, cut = a.node.raft.term, {a.id}
-    yield from wait(stage, random.uniform(0.5, 0.9) * SECONDS)
+    yield from stage.sleep(random.uniform(0.5, 0.9) * SECONDS)
     stage.lose(lambda sender, receiver, message: between(sender, receiver, cut))
     b = yield from successor(stage, term)
-    yield from wait(stage, 0.2)
+    yield from stage.sleep(0.2)
     cut.clear()
     for _ in range(4):
         if b.alive:
             stage.world.deadlines.renew(b, lease)
-        yield from wait(stage, 0.1)
+        yield from stage.sleep(0.1)
 
 
 def slow_end(stage: Stage, random: Random) -> Script:
     """A lease is renewed while its end is in the leader's log, and not committed."""
     a, lease = yield from grant(stage)
-    yield from wait(stage, 0.9 * SECONDS)
+    yield from stage.sleep(0.9 * SECONDS)
     stage.lose(lambda sender, receiver, message: sender is a and type(message) is Append)
     yield lambda: lease in stage.world.deadlines.rates, 1.0
     for life in filter(None, map(stage.life, stage.world.nodes())):
         stage.world.deadlines.renew(life, lease)
-    yield from wait(stage, 0.2)
+    yield from stage.sleep(0.2)
 
 
 SCRIPTS: dict[str, Play] = {

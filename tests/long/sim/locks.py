@@ -25,7 +25,6 @@ from uring.keyspace.changes import Change
 from uring.keyspace.records import CLIENT
 
 if TYPE_CHECKING:
-    from tests.long.sim.process import Life
     from tests.long.sim.world import World
 
 NAME, FENCED, UNFENCED = "lock", "fenced", "fenced by Unlock"
@@ -120,14 +119,14 @@ class Contender(Actor):
     world: World
     id: int
     random: Any = field(init=False)
-    remote: Remote | Program = field(init=False)
+    process: Remote | Program = field(init=False)
     clock: Any = field(init=False)
     lock: Lock | None = field(default=None, init=False)
 
     def __attrs_post_init__(self) -> None:
         self.random = self.world.random(f"contender {self.id}")
-        self.remote = new_process(self.world, self.random)
-        self.clock = self.remote.clock
+        self.process = new_process(self.world, self.random)
+        self.clock = self.process.clock
 
     # -- the work --------------------------------------------------------------------------------
 
@@ -149,7 +148,7 @@ class Contender(Actor):
         while not self._over:
             await deferLater(self.clock, self.random.uniform(0.0, 1.0))
             ttl, wait = self.random.uniform(1.2, 3.0), self.random.choice((None, None, 0, 1.0))
-            lock = self.lock = self.remote.client.lock(
+            lock = self.lock = self.process.client.lock(
                 NAME, ttl, wait=wait, value=f"contender {self.id}"
             )
             try:
@@ -165,14 +164,14 @@ class Contender(Actor):
     async def _hold(self, lock: Lock) -> None:
         self.world.faults.counts["locks held"] += 1
         check_only_holder(self.world, self)
-        if isinstance(self.remote, Program) and self.random.random() < 0.4:
+        if isinstance(self.process, Program) and self.random.random() < 0.4:
             self.lock = None  # which would not notice that it is released
-            await write_and_unlock(self.remote, lock)
+            await write_and_unlock(self.process, lock)
             return
         token, fence = lock.token, lock.fence
         if self.random.random() < 0.25:
             seconds = lock.ttl * self.random.uniform(0.3, 2.0)
-            self.remote.cut_off(seconds)
+            self.process.cut_off(seconds)
             await deferLater(self.clock, seconds)
         for _ in range(self.random.randrange(4)):
             await deferLater(self.clock, self.random.choice((0.05, 0.05, 1.0)))
@@ -186,7 +185,7 @@ class Contender(Actor):
         if self.random.random() < 0.2:  # as one who did not hear that it has lost the lock
             await self._abandon(lock)
             try:
-                done = await self.remote.client.txn([fence], [put_op(FENCED, f"{token} late")])
+                done = await self.process.client.txn([fence], [put_op(FENCED, f"{token} late")])
             except UringError:
                 return
             if done.succeeded:
@@ -208,6 +207,3 @@ class Contender(Actor):
             self.world.faults.counts["locks left behind"] += 1
         else:
             await lock.release()
-
-    def lost(self, life: Life) -> None:
-        self.remote.lost(life)

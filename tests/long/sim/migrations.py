@@ -17,6 +17,7 @@ import msgspec
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
+from tests.long.sim.actors import spawn, violated
 from tests.long.sim.partitions import overlap
 from tests.long.sim.process import Host, address
 from tests.long.sim.properties import Properties, Violation
@@ -112,14 +113,10 @@ class Migrations:
     # -- the programs ----------------------------------------------------------------------------
 
     def _start(self, work):
-        def failed(failure):
-            self.world.schedule(0.0, "", failure.raiseException)
-
-        self.programs.append(Deferred.fromCoroutine(work).addErrback(failed))
+        self.programs.append(spawn(self.world, work))
 
     def _violated(self, what):
-        """End the run.  An exception would only end the coroutine that calls this."""
-        self.world.schedule(0.0, "", partial(self.world.properties.violated, f"{KIND}: {what}"))
+        violated(self.world, f"{KIND}: {what}")
 
     def _add_worker(self):
         process = Remote(self.world, self.random)

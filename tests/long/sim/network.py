@@ -110,9 +110,6 @@ class Network:
                 if self.random.random() < 0.6:
                     self._dial(one, other)
 
-    def began(self, life: Life) -> None:
-        """A process has started; it will be found by the next round of dialling."""
-
     def _dial(self, one: Life, other: Life) -> None:
         pair = (one.id, other.id)
         if one.mesh.links.get(other.id) is other and other.mesh.links.get(one.id) is one:

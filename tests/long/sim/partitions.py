@@ -21,7 +21,6 @@ from uring.client import LockLost, Partition, Partitions
 from uring.errors import UringError
 
 if TYPE_CHECKING:
-    from tests.long.sim.process import Life
     from tests.long.sim.world import World
 
 NAME, COUNT, COUNT_MAX = "jobs", 4, 16
@@ -73,15 +72,12 @@ class PartitionWorker(Actor):
     world: World
     id: int
     random: Any = field(init=False)
-    remote: Remote = field(init=False)
+    process: Remote = field(init=False)
     _killed: list[Deferred[Any]] = field(factory=list, init=False)
 
     def __attrs_post_init__(self) -> None:
         self.random = self.world.random(f"partition worker {self.id}")
-        self.remote = Remote(self.world, self.random)
-
-    def lost(self, life: Life) -> None:
-        self.remote.lost(life)
+        self.process = Remote(self.world, self.random)
 
     async def _work(self) -> None:
         while not self._over:
@@ -106,8 +102,8 @@ class PartitionWorker(Actor):
 
     def _start(self) -> tuple[Partitions, Deferred[Any]]:
         """Start a process; the Deferred fires when its worker has ended."""
-        chance, self.remote = self.random, Remote(self.world, self.random)
-        jobs = self.remote.client.partitions(
+        chance, self.process = self.random, Remote(self.world, self.random)
+        jobs = self.process.client.partitions(
             NAME,
             COUNT,
             name=chance.choice((None, "one", f"worker {self.id}")),
@@ -115,14 +111,14 @@ class PartitionWorker(Actor):
             ttl=chance.uniform(1.2, 3.0),
             weight=chance.choice((1, 1, 3)),
         )
-        running = Deferred.fromCoroutine(jobs.run(partial(self._serve, self.remote)))
+        running = Deferred.fromCoroutine(jobs.run(partial(self._serve, self.process)))
         running.addErrback(lambda failure: failure.trap(UringError))
         return jobs, running
 
     async def _run_process(self) -> None:
         process_counts, chance = self.world.faults.counts, self.random
         jobs, running = self._start()
-        process = self.remote
+        process = self.process
         for _ in range(chance.randrange(1, 5)):
             await self._wait(chance.uniform(0.3, 2.0))
             fault = chance.choice(("pause", "cut off", "resize", "none", "none"))

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from attrs import define, field
 
-from tests.long.sim.actors import spawn
+from tests.long.sim.actors import Repeater, spawn
 from uring.errors import UringError
 from uring.keyspace.changes import Change
 from uring.keyspace.records import KeyValue
@@ -93,30 +93,20 @@ def _workers(ring: Ring) -> dict[int, Node]:
 
 
 @define(eq=False)
-class Balancer:
+class Balancer(Repeater):
     """Changes the ring and hands vnodes off, through any node of the cluster."""
 
+    RATE = 12.0
     world: World
     random: Any = field(init=False)
     _strategy: str = field(init=False)
     _leases: dict[str, int] = field(factory=dict, init=False)
     _handoffs: list[dict[str, Any]] = field(factory=list, init=False)
     """Some hand-offs that were possible once; requests to finish them may come late."""
-    _over: bool = field(default=False, init=False)
 
     def __attrs_post_init__(self) -> None:
         self.random = self.world.random("ring")
         self._strategy = self.random.choice(("minimal", "minimal", "continuous"))
-
-    def begin(self) -> None:
-        self._later()
-
-    def finish(self) -> None:
-        """Request nothing more."""
-        self._over = True
-
-    def _later(self) -> None:
-        self.world.schedule(self.random.expovariate(12.0), "", self._act)
 
     def _act(self) -> None:
         if self._over:

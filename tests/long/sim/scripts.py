@@ -13,6 +13,7 @@ from tests.long.sim.stage import (
     Play,
     Script,
     Stage,
+    add,
     between,
     has,
     is_durable,
@@ -33,9 +34,7 @@ def figure_8(stage: Stage, random: Random) -> Script:
     no further.  Then a is elected again, and sends everybody the old entry but nothing of its own
     term; it must not count that as committed, for b, whose last term is later, wins the next vote.
     """
-    yield lambda: stage.settled() is not None, 3.0
-    a = stage.settled()
-    assert a is not None
+    a = yield from stage.wait_for_leader()
     raft, first_term = a.node.raft, a.node.raft.term
     index = raft.last_index + 1
     b = random.choice([voter for voter in raft.conf_state.voters if voter != a.id])
@@ -70,8 +69,7 @@ def figure_8(stage: Stage, random: Random) -> Script:
         return sum(is_durable(life, index, first_term) for life in stage.world.lives()) >= quorum
 
     yield spread, 2.0
-    again = stage.world.now + 0.3
-    yield lambda: stage.world.now >= again, 1.0
+    yield from stage.sleep(0.3)
     cut, only = {a.id}, b
     yield lambda: stage.leads(b, first_term + 2), 6.0
 
@@ -160,13 +158,7 @@ def last_removal(stage: Stage, random: Random) -> Script:
     yield lambda: (life := stage.life(a.id)) is not None and life.node.raft.is_leader, 4.0
     for node in others:
         if (life := stage.life(a.id)) is not None and stage.life(node) is not None:
-            life.later(
-                0.0,
-                f"a script adds {node}",
-                lambda life=life, node=node: life.node.engine.add_member(  # type: ignore[misc]
-                    node, f"node{node}:1"
-                ).addErrback(lambda failure: None),
-            )
+            add(life, node)
             yield lambda node=node: node in stage.world.replicas.members(), 3.0  # type: ignore[misc]
 
 
@@ -183,9 +175,7 @@ def returning_leader(stage: Stage, random: Random) -> Script:
     """
     flushes = random.random() < 0.5
     flushed: list[Life] = []
-    yield lambda: stage.settled() is not None, 3.0
-    a = stage.settled()
-    assert a is not None
+    a = yield from stage.wait_for_leader()
     raft, first_term = a.node.raft, a.node.raft.term
     index = raft.last_index + 1
     cut = {a.id}
@@ -202,12 +192,10 @@ def returning_leader(stage: Stage, random: Random) -> Script:
     yield lambda: a.alive and is_durable(a, index + 3, first_term), 1.0
     if flushes:
         a.later(0.0, "a script flushes", a.node.compaction.flush)
-
-    def successor() -> Life | None:
-        leader = stage.world.leader()
-        return leader if leader is not None and leader.node.raft.term > first_term else None
-
-    yield lambda: (b := successor()) is not None and b.node.raft.commit >= index, 4.0
+    yield (
+        lambda: (b := stage.successor(first_term)) is not None and b.node.raft.commit >= index,
+        4.0,
+    )
     cut = set()
     yield (
         lambda: (
@@ -221,7 +209,7 @@ def returning_leader(stage: Stage, random: Random) -> Script:
         a.later(0.0, "", lambda: a.node.compaction.flush(lambda: flushed.append(a)))
         yield lambda: flushed or not a.alive, 1.0
     if a.alive:
-        stage.world.end(a, "it is restarted by a script", power=random.random() < 0.5)
+        stage.restart(a, random)
     yield lambda: (life := stage.life(a.id)) is not None and life is not a, 4.0
 
 
@@ -230,9 +218,7 @@ def deposed_reader(stage: Stage, random: Random) -> Script:
 
     Its successor has the entry and must not answer reads before it knows that it is committed.
     """
-    yield lambda: stage.settled() is not None, 3.0
-    a = stage.settled()
-    assert a is not None
+    a = yield from stage.wait_for_leader()
     first_term, commit = a.node.raft.term, a.node.raft.commit
     cut: set[int] = set()
     is_held = True
@@ -250,9 +236,8 @@ def deposed_reader(stage: Stage, random: Random) -> Script:
     until = stage.world.now + random.uniform(0.1, 0.4)
     yield lambda: stage.world.now >= until and a.alive and a.node.raft.commit > commit, 1.0
     cut = {a.id}
-    yield lambda: (b := stage.world.leader()) is not None and b.node.raft.term > first_term, 4.0
-    released = stage.world.now + 0.7
-    yield lambda: stage.world.now >= released, 1.0
+    yield lambda: stage.successor(first_term), 4.0
+    yield from stage.sleep(0.7)
     is_held = False
     yield lambda: stage.settled() is not None, 2.0
 

@@ -13,6 +13,7 @@ from collections.abc import Callable, Generator, Iterable, Mapping
 from random import Random
 from typing import TYPE_CHECKING, Any
 
+from tests.long.sim.process import address
 from tests.support.callbacks import single
 from tests.support.commands import get, put
 
@@ -143,6 +144,22 @@ class Stage:
 
         life.later(0.0, "a script reads", ask)
 
+    def successor(self, term: int) -> Life | None:
+        """Return the leader, if its term is later than ``term``."""
+        leader = self.world.leader()
+        return leader if leader is not None and leader.node.raft.term > term else None
+
+    def sleep(self, seconds: float) -> Script:
+        until = self.world.now + seconds
+        yield lambda: self.world.now >= until, seconds + 1.0
+
+    def wait_for_leader(self) -> Generator[tuple[Condition, float], None, Life]:
+        yield self.settled, 3.0
+        return self.settled()
+
+    def restart(self, life: Life, random: Random) -> None:
+        self.world.end(life, "it is restarted by a script", power=random.random() < 0.5)
+
     def settled(self) -> Life | None:
         """Return the leader once it has committed all it has and leads all the voters."""
         leader = self.world.leader()
@@ -181,6 +198,15 @@ def has(stage: Stage, node: int, index: int) -> bool:
     """Tell whether the log of a node reaches ``index`` on its disk."""
     life = stage.life(node)
     return life is not None and life.directory.log.last_index() >= index
+
+
+def add(life: Life, node: int) -> None:
+    """Ask ``life`` to add a node."""
+
+    def act() -> None:
+        life.node.engine.add_member(node, address(node)).addErrback(lambda failure: None)
+
+    life.later(0.0, f"a script adds {node}", act)
 
 
 def remove(life: Life, node: int) -> None:

@@ -9,7 +9,7 @@ import msgspec
 from attrs import define, field
 from msgspec.structs import replace
 
-from tests.long.sim.actors import spawn
+from tests.long.sim.actors import Repeater, spawn
 from tests.support.callbacks import single
 from tests.support.commands import get, put
 from uring.api.authorization import Guard
@@ -49,7 +49,7 @@ def first_tokens(version: int) -> bytes:
 
 
 @define(eq=False)
-class Registrar:
+class Registrar(Repeater):
     """Asks in the name of a token that it knows of, sometimes of one that is gone, or of none.
 
     As long as there are others (the first is never removed), nobody may do anything with a token
@@ -59,6 +59,7 @@ class Registrar:
     same tokens is seen by whoever compares their states.
     """
 
+    RATE = 8.0
     world: World
     random: Any = field(init=False)
     _count: int = field(default=0, init=False)
@@ -74,21 +75,9 @@ class Registrar:
     """Values that must never be stored, and why."""
     _looked: int = field(default=1, init=False)
     """The last revision that was compared with them."""
-    _over: bool = field(default=False, init=False)
 
     def __attrs_post_init__(self) -> None:
         self.random = self.world.random("tokens")
-
-    def begin(self) -> None:
-        """Ask from time to time."""
-        self._later()
-
-    def finish(self) -> None:
-        """Ask for nothing more."""
-        self._over = True
-
-    def _later(self) -> None:
-        self.world.schedule(self.random.expovariate(8.0), "", self._act)
 
     def _act(self) -> None:
         self._look_at_events()
