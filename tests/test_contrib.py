@@ -25,7 +25,7 @@ from contrib.acceptance import main
 from contrib.cluster import ConfigError, PortTaken, free_ports, require_free
 from contrib.coyote import FileError, Outcome, load, parse, run_entry, seconds
 from tests.selection import slow
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 
 ROOT = Path(__file__).resolve().parent.parent
 

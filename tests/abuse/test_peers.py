@@ -12,9 +12,9 @@ from typing import Any
 import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.peers.base import LIMIT, MeshBench, Wire, hello
+from tests.peers.base import LIMIT, MeshHarness, Wire, hello
 from tests.support.commands import put
-from tests.support.node import Bench, make_bench
+from tests.support.node_harness import NodeHarness, make_harness
 from uring.peers.codec import decode_messages, encode_messages
 from uring.peers.framing import PeerLimits, encode_frame
 from uring.peers.hello import HelloRefused, encode_hello
@@ -38,26 +38,26 @@ class StreamTests(SynchronousTestCase):
     """Bytes that are no frames, or not those that should come."""
 
     def setUp(self) -> None:
-        self.bench = MeshBench()
-        self.witness = self.bench.accept().greet(hello(3))
-        self.bench.news.clear()
+        self.harness = MeshHarness()
+        self.witness = self.harness.accept().greet(hello(3))
+        self.harness.news.clear()
 
     def served(self) -> None:
         """Check that another node is heard."""
         beat = Heartbeat(to=1, from_=3, term=1)
         self.witness.say([beat])
-        self.assertEqual(self.bench.news, [("got", 3, [beat])])
-        self.bench.news.clear()
+        self.assertEqual(self.harness.news, [("got", 3, [beat])])
+        self.harness.news.clear()
 
     def closed(self, name: str, data: bytes, ready: bool = False) -> Wire:
-        wire = self.bench.accept()
+        wire = self.harness.accept()
         if ready:
             wire.greet(hello(2))
-            self.bench.news.clear()
+            self.harness.news.clear()
         wire.link.dataReceived(data)
         self.assertTrue(wire.closed, name)
         self.assertLess(wire.link._decoder._held, 1 << 16, name)
-        self.bench.news = [each for each in self.bench.news if each != ("down", 2)]
+        self.harness.news = [each for each in self.harness.news if each != ("down", 2)]
         self.served()
         return wire
 
@@ -72,13 +72,13 @@ class StreamTests(SynchronousTestCase):
     def test_silence(self) -> None:
         """P2, P3: a hello or a frame that does not end is closed in time, whatever trickles in."""
         limits = PeerLimits()
-        early, late = self.bench.accept(), self.bench.accept().greet(hello(2))
+        early, late = self.harness.accept(), self.harness.accept().greet(hello(2))
         early.link.dataReceived((4000).to_bytes(4))
         late.link.dataReceived((1 << 20).to_bytes(4))
         for _ in range(int(max(limits.hello_seconds, limits.frame_seconds)) + 1):
             for wire in (early, late):
                 wire.link.dataReceived(b"x")
-            self.bench.clock.advance(1)
+            self.harness.clock.advance(1)
         self.assertTrue(early.closed and late.closed)
 
     def test_other_protocols(self) -> None:
@@ -134,18 +134,18 @@ class StreamTests(SynchronousTestCase):
     def test_unwanted(self) -> None:
         """P6, P10: another cluster, an unknown, removed or own id is refused, and told why."""
         for code in ("cluster", "id", "instance", "self"):
-            self.bench.refusal = HelloRefused(code, "go away")
-            wire = self.bench.accept().greet(hello(2))
-            self.assertEqual((wire.closed, wire.hellos()), (True, [self.bench.refusal]))
+            self.harness.refusal = HelloRefused(code, "go away")
+            wire = self.harness.accept().greet(hello(2))
+            self.assertEqual((wire.closed, wire.hellos()), (True, [self.harness.refusal]))
             self.served()
 
     def test_second_connection(self) -> None:
         """P11: the newer of two accepted connections of a node stays, and nothing flaps."""
-        old = self.bench.accept().greet(hello(2))
-        new = self.bench.accept().greet(hello(2))
+        old = self.harness.accept().greet(hello(2))
+        new = self.harness.accept().greet(hello(2))
         self.assertEqual((old.closed, new.closed), (True, False))
-        self.assertNotIn(("down", 2), self.bench.news)
-        self.bench.clock.pump([1] * 30)
+        self.assertNotIn(("down", 2), self.harness.news)
+        self.harness.clock.pump([1] * 30)
         self.assertFalse(new.closed)
 
     def test_names_of_others(self) -> None:
@@ -172,15 +172,15 @@ class StreamTests(SynchronousTestCase):
             ),
             encode_hello(hello(2)),
         ]
-        wire = self.bench.accept().greet(hello(2))
+        wire = self.harness.accept().greet(hello(2))
         for _ in range(3000):
             data = bytearray(encode_frame(chance.choice(frames), LIMIT))
             for _ in range(chance.randrange(1, 4)):
                 data[chance.randrange(len(data))] = chance.randrange(256)
             if wire.closed:
-                wire = self.bench.accept().greet(hello(2))
+                wire = self.harness.accept().greet(hello(2))
             wire.link.dataReceived(bytes(data))
-        self.bench.news.clear()
+        self.harness.news.clear()
         self.served()
         self.assertEqual(self.flushLoggedErrors(), [])
 
@@ -242,51 +242,53 @@ class MemberTests(SynchronousTestCase):
     """Messages of a member that is wrong, or lies, to a whole node."""
 
     def setUp(self) -> None:
-        self.bench = self.follower()
+        self.harness = self.follower()
 
-    def follower(self) -> Bench:
+    def follower(self) -> NodeHarness:
         """Return node 1, no member yet, with three entries of node 2, two of them committed."""
-        bench = make_bench(self.mktemp(), bootstrap=False)
-        self.addCleanup(bench.close)
-        bench.node.admission.clusters.update({2: b"c" * 16, 3: b"c" * 16})
+        harness = make_harness(self.mktemp(), bootstrap=False)
+        self.addCleanup(harness.close)
+        harness.node.admission.clusters.update({2: b"c" * 16, 3: b"c" * 16})
         entries = tuple(seal(1, n, EntryKind.NORMAL, b"") for n in (1, 2, 3))
         append = Append(to=1, from_=2, term=1, prev_index=0, prev_term=0, entries=entries, commit=2)
-        bench.node.peers.receive(2, [append])
-        bench.settle()
-        self.assertEqual(self.state(bench), (1, 3, 2))
-        return bench
+        harness.node.peers.receive(2, [append])
+        harness.settle()
+        self.assertEqual(self.state(harness), (1, 3, 2))
+        return harness
 
-    def state(self, bench: Bench) -> tuple[int, int, int]:
-        status = bench.node.engine.status()
+    def state(self, harness: NodeHarness) -> tuple[int, int, int]:
+        status = harness.node.engine.status()
         return status["term"], status["last_index"], status["commit_index"]
 
     def take(self, *messages: Any) -> None:
-        self.bench.node.peers.receive(messages[0].from_, messages)
-        self.bench.settle()
+        self.harness.node.peers.receive(messages[0].from_, messages)
+        self.harness.settle()
 
     def test_previous_entry_that_is_not_there(self) -> None:
         """P14: an append after what is not there is rejected; nothing changes."""
         entry = seal(1, 10, EntryKind.NORMAL, b"")
         self.take(Append(to=1, from_=2, term=1, prev_index=9, prev_term=1, entries=(entry,)))
-        self.assertEqual(self.state(self.bench), (1, 3, 2))
-        answer = self.bench.mesh.sent[-1][1]
+        self.assertEqual(self.state(self.harness), (1, 3, 2))
+        answer = self.harness.mesh.sent[-1][1]
         assert isinstance(answer, AppendResponse)
         self.assertTrue(answer.reject)
 
     def test_commit_beyond_the_entries(self) -> None:
         """P15: nothing is committed that is not in the log, whatever the leader says."""
         self.take(Append(to=1, from_=2, term=1, prev_index=3, prev_term=1, commit=2**63 - 1))
-        self.assertEqual(self.state(self.bench), (1, 3, 3))
-        self.assertEqual(self.bench.stopped, [])
+        self.assertEqual(self.state(self.harness), (1, 3, 3))
+        self.assertEqual(self.harness.stopped, [])
 
     def test_committed_entry_replaced(self) -> None:
         """P16: a node keeps a committed entry that its leader would replace, and stops serving."""
         entries = (seal(2, 2, EntryKind.NORMAL, b"other"),)
         self.take(Append(to=1, from_=2, term=2, prev_index=1, prev_term=1, entries=entries))
-        log = self.bench.directory.log
+        log = self.harness.directory.log
         self.assertEqual((log.term(2), log.last_index()), (1, 3))
-        self.assertIn("contradicts the entries that this node has committed", self.bench.stopped[0])
-        self.assertFalse(self.bench.node.context.runner.is_running)
+        self.assertIn(
+            "contradicts the entries that this node has committed", self.harness.stopped[0]
+        )
+        self.assertFalse(self.harness.node.context.runner.is_running)
 
     def test_votes_of_strangers(self) -> None:
         """P17: votes from no voter, twice, or for an older term make no leader."""
@@ -295,35 +297,35 @@ class MemberTests(SynchronousTestCase):
             VoteResponse(to=1, from_=9, term=1),
         )
         self.take(VoteResponse(to=1, from_=2, term=0))
-        self.assertNotEqual(self.bench.node.engine.status()["role"], "Leader")
-        self.assertEqual(self.state(self.bench), (1, 3, 2))
+        self.assertNotEqual(self.harness.node.engine.status()["role"], "Leader")
+        self.assertEqual(self.state(self.harness), (1, 3, 2))
 
     def test_acknowledgement_beyond_the_log(self) -> None:
         """P18: a leader commits nothing on the word of who has more than there is."""
-        bench = make_bench(self.mktemp())
-        self.addCleanup(bench.close)
-        bench.settle()
-        before = self.state(bench)
+        harness = make_harness(self.mktemp())
+        self.addCleanup(harness.close)
+        harness.settle()
+        before = self.state(harness)
         term = before[0]
-        bench.node.peers.receive(2, [AppendResponse(to=1, from_=2, term=term, index=2**62)])
-        bench.settle()
-        self.assertEqual(self.state(bench), before)
-        self.assertEqual(bench.stopped, [])
-        answers = bench.submit(put("k", "v"))
-        bench.settle()
+        harness.node.peers.receive(2, [AppendResponse(to=1, from_=2, term=term, index=2**62)])
+        harness.settle()
+        self.assertEqual(self.state(harness), before)
+        self.assertEqual(harness.stopped, [])
+        answers = harness.submit(put("k", "v"))
+        harness.settle()
         self.assertEqual(len(answers), 1)
 
     def test_told_to_campaign_by_no_leader(self) -> None:
         """P19: only a member's leader can tell a node to campaign, and only in its term."""
         self.take(TimeoutNow(to=1, from_=3, term=0))
-        self.assertEqual(self.state(self.bench), (1, 3, 2))
+        self.assertEqual(self.state(self.harness), (1, 3, 2))
         self.take(TimeoutNow(to=1, from_=2, term=1))  # it is no voter
-        self.assertEqual(self.state(self.bench)[0], 1)
+        self.assertEqual(self.state(self.harness)[0], 1)
 
     def test_snapshots_that_are_none(self) -> None:
         """P20: a snapshot that is older than the state, or of nobody, changes nothing."""
         for index, conf in ((1, ConfState(voters=(1, 2))), (2, ConfState(voters=(1,)))):
             snapshot = Snapshot(SnapshotMeta(index, 1, conf))
             self.take(InstallSnapshot(to=1, from_=2, term=1, snapshot=snapshot))
-            self.assertEqual(self.state(self.bench), (1, 3, 2))
-        self.assertEqual(self.bench.stopped, [])
+            self.assertEqual(self.state(self.harness), (1, 3, 2))
+        self.assertEqual(self.harness.stopped, [])

@@ -11,7 +11,7 @@ from twisted.logger import globalLogPublisher
 
 from tests.selection import slow
 from tests.support.http import SiteTestCase, WebSocketClient, has_code, has_head, masked, parse
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 from uring.api.site import SWEEP_SECONDS
 
 VERSION = masked(b'{"Version":{"rid":7}}')

@@ -21,7 +21,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.selection import slow
 from tests.support.commands import put
 from tests.support.fake_engine import FakeEngine
-from tests.support.watching import Recorder
+from tests.support.watch_harness import Recorder
 from uring.api.client_limits import Limits
 from uring.api.schema.watch_events import event_texts
 from uring.api.websocket.session import Session

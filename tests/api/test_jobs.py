@@ -4,7 +4,7 @@ import json
 
 from tests.support.commands import put
 from tests.support.http import SiteTestCase
-from tests.support.jobs import at, crashing_schedule, schedule_keys, timer_keys
+from tests.support.job_keys import at, crashing_schedule, schedule_keys, timer_keys
 from uring.api.schema import timer_counts as timer_tasks
 from uring.diagnosis.jobs import check_schedules, check_timers
 from uring.engine.requests import write

@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import put
 from tests.support.http import Response, SiteTestCase, complete, has_code, has_head, parse
-from tests.support.jobs import schedule_keys, timer_keys
+from tests.support.job_keys import schedule_keys, timer_keys
 from uring.api.authentication import PUBLIC
 from uring.api.rest.resource import Rest, openapi
 from uring.api.rest.single_key import PREFIXES

@@ -5,7 +5,7 @@ from urllib.parse import quote, urlencode
 import msgspec
 
 from tests.api.test_jobs import JobsTestCase
-from tests.support.jobs import at, schedule_keys, timer_keys
+from tests.support.job_keys import at, schedule_keys, timer_keys
 from uring.api.schema import timer_actions, timer_search
 from uring.engine.requests import write
 from uring.keyspace.commands import Grant

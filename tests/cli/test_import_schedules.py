@@ -6,8 +6,8 @@ import json
 import msgspec
 
 from tests.client.jobs.test_schedules import SchedulesTestCase
-from tests.support.jobs import crashing_schedule, timer_keys
-from tests.support.nearby import Nearby
+from tests.support.job_keys import crashing_schedule, timer_keys
+from tests.support.memory_cluster import MemoryCluster
 from uring.cli.commands.export import Export
 from uring.cli.import_export.file_format import read_records
 from uring.cli.import_export.importer import Import
@@ -58,7 +58,7 @@ class ScheduleTransferTests(SchedulesTestCase):
         self.done(client.close())
         latest = self.export()
         self.pass_time(2)
-        self.cluster = Nearby(self.clock)
+        self.cluster = MemoryCluster(self.clock)
         self.client = self.cluster.client()
         for exported in (earlier, latest, earlier):
             self.import_(exported)

@@ -10,7 +10,7 @@ from contextlib import ExitStack
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 from uring.client import LockLost, LockTimeout
 from uring.client.sync import Client
 from uring.testbed.node import fresh_node

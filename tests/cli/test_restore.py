@@ -9,7 +9,7 @@ from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import put
-from tests.support.node import make_bench
+from tests.support.node_harness import make_harness
 from uring.cli.main import main
 
 
@@ -20,18 +20,18 @@ class RestoreTests(SynchronousTestCase):
 
     def backup(self, name, keys, cluster=b"a"):
         """Write a backup that is an hour newer than the previous one."""
-        bench, taken = make_bench(self.mktemp()), 3600.0 * next(self.hours)
-        self.addCleanup(bench.close)
-        bench.settle()
+        harness, taken = make_harness(self.mktemp()), 3600.0 * next(self.hours)
+        self.addCleanup(harness.close)
+        harness.settle()
         for number in range(keys):
-            bench.submit(put(f"key {number}", "value"))
-        bench.settle()
-        bench.node.context.facts = lambda: {"wall_time": taken}
-        bench.node.context.directory.set_cluster_id(cluster * 16, replace=True)
-        source, pieces = bench.node.engine.begin_backup(), []
+            harness.submit(put(f"key {number}", "value"))
+        harness.settle()
+        harness.node.context.facts = lambda: {"wall_time": taken}
+        harness.node.context.directory.set_cluster_id(cluster * 16, replace=True)
+        source, pieces = harness.node.engine.begin_backup(), []
         while not pieces or pieces[-1]:
             source.next(pieces.append)
-            bench.background.run_all()
+            harness.background.run_all()
         (self.folder / name).write_bytes(b"".join(pieces))
         return self.folder / name
 

@@ -11,8 +11,7 @@ from urllib.request import urlopen
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from tests.selection import slow
-from tests.support.patience import WAIT_SECONDS
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.sync import Client
 from uring.testbed.node import fresh_node
 

@@ -6,7 +6,7 @@ import subprocess
 
 from tests.cli.test_schedules import CommandTestCase
 from tests.selection import slow
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 from uring.client.sync import Client
 from uring.testbed.node import fresh_node
 

@@ -2,7 +2,7 @@
 
 from twisted.internet.defer import Deferred
 
-from tests.client.locks.test_locks import TTL, NearbyTestCase
+from tests.client.locks.test_locks import TTL, MemoryClusterTestCase
 from uring.client import abandoned_leases, put_op
 from uring.client.key_calls import KeyCalls
 from uring.client.locks.lock import RELEASE_SECONDS
@@ -10,7 +10,7 @@ from uring.client.locks.lock import RELEASE_SECONDS
 OUTAGE = 40.0
 
 
-class FormerLeaseTests(NearbyTestCase):
+class FormerLeaseTests(MemoryClusterTestCase):
     def setUp(self):
         async def put(calls, key, value, lease):
             return (await calls.txn(then=[put_op(key, value, lease)])).revision

@@ -12,7 +12,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
 from tests.support.waiting import until
-from tests.support.watching import Recorder, read_names
+from tests.support.watch_harness import Recorder, read_names
 from uring.api.schema.kv import found
 from uring.engine.interface import Engine
 from uring.engine.requests import read, write

@@ -7,8 +7,8 @@ from typing import Any, NoReturn
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import get, put, values
-from tests.support.node import make_bench
-from tests.support.watching import Recorder
+from tests.support.node_harness import make_harness
+from tests.support.watch_harness import Recorder
 from uring.errors import Unavailable
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
@@ -37,30 +37,30 @@ class CallbackTests(SynchronousTestCase):
     """Each test makes one callback fail, and then sees that others are served."""
 
     def setUp(self) -> None:
-        self.bench = make_bench(self.mktemp())
-        self.addCleanup(self.bench.close)
-        self.bench.settle()
-        self.node = self.bench.node
+        self.harness = make_harness(self.mktemp())
+        self.addCleanup(self.harness.close)
+        self.harness.settle()
+        self.node = self.harness.node
 
     def check(self) -> None:
         """Check that the failure was logged once, and that the node still answers."""
         self.assertEqual(len(self.flushLoggedErrors(Mistake)), 1)
-        write, read = self.bench.submit(put("after", "1")), self.bench.query(get("other"))
-        self.bench.settle()
+        write, read = self.harness.submit(put("after", "1")), self.harness.query(get("other"))
+        self.harness.settle()
         self.assertEqual((values(write), values(read)), ([None], [None]))
-        self.assertEqual(self.bench.stopped, [])
+        self.assertEqual(self.harness.stopped, [])
 
     def test_write(self) -> None:
         """The callback of a write."""
         self.node.engine.submit([put("a", "1")], fail)
-        self.bench.settle()
+        self.harness.settle()
         self.check()
 
     def test_read(self) -> None:
         """The callback of a linearizable read; one that came with it is answered."""
         self.node.engine.query([get("a")], fail)
-        other = self.bench.query(get("a"))
-        self.bench.settle()
+        other = self.harness.query(get("a"))
+        self.harness.settle()
         self.assertEqual(values(other), [None])
         self.check()
 
@@ -74,7 +74,7 @@ class CallbackTests(SynchronousTestCase):
         others: list[Any] = []
         self.node.reads.add([get("a")], fail, -100.0)
         self.node.reads.add([get("a")], others.extend, -100.0)
-        self.bench.pass_time(0.05)
+        self.harness.pass_time(0.05)
         self.assertIsInstance(others[0], Unavailable)
         self.check()
 
@@ -82,8 +82,8 @@ class CallbackTests(SynchronousTestCase):
         """The callback of a read that a thread answers."""
         self.patch(queries, "_is_slow", lambda query: True)
         self.node.engine.query([Range(CLIENT, after(CLIENT))], fail, stale=True)
-        self.assertEqual(self.bench.reader.pending, 1)
-        self.bench.reader.run_one()
+        self.assertEqual(self.harness.reader.pending, 1)
+        self.harness.reader.run_one()
         self.check()
 
     def test_backup(self) -> None:
@@ -91,13 +91,13 @@ class CallbackTests(SynchronousTestCase):
         source = self.node.engine.begin_backup()
         source.next(lambda piece: None)
         source.next(fail)
-        self.bench.background.run_all()
+        self.harness.background.run_all()
         self.check()
 
     def test_abandoned_backup(self) -> None:
         """The callback of a receiver that takes no piece of its backup for too long."""
         self.node.engine.begin_backup().on_abort = fail
-        self.bench.pass_time(streaming.PATIENCE_SECONDS + 1)
+        self.harness.pass_time(streaming.PATIENCE_SECONDS + 1)
         self.check()
 
     def test_watch(self) -> None:

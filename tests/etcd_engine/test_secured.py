@@ -16,8 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from contrib.certificates import Authority
 from tests.etcd_engine.secured import ALARM, PASSWORD, SecuredEtcd
 from tests.selection import slow
-from tests.support.patience import WAIT_SECONDS
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.cli import exit_codes
 from uring.cli.init.certificates import new_authority
 from uring.client.errors import Unreachable

@@ -21,8 +21,7 @@ from contrib import SOURCE, Cluster, RaftClient, UringServer
 from contrib.cluster import free_ports as free_ports
 from tests.integration import shared_clusters
 from tests.support.nodes import form
-from tests.support.patience import TEST_SECONDS, WAIT_SECONDS
-from tests.support.waiting import until
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, until
 
 START_SECONDS = WAIT_SECONDS
 REQUEST_SECONDS = 30.0

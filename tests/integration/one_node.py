@@ -16,8 +16,7 @@ from contrib.sandbox import run
 from tests.manual.pages import ROOT, blocks
 from tests.manual.terminal import Terminal
 from tests.support.namespaces import add_bridge, add_namespace
-from tests.support.patience import WAIT_SECONDS
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_SECONDS, wait_until
 
 PAGE = ROOT / "docs/operations/one-node.md"
 ADDRESSES = {f"db{n}": f"10.99.0.{n}" for n in (1, 2, 3)}

@@ -15,7 +15,7 @@ from contrib.cluster import free_ports
 from tests.integration.base import ProcessTestCase
 from tests.selection import slow
 from tests.support.browser import Browser, find_browser
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 
 RESOLVE = "--host-resolver-rules=MAP evil.example 127.0.0.1"
 PAGE = """<!doctype html><title>page</title><iframe name="hidden"></iframe>

@@ -4,7 +4,7 @@ import json
 
 from tests.integration.browsing import EVIL, PHONE, BrowserTestCase
 from tests.selection import slow
-from tests.support.jobs import schedule_keys, timer_keys
+from tests.support.job_keys import schedule_keys, timer_keys
 from uring.client.transactions import put_op
 
 HOSTILE = f"{EVIL}\x1b[2J"

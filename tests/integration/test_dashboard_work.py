@@ -4,7 +4,7 @@ from twisted.internet.defer import Deferred
 
 from tests.integration.browsing import DESKTOP, EVIL, PHONE, BrowserTestCase
 from tests.selection import slow
-from tests.support.jobs import crashing_schedule, timer_keys
+from tests.support.job_keys import crashing_schedule, timer_keys
 
 FOCUSED = "document.activeElement.getAttribute('aria-label')"
 PIXELS = "document.querySelector('.map canvas').toDataURL()"

@@ -14,7 +14,7 @@ from contrib.certificates import Authority
 from contrib.cluster import free_ports
 from tests.integration.base import START_SECONDS, CommandTestCase
 from tests.selection import slow
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 from uring.cli import exit_codes
 from uring.cli.commands.doctor import examine
 from uring.cli.settings import Settings

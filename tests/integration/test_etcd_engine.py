@@ -12,7 +12,7 @@ from contrib.cluster import free_ports
 from tests.integration.test_partitions import WorkerTestCase
 from tests.selection import slow
 from tests.support.etcd import shared_etcd
-from tests.support.jobs import timer_keys
+from tests.support.job_keys import timer_keys
 from uring.client import Client, LockTimeout
 from uring.client.transactions import put_op
 from uring.testing import start_node

@@ -17,8 +17,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from contrib import SOURCE
 from contrib.cluster import free_ports
 from tests.selection import slow
-from tests.support.patience import WAIT_SECONDS
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.sync import Client
 from uring.errors import Unauthorized
 

@@ -19,7 +19,7 @@ from contrib.certificates import Authority
 from contrib.cluster import free_ports
 from tests.integration.base import SMALL_JOURNAL, ProcessTestCase
 from tests.selection import slow
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 from uring.client import Client, sync
 from uring.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 from uring.server.embedded import EmbeddedNode

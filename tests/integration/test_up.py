@@ -16,7 +16,7 @@ from twisted.trial.unittest import TestCase
 from contrib import SOURCE
 from contrib.cluster import free_ports
 from tests.selection import slow
-from tests.support.patience import TEST_SECONDS, WAIT_SECONDS
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
 
 
 class UpTests(TestCase):

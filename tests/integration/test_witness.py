@@ -10,7 +10,7 @@ from twisted.internet.task import deferLater
 
 from tests.integration.base import ProcessTestCase, Running
 from tests.selection import slow
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 from uring.client import Client, LockTimeout
 
 SCRIPT = """

@@ -9,8 +9,7 @@ from pathlib import Path
 
 from tests.manual.pages import Block, Command, WrongPage
 from tests.manual.terminal import Terminal
-from tests.support.patience import WAIT_SECONDS
-from tests.support.waiting import TimedOut, wait_until
+from tests.support.waiting import WAIT_SECONDS, TimedOut, wait_until
 from uring.client.sync import Client
 
 TEST_COMMAND = "bin/test\n"

@@ -12,7 +12,7 @@ from pathlib import Path
 from threading import Condition, Thread
 
 from tests.manual.pages import WrongPage
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 
 _STYLE = re.compile(r"\x1b\[[\d;?]*[A-Za-z]")
 

@@ -19,7 +19,7 @@ from contrib.cluster import free_ports
 from tests.manual.pages import ROOT, WrongPage, blocks
 from tests.manual.reader import Reader
 from tests.selection import slow
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 from uring.testbed.node import fresh_node
 
 NODE_PORTS, WEB_PORT = (8081, 8082, 8083), 8000

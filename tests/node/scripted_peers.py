@@ -12,7 +12,7 @@ from typing import Any
 from unittest.mock import patch
 
 from tests.support.commands import put
-from tests.support.node import RecordingMesh, make_bench
+from tests.support.node_harness import RecordingMesh, make_harness
 from uring.keyspace.entry_encoding import Proposal, encode
 from uring.raft.encoding import seal
 from uring.raft.messages import Append, AppendResponse, Vote, VoteResponse
@@ -44,8 +44,8 @@ def main(path: str, response: type[Any], last_term: int) -> None:
         return True
 
     patch.object(RecordingMesh, "send", send).start()
-    bench = make_bench(path, bootstrap=False)
-    bench.directory.set_cluster_id(b"c" * 16)
+    harness = make_harness(path, bootstrap=False)
+    harness.directory.set_cluster_id(b"c" * 16)
     for term in range(1, last_term + 1):
         peer, last, new = candidate(term), (term - 1) * ENTRIES, tuple(entries(term))
         head: dict[str, Any] = {"to": 1, "from_": peer, "term": term}
@@ -55,8 +55,8 @@ def main(path: str, response: type[Any], last_term: int) -> None:
             Vote(**head, last_index=last, last_term=term - 1, transfer=True),
             Append(**head, prev_index=last, prev_term=term - 1, entries=new, commit=last),
         ):
-            bench.node.peers.receive(peer, [message])
-            bench.settle()
+            harness.node.peers.receive(peer, [message])
+            harness.settle()
 
 
 if __name__ == "__main__":

@@ -11,8 +11,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.node.test_availability import ServingTestCase
 from tests.node.test_membership import MembershipTestCase
 from tests.support.commands import put
-from tests.support.node import TICK
-from tests.support.watching import Recorder
+from tests.support.node_harness import TICK
+from tests.support.watch_harness import Recorder
 from uring.keyspace.commands import DeleteRange
 from uring.keyspace.entry_encoding import Proposal, encode
 from uring.node import applier
@@ -121,42 +121,44 @@ class LeaderTests(MembershipTestCase):
         """Let node 2 acknowledge puts; return the number of entries in each Append to SLOW."""
         counts = []
         for _ in range(count):
-            answers = self.bench.submit(put("k", "v"))
-            self.bench.settle()
+            answers = self.harness.submit(put("k", "v"))
+            self.harness.settle()
             counts += self.entries_sent()
             self.acknowledge(2)
             self.assertEqual(len(answers), 1)
         return counts
 
     def entries_sent(self) -> list[int]:
-        appends = [each for to, each in self.bench.mesh.sent if to == SLOW and type(each) is Append]
+        appends = [
+            each for to, each in self.harness.mesh.sent if to == SLOW and type(each) is Append
+        ]
         return [len(each.entries) for each in appends if each.entries]
 
     def report(self, has_watches: bool) -> None:
         report = Report(
             to=1, from_=SLOW, stamp=0, echo=0, held=0, body=b"", has_watches=has_watches
         )
-        self.bench.node.peers.receive(SLOW, [report])
+        self.harness.node.peers.receive(SLOW, [report])
 
     def test_one_append(self) -> None:
         """Puts are answered without the slow follower, which then gets them together."""
         self.assertEqual(self.write(5), [])
-        self.bench.clock.advance(BATCH_SECONDS)
+        self.harness.clock.advance(BATCH_SECONDS)
         self.assertEqual(self.entries_sent(), [5])
 
     def test_heavy_entry(self) -> None:
         """Followers learn of the commit before the reply, unless the entry is applied quickly."""
-        mesh, told = self.bench.mesh, []
+        mesh, told = self.harness.mesh, []
         self.patch(applier, "HEAVY_STEPS", 5)
         for command in (put("k", "v"), DeleteRange(b"k", b"l")):
-            self.bench.clock.advance(BATCH_SECONDS)
+            self.harness.clock.advance(BATCH_SECONDS)
 
             def note(results: object) -> None:
-                commit = self.bench.node.raft.commit
+                commit = self.harness.node.raft.commit
                 told.append(any(getattr(each, "commit", 0) == commit for _, each in mesh.sent))
 
-            self.bench.node.engine.submit([command], note)
-            self.bench.settle()
+            self.harness.node.engine.submit([command], note)
+            self.harness.settle()
             self.acknowledge(2)
         self.assertEqual(told, [False, True])
 
@@ -170,8 +172,8 @@ class LeaderTests(MembershipTestCase):
     def test_forwarded(self) -> None:
         """A follower gets the entry with its own commands at once."""
         batch = encode(Proposal(SLOW, 1, 1, 1, [put("k", "v")]))
-        self.bench.node.peers.receive(SLOW, [Forward(to=1, from_=SLOW, sequence=1, batch=batch)])
-        self.bench.settle()
+        self.harness.node.peers.receive(SLOW, [Forward(to=1, from_=SLOW, sequence=1, batch=batch)])
+        self.harness.settle()
         self.assertEqual(self.entries_sent(), [1])
 
 
@@ -184,6 +186,6 @@ class FollowerTests(ServingTestCase):
             if has_watches:
                 follower.node.hub.subscribe(Watch(prefix=b"k"), Recorder())
             follower.node.health.send_soon()
-            follower.bench.pass_time(TICK)
-            reports = [each for _, each in follower.bench.mesh.sent if type(each) is Report]
+            follower.harness.pass_time(TICK)
+            reports = [each for _, each in follower.harness.mesh.sent if type(each) is Report]
             self.assertEqual(reports[-1].has_watches, has_watches)

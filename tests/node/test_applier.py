@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.node import make_bench
+from tests.support.node_harness import make_harness
 from uring.keyspace import leases
 from uring.keyspace.commands import Expire, Grant
 from uring.keyspace.entry_encoding import Proposal, encode
@@ -29,9 +29,9 @@ class SnapshotTests(SynchronousTestCase):
 
     def test_members_of_the_snapshot(self) -> None:
         """Older changes of the members are not applied on top of those of the snapshot."""
-        bench = make_bench(self.mktemp(), bootstrap=False, node_id=4)
-        self.addCleanup(bench.close)
-        node, members = bench.node, ConfState(voters=(1, 3), learners=(4,))
+        harness = make_harness(self.mktemp(), bootstrap=False, node_id=4)
+        self.addCleanup(harness.close)
+        node, members = harness.node, ConfState(voters=(1, 3), learners=(4,))
         node.admission.clusters[1] = b"c" * 16
         entries = []
         for index, kind in enumerate((ConfChangeKind.ADD_NODE, ConfChangeKind.ADD_LEARNER), 1):
@@ -40,7 +40,7 @@ class SnapshotTests(SynchronousTestCase):
             entries.append(seal(1, index, EntryKind.CONF_CHANGE_V2, encode_conf_change(change)))
         append = Append(to=4, from_=1, term=1, prev_index=0, prev_term=0, entries=tuple(entries))
         node.peers.receive(1, [append])
-        bench.settle()
+        harness.settle()
         node.raft.step(Heartbeat(to=4, from_=1, term=1, commit=2))
         snapshot = Snapshot(SnapshotMeta(10, 1, members))
         node.raft.step(InstallSnapshot(to=4, from_=1, term=1, snapshot=snapshot))
@@ -54,9 +54,9 @@ class ClusterVersionTests(SynchronousTestCase):
 
     def apply_together(self, *contents):
         """Let a new node apply these configuration changes and commands in one transaction."""
-        bench = make_bench(self.mktemp(), bootstrap=False, node_id=4)
-        self.addCleanup(bench.close)
-        bench.node.admission.clusters[1] = b"c" * 16
+        harness = make_harness(self.mktemp(), bootstrap=False, node_id=4)
+        self.addCleanup(harness.close)
+        harness.node.admission.clusters[1] = b"c" * 16
         entries = []
         for index, each in enumerate(contents, 1):
             if isinstance(each, ConfChange):
@@ -65,12 +65,12 @@ class ClusterVersionTests(SynchronousTestCase):
                 data = encode(Proposal(1, 1, index, index, [each]))
                 entries.append(seal(1, index, EntryKind.NORMAL, data))
         head = {"to": 4, "from_": 1, "term": 1, "prev_index": 0, "prev_term": 0}
-        bench.node.peers.receive(1, [Append(**head, entries=tuple(entries))])
-        bench.settle()
-        bench.node.peers.receive(1, [Heartbeat(to=4, from_=1, term=1, commit=len(entries))])
-        bench.settle()
-        self.assertEqual(bench.directory.state.applied_index, len(entries))
-        return bench.directory.state
+        harness.node.peers.receive(1, [Append(**head, entries=tuple(entries))])
+        harness.settle()
+        harness.node.peers.receive(1, [Heartbeat(to=4, from_=1, term=1, commit=len(entries))])
+        harness.settle()
+        self.assertEqual(harness.directory.state.applied_index, len(entries))
+        return harness.directory.state
 
     def add(self, node_id, version=0):
         record = encode_member(node_id, MemberRecord(f"host:{node_id}", b"i" * 16), version)

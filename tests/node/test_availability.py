@@ -9,8 +9,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.node.test_membership import hello
 from tests.support.commands import get, put, value, values
-from tests.support.node import ELECTION, TICK, Bench, make_bench
-from tests.support.watching import Recorder
+from tests.support.node_harness import ELECTION, TICK, NodeHarness, make_harness
+from tests.support.watch_harness import Recorder
 from uring.api.authentication import Authenticator
 from uring.api.authorization import Guard
 from uring.api.client_limits import Limits
@@ -49,15 +49,15 @@ def change(kind: ConfChangeKind, node_id: int, member: MemberRecord | None = Non
 
 
 class Follower:
-    """Node 3 on the bench, and a leader, node 1, whose log the test writes."""
+    """Node 3 in a harness, and a leader, node 1, whose log the test writes."""
 
     def __init__(self, path: str, **settings: Any) -> None:
-        self.bench: Bench = make_bench(path, bootstrap=False, node_id=3, **settings)
-        self.node = self.bench.node
+        self.harness: NodeHarness = make_harness(path, bootstrap=False, node_id=3, **settings)
+        self.node = self.harness.node
         self.node.admission.clusters[1] = b"c" * 16
         self.log: list[Entry] = []
         self.sequence = 0
-        own = MemberRecord("127.0.0.1:8083", self.bench.directory.identity.instance_id)
+        own = MemberRecord("127.0.0.1:8083", self.harness.directory.identity.instance_id)
         for node_id, member in {**OTHERS, 3: own}.items():
             self.write(change(ConfChangeKind.ADD_NODE, node_id, member), EntryKind.CONF_CHANGE_V2)
 
@@ -73,7 +73,7 @@ class Follower:
 
     def receive(self, *messages: Message) -> None:
         self.node.peers.receive(1, messages)
-        self.bench.settle()
+        self.harness.settle()
 
     def replicate(self, count: int | None = None) -> None:
         """Send the log, or its first ``count`` entries, and say that so much is committed."""
@@ -87,8 +87,8 @@ class Follower:
 
     def confirm(self) -> None:
         """Answer what was asked for a read index."""
-        while self.bench.mesh.sent:
-            sent, self.bench.mesh.sent = self.bench.mesh.sent, []
+        while self.harness.mesh.sent:
+            sent, self.harness.mesh.sent = self.harness.mesh.sent, []
             for _, message in sent:
                 if isinstance(message, ReadIndex):
                     context, index = message.context, len(self.log)
@@ -104,14 +104,14 @@ class Follower:
 class ServingTestCase(SynchronousTestCase):
     def follower(self, **settings: Any) -> Follower:
         follower = Follower(self.mktemp(), **settings)
-        self.addCleanup(follower.bench.close)
+        self.addCleanup(follower.harness.close)
         return follower
 
     def refused(self, follower: Follower, *parts: str) -> None:
         """See that nothing is served, with a reason that has these parts."""
         node = follower.node
-        answers = follower.bench.submit(put("k", "v"))
-        answers += follower.bench.query(get("k")) + follower.bench.query(get("k"), stale=True)
+        answers = follower.harness.submit(put("k", "v"))
+        answers += follower.harness.query(get("k")) + follower.harness.query(get("k"), stale=True)
         for serve in (
             lambda: node.engine.watch(Watch(prefix=CLIENT), Recorder()),
             node.engine.begin_backup,
@@ -154,7 +154,7 @@ class MemberTests(ServingTestCase):
         node.engine.watch(Watch(prefix=CLIENT), kv)
         node.engine.watch(Watch(prefix=b""), local)
         backup, pieces = node.engine.begin_backup(), list[Any]()
-        read = follower.bench.query(get("k"))
+        read = follower.harness.query(get("k"))
         follower.write(change(ConfChangeKind.REMOVE_NODE, 3), EntryKind.CONF_CHANGE_V2)
         follower.replicate()
         backup.next(pieces.append)
@@ -193,7 +193,7 @@ class MemberTests(ServingTestCase):
         self.assertIn("any more", str(sink.error))
         self.refused(follower, "any more", "127.0.0.1:8081")
         self.assertEqual(follower.node.engine.status()["role"], "NonMember")
-        follower.bench.pass_time(5 * ELECTION)  # meanwhile it campaigns in vain
+        follower.harness.pass_time(5 * ELECTION)  # meanwhile it campaigns in vain
         self.assertEqual(follower.node.engine.status()["role"], "NonMember")
         follower.serve()  # it was added again
         self.assertEqual(follower.node.engine.status()["role"], "Follower")
@@ -204,7 +204,7 @@ class MemberTests(ServingTestCase):
         follower.serve()
         follower.node.serving.on_removed()
         self.assertEqual(follower.node.engine.status()["role"], "Follower")
-        follower.bench.pass_time(3 * ELECTION)
+        follower.harness.pass_time(3 * ELECTION)
         follower.node.serving.on_removed()
         self.refused(follower, "any more", "127.0.0.1:8081")
 
@@ -212,14 +212,14 @@ class MemberTests(ServingTestCase):
         """Return what members 1 and 2, which have applied more, report to node 3."""
         found = {}
         for node_id in (1, 2):
-            bench = make_bench(self.mktemp(), node_id=node_id)
-            self.addCleanup(bench.close)
-            bench.settle()
+            harness = make_harness(self.mktemp(), node_id=node_id)
+            self.addCleanup(harness.close)
+            harness.settle()
             for number in range(9):
-                bench.submit(put("k", str(number)))
-                bench.settle()
-            bench.pass_time(1.0)
-            reports = [each for to, each in bench.mesh.sent if to == 3 and type(each) is Report]
+                harness.submit(put("k", str(number)))
+                harness.settle()
+            harness.pass_time(1.0)
+            reports = [each for to, each in harness.mesh.sent if to == 3 and type(each) is Report]
             found[node_id] = reports[-1]
         return found
 
@@ -250,7 +250,7 @@ class CurrentTests(ServingTestCase):
         follower.replicate(3)
         follower.do(put("k", "v"))
         caught_up = follower.node.engine.catch_up()
-        follower.bench.settle()
+        follower.harness.settle()
         follower.confirm()
         self.assertNoResult(caught_up)
         follower.replicate()
@@ -264,7 +264,7 @@ class CurrentTests(ServingTestCase):
         caught_up = follower.node.engine.catch_up()
         for _ in range(5):
             follower.receive(Heartbeat(to=3, from_=1, term=1, commit=3))
-            follower.bench.pass_time(0.5)
+            follower.harness.pass_time(0.5)
         self.assertIn("reaches no leader", str(self.failureResultOf(caught_up, Unavailable).value))
 
     def test_just_started(self) -> None:
@@ -272,8 +272,8 @@ class CurrentTests(ServingTestCase):
         path = self.mktemp()
         before = Follower(path)
         before.serve()
-        before.bench.close()
-        again = make_bench(path, bootstrap=False, node_id=3)
+        before.harness.close()
+        again = make_harness(path, bootstrap=False, node_id=3)
         self.addCleanup(again.close)
         caught_up = again.node.engine.catch_up()
         self.assertNoResult(caught_up)
@@ -290,11 +290,11 @@ class CurrentTests(ServingTestCase):
         sink, local = Recorder(), Recorder()
         follower.node.engine.watch(Watch(prefix=CLIENT), sink)
         follower.node.engine.watch(Watch(prefix=b""), local)
-        follower.bench.pass_time(ELECTION - 2 * TICK)
-        self.assertEqual(values(follower.bench.query(get("k"), stale=True)), [None])
+        follower.harness.pass_time(ELECTION - 2 * TICK)
+        self.assertEqual(values(follower.harness.query(get("k"), stale=True)), [None])
         self.assertIsNone(sink.error)
         backup = follower.node.engine.begin_backup()
-        follower.bench.pass_time(1.5 * ELECTION)
+        follower.harness.pass_time(1.5 * ELECTION)
         pieces: list[Any] = []
         backup.next(pieces.append)
         self.assertIsInstance(pieces[0], Unavailable)
@@ -312,40 +312,40 @@ class CurrentTests(ServingTestCase):
         follower.do(put("k", "before"))
         follower.replicate()
         follower.node.engine.watch(Watch(prefix=CLIENT, start=1), behind)
-        bench = follower.bench
-        bench.clock.rightNow += 10.0  # no timer has been called yet
-        read = bench.query(get("k"), stale=True)
+        harness = follower.harness
+        harness.clock.rightNow += 10.0  # no timer has been called yet
+        read = harness.query(get("k"), stale=True)
         self.assertEqual(read, [])
         behind.full = False
-        bench.node.hub._work()
+        harness.node.hub._work()
         follower.do(put("k", "after"))
         entry = follower.log[-1]
         append = Append(
             to=3, from_=1, term=1, prev_index=4, prev_term=1, entries=(entry,), commit=5
         )
-        bench.node.peers.receive(1, [append])  # it has been in the socket for long
-        bench.node.peers.loop.run()  # before any timer
+        harness.node.peers.receive(1, [append])  # it has been in the socket for long
+        harness.node.peers.loop.run()  # before any timer
         self.assertEqual((live.revisions, behind.revisions), ([2], []))
         self.assertEqual((live.resume, behind.resume), (3, 2))
         follower.confirm()
-        bench.node.peers.loop.run()
+        harness.node.peers.loop.run()
         self.assertEqual(values(read), ["after"])
 
     def test_lone_voter(self) -> None:
         """Nobody else can have changed anything while the only voter stood still."""
-        bench = make_bench(self.mktemp())
-        self.addCleanup(bench.close)
-        self.assertFalse(bench.node.engine.is_current())
-        bench.settle()
-        bench.clock.rightNow += 100.0
-        self.assertTrue(bench.node.engine.is_current())
+        harness = make_harness(self.mktemp())
+        self.addCleanup(harness.close)
+        self.assertFalse(harness.node.engine.is_current())
+        harness.settle()
+        harness.clock.rightNow += 100.0
+        self.assertTrue(harness.node.engine.is_current())
 
     def test_learner_forgets_a_silent_leader(self) -> None:
         """A node that never campaigns does not name its last leader forever."""
         follower = self.follower()
         follower.replicate(2)
         self.assertEqual(follower.node.engine.status()["leader"], 1)
-        follower.bench.pass_time(ELECTION + 2 * TICK)
+        follower.harness.pass_time(ELECTION + 2 * TICK)
         status = follower.node.engine.status()
         self.assertEqual((status["leader"], status["role"]), (None, "NonMember"))
 
@@ -354,17 +354,17 @@ class LeaderTests(ServingTestCase):
     """Batches that are forwarded by nodes that are not members."""
 
     def setUp(self) -> None:
-        self.bench = make_bench(self.mktemp())
-        self.addCleanup(self.bench.close)
-        self.bench.settle()
-        self.last = self.bench.node.raft.last_index
+        self.harness = make_harness(self.mktemp())
+        self.addCleanup(self.harness.close)
+        self.harness.settle()
+        self.last = self.harness.node.raft.last_index
 
     def told(self, message: Any) -> list[Any]:
         """Return what node 3 is told at once when it sends ``message``."""
-        before = len(self.bench.mesh.sent)
-        self.bench.node.peers.receive(3, [message])
-        self.bench.settle()
-        return [each for to, each in self.bench.mesh.sent[before:] if to == 3]
+        before = len(self.harness.mesh.sent)
+        self.harness.node.peers.receive(3, [message])
+        self.harness.settle()
+        return [each for to, each in self.harness.mesh.sent[before:] if to == 3]
 
     def test_refused(self) -> None:
         """Batches, requests of administrators and read indexes are refused, for good."""
@@ -380,17 +380,17 @@ class LeaderTests(ServingTestCase):
         (refusal,) = self.told(request)
         self.assertIsInstance(refusal, AdminReply)
         self.assertEqual((refusal.code, refusal.action, refusal.node_id), ("not_member", "add", 4))
-        self.assertEqual(self.bench.node.raft.last_index, self.last)
+        self.assertEqual(self.harness.node.raft.last_index, self.last)
 
     def test_refusal_reaches_the_client(self) -> None:
         """A node that is refused answers its clients, and serves no others."""
         follower = self.follower()
         follower.serve()
-        write, read = follower.bench.submit(put("k", "v")), follower.bench.query(get("k"))
-        follower.bench.settle()
-        second = follower.bench.submit(put("k", "w"))  # in a batch of its own
-        follower.bench.settle()
-        sent, follower.bench.mesh.sent = follower.bench.mesh.sent, []
+        write, read = follower.harness.submit(put("k", "v")), follower.harness.query(get("k"))
+        follower.harness.settle()
+        second = follower.harness.submit(put("k", "w"))  # in a batch of its own
+        follower.harness.settle()
+        sent, follower.harness.mesh.sent = follower.harness.mesh.sent, []
         for _, message in sent:
             if isinstance(message, Forward | ReadIndex):
                 follower.receive(*self.told(message))
@@ -403,24 +403,24 @@ class TokenTests(ServingTestCase):
     """Requests that were allowed by tokens that have changed since."""
 
     def setUp(self) -> None:
-        self.bench = make_bench(self.mktemp())
-        self.addCleanup(self.bench.close)
-        self.bench.settle()
+        self.harness = make_harness(self.mktemp())
+        self.addCleanup(self.harness.close)
+        self.harness.settle()
 
     def tokens(self) -> RangeResult:
-        (found,) = self.bench.query(tokens.QUERY, stale=True)
+        (found,) = self.harness.query(tokens.QUERY, stale=True)
         assert isinstance(found, RangeResult)
         return found
 
     def add(self, token: Token) -> Token:
         """Add ``token``, and return it as the node knows it."""
-        self.bench.submit(tokens.add(self.tokens(), token))
-        self.bench.settle()
+        self.harness.submit(tokens.add(self.tokens(), token))
+        self.harness.settle()
         return tokens.load(self.tokens())[-1]
 
     def test_requests_under_way(self) -> None:
         """Commands of removed tokens are refused; the others are carried out in order."""
-        node = self.bench.node
+        node = self.harness.node
         admin = self.add(ADMIN)
         other = self.add(WRITER)
         keeps, loses, nobody = (
@@ -440,24 +440,24 @@ class TokenTests(ServingTestCase):
         node.engine.submit([Grant(60_000)], lambda results: answers.update(lease=type(results[0])))
         keeps.query([get("kept")], lambda results: answers.update(read=value(results[0])))
         submit(nobody, "none", "1")
-        self.bench.settle()
+        self.harness.settle()
         self.assertEqual([type(answer) for answer in answers["lost"]], [Unauthorized] * 2)
         self.assertEqual(values(answers["kept"]), [None, "1"])
         self.assertEqual([type(answer) for answer in answers["none"]], [Unauthorized])
         self.assertEqual((answers["lease"], answers["read"]), (Lease, None))
-        self.assertIsNone(self.bench.directory.state.get(b"klost"))
+        self.assertIsNone(self.harness.directory.state.get(b"klost"))
         self.assertEqual(node.proposals.waiting, 0)
         self.assertEqual(len(tokens.load(self.tokens())), 1)
 
     def test_outcome_of_a_batch_that_is_on_its_way(self) -> None:
         """A write that was in the log before the removal counts, and is answered."""
-        admin, node = self.add(ADMIN), self.bench.node
+        admin, node = self.add(ADMIN), self.harness.node
         other = self.add(WRITER)
         answers: list[Any] = []
         Guard(node.engine, other).submit([put("k", "1")], answers.extend)
-        self.bench.clock.advance(0)
+        self.harness.clock.advance(0)
         Guard(node.engine, admin).submit([tokens.remove(self.tokens(), WRITER.id)], answers.extend)
-        self.bench.settle()
+        self.harness.settle()
         self.assertIsNone(value(answers[0]))
 
     def test_read_that_waits(self) -> None:
@@ -485,7 +485,7 @@ class TokenTests(ServingTestCase):
         follower.serve()
         node, sink = follower.node, Recorder()
         authenticator = Authenticator(
-            node.engine, Limits(), follower.bench.clock, lambda seen: cast(Any, (None, None))
+            node.engine, Limits(), follower.harness.clock, lambda seen: cast(Any, (None, None))
         )
         authenticator._routes_of(READER).guard.watch(Watch(prefix=CLIENT), sink)
         others = Recorder()

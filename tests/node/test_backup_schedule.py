@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.selection import slow
 from tests.support.commands import put
 from tests.support.disk import ManualDisk
-from tests.support.node import Bench, make_bench
+from tests.support.node_harness import NodeHarness, make_harness
 from uring.diagnosis.diagnose import diagnose_from_node
 from uring.diagnosis.findings import Finding, Kind
 from uring.keyspace.state_machine import StateMachine
@@ -34,26 +34,26 @@ class PeriodicTestCase(SynchronousTestCase):
     """A node of one, its wall clock, and a directory."""
 
     def setUp(self) -> None:
-        self.bench = make_bench(self.mktemp())
-        self.addCleanup(self.bench.close)
-        self.bench.settle()
-        self.bench.submit(put("a", "1"))
-        self.bench.settle()
-        self.wall = NOW - self.bench.clock.seconds()
-        self.bench.node.context.facts = lambda: {
-            "wall_time": self.wall + self.bench.clock.seconds()
+        self.harness = make_harness(self.mktemp())
+        self.addCleanup(self.harness.close)
+        self.harness.settle()
+        self.harness.submit(put("a", "1"))
+        self.harness.settle()
+        self.wall = NOW - self.harness.clock.seconds()
+        self.harness.node.context.facts = lambda: {
+            "wall_time": self.wall + self.harness.clock.seconds()
         }
         self.path = Path(self.mktemp())
         self.path.mkdir()
         self.reserve = 0
         self.keep = 3
         self.thread = ManualDisk()
-        self.periodic = self.make(self.bench)
+        self.periodic = self.make(self.harness)
 
-    def make(self, bench: Bench) -> PeriodicBackups:
+    def make(self, harness: NodeHarness) -> PeriodicBackups:
         found = PeriodicBackups(
-            bench.node.context,
-            bench.node.engine.begin_backup,
+            harness.node.context,
+            harness.node.engine.begin_backup,
             lambda cluster: Archive(self.path, cluster, 1, self.keep, self.reserve),
             self.thread,
             HOUR,
@@ -65,30 +65,30 @@ class PeriodicTestCase(SynchronousTestCase):
     def work(self) -> None:
         """Let both disks work until neither has anything to do."""
         for _ in range(200):
-            if not (self.thread.pending or self.bench.background.pending):
+            if not (self.thread.pending or self.harness.background.pending):
                 return
             while self.thread.pending:
                 self.thread.run_one()
-            self.bench.settle()
+            self.harness.settle()
         self.fail("it does not come to an end")
 
     def pass_time(self, seconds: float) -> None:
         """Let time pass in steps, and all disks work."""
         for _ in range(round(seconds / 10)):
-            self.bench.clock.advance(10)
-            self.bench.settle()
+            self.harness.clock.advance(10)
+            self.harness.settle()
             self.work()
 
     def names(self) -> list[str]:
         return sorted(path.name for path in self.path.iterdir())
 
     def status(self) -> dict[str, Any]:
-        shown: dict[str, Any] = self.bench.node.engine.status()["backup"]
+        shown: dict[str, Any] = self.harness.node.engine.status()["backup"]
         return shown
 
     def findings(self) -> dict[Kind, Finding]:
         """Return the findings about backups that the dashboard shows."""
-        engine = self.bench.node.engine
+        engine = self.harness.node.engine
         found = diagnose_from_node(engine.status(), engine.cluster())
         return {each.kind: each for each in found if "backup" in each.kind}
 
@@ -107,7 +107,7 @@ class TurnTests(PeriodicTestCase):
 
     def test_shares(self) -> None:
         """Members take their turns one after the other, by their ids."""
-        node, turns = self.bench.node, []
+        node, turns = self.harness.node, []
         node.context.members = {each: MemberRecord("a:1") for each in (5, 1, 9)}
         for node_id in (1, 5, 9):
             node.context.settings = evolve(node.context.settings, node_id=node_id)
@@ -117,34 +117,34 @@ class TurnTests(PeriodicTestCase):
 
     def test_once_an_interval(self) -> None:
         """A node whose scheduled time is a fraction of a second makes one backup, not two."""
-        context = self.bench.node.context
+        context = self.harness.node.context
         self.pass_time(30)
         # The second of seven is scheduled 514.29 s after the hour, the third 1028.57 s after it.
         for scheduled, others in ((514, (0, 2, 3, 4, 5, 6)), (1028, (-1, 0, 2, 3, 4, 5))):
             context.members = {1: context.members[1]} | {
                 each: MemberRecord("a:1") for each in others
             }
-            self.wall = NOW + scheduled - 2.3 - self.bench.clock.seconds()
-            before = self.bench.node.engine.measures.backups
+            self.wall = NOW + scheduled - 2.3 - self.harness.clock.seconds()
+            before = self.harness.node.engine.measures.backups
             for _ in range(5):
-                self.bench.clock.advance(1)
-                self.bench.settle()
+                self.harness.clock.advance(1)
+                self.harness.settle()
                 self.work()
-            self.assertEqual(self.bench.node.engine.measures.backups, before + 1, scheduled)
+            self.assertEqual(self.harness.node.engine.measures.backups, before + 1, scheduled)
 
     def test_restart(self) -> None:
         """A node that starts again goes on with what is there; one that is overdue catches up."""
         self.pass_time(30)
-        again = self.make(self.bench)
+        again = self.make(self.harness)
         self.periodic.stop()
         self.pass_time(60)
         self.assertEqual(len(self.names()), 1)
         assert again.last is not None
         self.assertEqual(again.last.name, self.names()[0])
         again.stop()
-        self.bench.clock.advance(2.5 * HOUR)
-        self.bench.settle()
-        self.make(self.bench)
+        self.harness.clock.advance(2.5 * HOUR)
+        self.harness.settle()
+        self.make(self.harness)
         self.pass_time(40)
         self.assertEqual(len(self.names()), 2)
 
@@ -155,7 +155,7 @@ class TurnTests(PeriodicTestCase):
         self.wall -= 30 * 24 * HOUR
         before = self.names()
         self.periodic.stop()
-        self.make(self.bench)
+        self.make(self.harness)
         self.pass_time(60)
         (left,) = self.names()
         self.assertNotEqual([left], before)
@@ -166,7 +166,7 @@ class TurnTests(PeriodicTestCase):
         self.pass_time(30)
         (future,) = self.names()
         self.wall -= 30 * 24 * HOUR
-        self.bench.submit(put("a", "2"))
+        self.harness.submit(put("a", "2"))
         self.pass_time(60)
         self.assertEqual(len(self.names()), 2)
         self.pass_time(2 * HOUR)
@@ -175,11 +175,11 @@ class TurnTests(PeriodicTestCase):
 
     def test_stranger(self) -> None:
         """A node of no cluster has nothing to save."""
-        bench = make_bench(self.mktemp(), bootstrap=False, node_id=2)
-        self.addCleanup(bench.close)
+        harness = make_harness(self.mktemp(), bootstrap=False, node_id=2)
+        self.addCleanup(harness.close)
         self.periodic.stop()
-        self.make(bench)
-        bench.clock.advance(100)
+        self.make(harness)
+        harness.clock.advance(100)
         self.assertEqual(self.thread.pending, 0)
 
 
@@ -197,7 +197,7 @@ class KeepingTests(PeriodicTestCase):
         self.assertEqual(reader.manifest.cluster, "63" * 16)
         self.assertEqual(self.status()["last"], name)
         self.assertEqual(self.status()["last_bytes"], path.stat().st_size)
-        self.assertEqual(self.bench.node.engine.measures.backups, 1)
+        self.assertEqual(self.harness.node.engine.measures.backups, 1)
 
     @slow
     def test_oldest_go(self) -> None:
@@ -225,7 +225,7 @@ class KeepingTests(PeriodicTestCase):
         self.pass_time(HOUR)
         self.assertEqual(self.names(), before)
         self.assertIn("cannot be", self.status()["problem"])
-        self.assertEqual(self.bench.node.engine.measures.backup_failures, 1)
+        self.assertEqual(self.harness.node.engine.measures.backup_failures, 1)
         patch.restore()
         self.pass_time(RETRY_SECONDS)
         self.assertIsNone(self.status()["problem"])
@@ -241,7 +241,7 @@ class KeepingTests(PeriodicTestCase):
 
     def test_removed_node(self) -> None:
         """A node that is no member any more takes no backups: they would all be the same."""
-        self.bench.node.context.members = {2: MemberRecord("a:1")}
+        self.harness.node.context.members = {2: MemberRecord("a:1")}
         self.pass_time(30)
         self.assertEqual(self.names(), [])
         self.assertIn("not a member", self.status()["problem"])
@@ -265,7 +265,7 @@ class OtherClusterTests(PeriodicTestCase):
         for path in self.others:
             path.write_bytes(b"x")
         self.events: list[Any] = []
-        self.bench.node.context.log = Logger(observer=self.events.append)
+        self.harness.node.context.log = Logger(observer=self.events.append)
 
     def warnings(self) -> list[str]:
         texts = [formatEvent(each) for each in self.events if each["log_level"] == LogLevel.warn]
@@ -278,12 +278,12 @@ class OtherClusterTests(PeriodicTestCase):
         (warning,) = self.warnings()
         self.assertIn(self.NAME, warning)
         self.assertIn(self.NAME, self.findings()[Kind.FOREIGN_BACKUPS].evidence[0])
-        self.assertEqual(self.bench.node.engine.gauges()["backup_foreign_clusters"], 1)
+        self.assertEqual(self.harness.node.engine.gauges()["backup_foreign_clusters"], 1)
         for path in self.others:
             path.unlink()
         self.pass_time(70)
         self.assertEqual((self.findings(), len(self.names())), ({}, 1))
-        self.assertEqual(self.bench.node.engine.gauges()["backup_foreign_clusters"], 0)
+        self.assertEqual(self.harness.node.engine.gauges()["backup_foreign_clusters"], 0)
 
     def test_restored_cluster_lists_them_without_a_finding(self) -> None:
         self.patch(StateMachine, "revision", lambda machine, state: first_revision(7, NOW))
@@ -303,9 +303,9 @@ class FailureTests(PeriodicTestCase):
 
     def failed(self) -> str:
         self.pass_time(30)
-        self.assertEqual(self.bench.stopped, [])
-        self.assertEqual(list(self.bench.node.context.faults.values()), [])
-        self.assertEqual(self.bench.node.backups.running, [])
+        self.assertEqual(self.harness.stopped, [])
+        self.assertEqual(list(self.harness.node.context.faults.values()), [])
+        self.assertEqual(self.harness.node.backups.running, [])
         return str(self.status()["problem"])
 
     def test_no_directory(self) -> None:
@@ -340,42 +340,42 @@ class FailureTests(PeriodicTestCase):
 
     def test_disk_that_hangs(self) -> None:
         """A directory that does not answer costs the attempt, and no other begins meanwhile."""
-        self.bench.clock.advance(20)
+        self.harness.clock.advance(20)
         self.thread.run_one()  # what there is
         self.thread.run_one()  # begun
-        self.bench.background.run_one()  # the header is read, and not written yet
+        self.harness.background.run_one()  # the header is read, and not written yet
         self.assertEqual(self.thread.pending, 1)
-        self.assertEqual(len(self.bench.node.backups.running), 1)
-        self.bench.pass_time(streaming.PATIENCE_SECONDS + 2)
+        self.assertEqual(len(self.harness.node.backups.running), 1)
+        self.harness.pass_time(streaming.PATIENCE_SECONDS + 2)
         self.assertIn("does not answer", self.status()["problem"])
-        self.assertEqual(self.bench.node.backups.running, [])
+        self.assertEqual(self.harness.node.backups.running, [])
         self.pass_time(RETRY_SECONDS + 10)
         self.assertEqual(len(self.names()), 1)
 
     def test_hang_in_any_step_is_reported_until_the_disk_answers(self) -> None:
         for steps in range(6):  # listing, beginning, three writes, and finishing
             self.wall += HOUR
-            measures = self.bench.node.engine.measures
+            measures = self.harness.node.engine.measures
             backups, failures = measures.backups, measures.backup_failures
-            self.bench.clock.advance(30)
+            self.harness.clock.advance(30)
             for _ in range(steps):
                 self.thread.run_one()
-                self.bench.settle()
+                self.harness.settle()
             for seconds in (61, *[RETRY_SECONDS] * 3):
-                self.bench.clock.advance(seconds)
-                self.bench.settle()
+                self.harness.clock.advance(seconds)
+                self.harness.settle()
                 self.assertIn("does not answer", self.status()["problem"], steps)
             self.assertEqual(measures.backup_failures, failures + 4)
             self.assertLessEqual(self.thread.pending, 2)
             self.work()
-            self.bench.clock.advance(RETRY_SECONDS)
+            self.harness.clock.advance(RETRY_SECONDS)
             self.work()
             self.assertEqual((self.status()["problem"], measures.backups), (None, backups + 1))
 
     def test_old_backup_is_reported_while_a_slow_disk_makes_progress(self) -> None:
         self.pass_time(70)
         self.wall += 2 * HOUR + 60
-        self.bench.clock.advance(1)
+        self.harness.clock.advance(1)
         self.assertIn("no backup was completed for 73", self.status()["problem"])
         self.work()
         self.assertIsNone(self.status()["problem"])
@@ -387,30 +387,30 @@ class FailureTests(PeriodicTestCase):
         self.assertIn("no such directory", self.findings()[Kind.FAILING_BACKUPS].text)
 
     def test_node_that_is_still_joining_reports_no_failure(self) -> None:
-        bench = make_bench(self.mktemp(), bootstrap=False, node_id=2)
-        self.addCleanup(bench.close)
-        bench.node.context.directory.set_cluster_id(b"c" * 16)
+        harness = make_harness(self.mktemp(), bootstrap=False, node_id=2)
+        self.addCleanup(harness.close)
+        harness.node.context.directory.set_cluster_id(b"c" * 16)
         self.periodic.stop()
-        self.make(bench)
-        bench.clock.advance(3 * HOUR)
+        self.make(harness)
+        harness.clock.advance(3 * HOUR)
         self.work()
-        self.assertIsNone(bench.node.engine.status()["backup"]["problem"])
+        self.assertIsNone(harness.node.engine.status()["backup"]["problem"])
 
     def test_state_replaced(self) -> None:
         """While a snapshot takes the state's place there is no backup, and afterwards there is."""
-        self.bench.node.context.installing = True
+        self.harness.node.context.installing = True
         self.assertIn("not caught up", self.failed())
-        self.bench.node.context.installing = False
+        self.harness.node.context.installing = False
         self.pass_time(20)
         self.assertEqual(len(self.names()), 1)
 
     def test_stopped(self) -> None:
         """A node that stops takes no notice of what its disk still says."""
-        self.bench.clock.advance(20)
+        self.harness.clock.advance(20)
         self.thread.run_one()
         self.periodic.stop()
         self.work()
-        self.assertEqual(self.bench.node.backups.running, [])
+        self.assertEqual(self.harness.node.backups.running, [])
         self.assertIsNone(self.status()["problem"])
 
 

@@ -9,9 +9,9 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.node.test_membership import hello
-from tests.peers.base import MeshBench
+from tests.peers.base import MeshHarness
 from tests.support.commands import put, values
-from tests.support.node import make_bench, make_core
+from tests.support.node_harness import make_core, make_harness
 from uring.errors import Unavailable
 from uring.node.members.bootstrap import REMINDER_SECONDS, Bootstrap
 from uring.peers.hello import HelloRefused
@@ -28,13 +28,13 @@ class BootstrapTests(SynchronousTestCase):
     """Node 2 with an empty directory and the peers a and b."""
 
     def setUp(self) -> None:
-        self.bench = make_bench(self.mktemp(), bootstrap=False, node_id=2)
-        self.addCleanup(self.bench.close)
-        self.node = self.bench.node
+        self.harness = make_harness(self.mktemp(), bootstrap=False, node_id=2)
+        self.addCleanup(self.harness.close)
+        self.node = self.harness.node
         self.bootstrap = self.make("a", "b")
 
     def make(self, *peers: str) -> Bootstrap:
-        directory = self.bench.directory
+        directory = self.harness.directory
         bootstrap = Bootstrap(
             self.node.context,
             self.node.admission,
@@ -48,17 +48,17 @@ class BootstrapTests(SynchronousTestCase):
     def answer(self, **answers: Any) -> None:
         for address, answer in answers.items():
             self.bootstrap.answered(address, answer)
-        self.bench.settle()
+        self.harness.settle()
 
     @property
     def has_founded(self) -> bool:
-        return bool(self.bench.directory.identity.cluster_id)
+        return bool(self.harness.directory.identity.cluster_id)
 
     def stopped(self) -> str:
         """Return why the node stopped; it must have founded nothing."""
-        self.bench.settle()
+        self.harness.settle()
         self.assertFalse(self.has_founded)
-        (reason,) = self.bench.stopped
+        (reason,) = self.harness.stopped
         return reason
 
     def test_nobody_has_a_cluster(self) -> None:
@@ -70,10 +70,10 @@ class BootstrapTests(SynchronousTestCase):
         self.assertEqual(
             (self.node.serving.role(), list(self.node.context.faults.values())), ("Leader", [])
         )
-        written = self.bench.submit(put("beep", "boop"))
-        self.bench.settle()
-        self.assertEqual((values(written), self.bench.clock.seconds()), ([None], 0.0))
-        self.assertEqual(set(self.bench.mesh.renewed), self.bench.mesh.connected())
+        written = self.harness.submit(put("beep", "boop"))
+        self.harness.settle()
+        self.assertEqual((values(written), self.harness.clock.seconds()), ([None], 0.0))
+        self.assertEqual(set(self.harness.mesh.renewed), self.harness.mesh.connected())
 
     def test_waiting_for_all(self) -> None:
         """A peer that does not run may have the only disk that is left of a cluster."""
@@ -89,7 +89,7 @@ class BootstrapTests(SynchronousTestCase):
     def test_no_peers(self) -> None:
         """Without peers there is nobody to ask."""
         self.make()
-        self.bench.settle()
+        self.harness.settle()
         self.assertTrue(self.has_founded)
 
     def test_proxy_and_itself(self) -> None:
@@ -100,14 +100,14 @@ class BootstrapTests(SynchronousTestCase):
     def test_own_address_among_the_peers(self) -> None:
         """The mesh reports that a peer is the node itself."""
         itself = HelloRefused("self", "this is the node itself")
-        peers = MeshBench(node_id=2, refusal=itself)
+        peers = MeshHarness(node_id=2, refusal=itself)
         peers.mesh.on_answer = self.bootstrap.answered
         peers.mesh.add_seed("b")
         self.answer(a=REFUSED)
         dialled = peers.succeed()
         peers.accept().greet(hello(2))
         dialled.greet(itself)
-        self.bench.settle()
+        self.harness.settle()
         self.assertTrue(self.has_founded)
 
     def test_peer_belongs_to_a_cluster(self) -> None:
@@ -130,10 +130,10 @@ class BootstrapTests(SynchronousTestCase):
         said: list[str] = []
         self.bootstrap.log = Log(said)  # type: ignore[assignment]
         self.answer(a=REFUSED, b=SILENT)
-        self.bench.pass_time(REMINDER_SECONDS + 0.1)
+        self.harness.pass_time(REMINDER_SECONDS + 0.1)
         self.assertEqual(len(said), 1)
         (fault,) = self.node.engine.status()["faults"]
-        (refusal,) = self.bench.submit(put("beep", "boop"))
+        (refusal,) = self.harness.submit(put("beep", "boop"))
         self.assertIsInstance(refusal, Unavailable)
         for text in (*said, fault, str(refusal)):
             self.assertIn("b (", text)
@@ -156,16 +156,16 @@ class BootstrapTests(SynchronousTestCase):
         append = Append(to=2, from_=1, term=1, prev_index=0, prev_term=0, entries=(), commit=0)
         self.node.peers.receive(1, [append])
         self.answer(b=REFUSED)
-        self.assertEqual(self.bench.directory.identity.cluster_id, b"c" * 16)
+        self.assertEqual(self.harness.directory.identity.cluster_id, b"c" * 16)
         self.assertEqual(
             (list(self.node.context.faults.values()), self.node.serving.role()), ([], "Learner")
         )
-        self.assertEqual(self.bench.directory.log.last_index(), 0)
+        self.assertEqual(self.harness.directory.log.last_index(), 0)
 
     def test_two_founders(self) -> None:
         """Of two that are started with --bootstrap the one with the lower id founds the cluster."""
         self.assertIsNone(self.bootstrap.check(hello(3, cluster_id=b"", bootstraps=True)))
-        self.assertEqual(self.bench.stopped, [])
+        self.assertEqual(self.harness.stopped, [])
         self.bootstrap.check(hello(1, cluster_id=b"", bootstraps=True))
         self.answer(a=REFUSED, b=REFUSED)
         self.assertIn("lower --id", self.stopped())

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.node.test_membership import hello
 from tests.server.test_options import parse
-from tests.support.node import Bench, make_bench
+from tests.support.node_harness import NodeHarness, make_harness
 from uring.keyspace.commands import Command, Compare, Range
 from uring.node.fail_stop import ProgramTooOld
 from uring.node.members import bootstrap
@@ -64,28 +64,28 @@ class UpgradeTestCase(SynchronousTestCase):
     def setUp(self) -> None:
         # Until this is restored, the cluster version stays.
         self.older = self.patch(ClusterVersion, "propose_increase", lambda *arguments: None)
-        self.bench = self.make(cluster_version=NEWER)
-        self.node = self.bench.node
+        self.harness = self.make(cluster_version=NEWER)
+        self.node = self.harness.node
         self.admission = self.node.admission
 
-    def make(self, **options: Any) -> Bench:
-        bench = make_bench(self.mktemp(), **options)
-        self.addCleanup(bench.close)
-        bench.settle()
-        return bench
+    def make(self, **options: Any) -> NodeHarness:
+        harness = make_harness(self.mktemp(), **options)
+        self.addCleanup(harness.close)
+        harness.settle()
+        return harness
 
     def pass_time(self, *members: int) -> None:
         """Let ticks pass, and ``members`` acknowledge all they are sent."""
         for _ in range(6):
-            self.bench.pass_time(0.1)
-            self.bench.settle()
-            sent, self.bench.mesh.sent = self.bench.mesh.sent, []
+            self.harness.pass_time(0.1)
+            self.harness.settle()
+            sent, self.harness.mesh.sent = self.harness.mesh.sent, []
             for to, message in sent:
                 if to in members and isinstance(message, Append):
                     last = message.prev_index + len(message.entries)
                     answer = AppendResponse(to=1, from_=to, term=message.term, index=last)
                     self.node.peers.receive(to, [answer])
-            self.bench.settle()
+            self.harness.settle()
 
     def add(self, node_id: int, version: int) -> None:
         """Add a voter before the leader raises the cluster version."""
@@ -141,7 +141,7 @@ class RaisingTests(UpgradeTestCase):
         """The version of a disconnected member is unknown, whatever it reported before."""
         self.add(2, VERSION)
         self.admission.on_hello(hello(2, cluster_version=NEWER))
-        self.bench.mesh.away.add(2)
+        self.harness.mesh.away.add(2)
         self.pass_time(2)
         self.assertEqual(self.node.cluster_version.current, VERSION)
         self.assertEqual(self.node.engine.status()["cluster_version_waits_for"], [2])
@@ -156,7 +156,7 @@ class RaisingTests(UpgradeTestCase):
         self.admission.on_hello(hello(8, cluster_version=NEWER))
         self.older.restore()
         self.pass_time()
-        self.assertEqual(self.bench.mesh.renewed, [7])
+        self.assertEqual(self.harness.mesh.renewed, [7])
 
 
 class RefusalTests(UpgradeTestCase):
@@ -184,13 +184,13 @@ class OldProgramTests(SynchronousTestCase):
         """The program stops before it applies this entry; a newer program continues there."""
         path = self.mktemp()
         self.patch(bootstrap, "VERSION", NEWER)
-        bench = make_bench(path)
-        bench.settle()
-        (reason,) = bench.stopped
+        harness = make_harness(path)
+        harness.settle()
+        (reason,) = harness.stopped
         self.assertIn("start the newer uring", reason)
-        self.assertEqual(bench.directory.state.applied_index, 0)
-        bench.close()
-        newer = make_bench(path, cluster_version=NEWER)
+        self.assertEqual(harness.directory.state.applied_index, 0)
+        harness.close()
+        newer = make_harness(path, cluster_version=NEWER)
         self.addCleanup(newer.close)
         newer.settle()
         self.assertEqual(newer.node.cluster_version.current, NEWER)
@@ -199,12 +199,12 @@ class OldProgramTests(SynchronousTestCase):
     def test_directory(self) -> None:
         """A node does not start, and is not recovered, with the data of a newer cluster."""
         path = self.mktemp()
-        bench = make_bench(path, cluster_version=NEWER)
-        bench.settle()
-        bench.pass_time(0.1)
-        bench.settle()
-        self.assertEqual(bench.node.cluster_version.current, NEWER)
-        bench.close()
+        harness = make_harness(path, cluster_version=NEWER)
+        harness.settle()
+        harness.pass_time(0.1)
+        harness.settle()
+        self.assertEqual(harness.node.cluster_version.current, NEWER)
+        harness.close()
         for start in (lambda: open_data(parse("-d", path)), opened(Path(path), 1).__enter__):
             text = str(self.assertRaises(ProgramTooOld, start))
             self.assertIn("start the newer uring", text)

@@ -7,7 +7,7 @@ from twisted.internet.defer import CancelledError
 
 from tests.node.test_availability import Follower, ServingTestCase, change
 from tests.node.test_membership import MembershipTestCase
-from tests.support.node import make_bench
+from tests.support.node_harness import make_harness
 from uring.errors import Conflict, NotFound, NotMember
 from uring.node.members.member import MemberRecord, encode_member
 from uring.peers.messages import AdminReply, AdminRequest
@@ -22,14 +22,14 @@ class CompetingChangesTests(MembershipTestCase):
 
     def test_removal_was_undone_by_an_older_request(self) -> None:
         """A removal ends a pending request to add the same node."""
-        added = self.bench.node.membership.request("add", 2, "127.0.0.1:8082")
-        self.bench.settle()
-        removed = self.bench.node.membership.request("remove", 2)
+        added = self.harness.node.membership.request("add", 2, "127.0.0.1:8082")
+        self.harness.settle()
+        removed = self.harness.node.membership.request("remove", 2)
         for _ in range(5):
-            self.bench.settle()
-            self.bench.pass_time(0.1)
+            self.harness.settle()
+            self.harness.pass_time(0.1)
         self.assertIsNone(self.successResultOf(removed))
-        self.assertEqual(self.bench.node.raft.conf_state.learners, ())
+        self.assertEqual(self.harness.node.raft.conf_state.learners, ())
         self.failureResultOf(added, Conflict)
 
     def test_new_learner_was_removed_by_an_older_request(self) -> None:
@@ -37,15 +37,15 @@ class CompetingChangesTests(MembershipTestCase):
         self.add(2)
         self.add(3)
         request = AdminRequest(to=1, from_=2, action="remove-forced", node_id=3, address="", age=0)
-        self.bench.node.peers.receive(2, [request])
-        self.bench.settle()
+        self.harness.node.peers.receive(2, [request])
+        self.harness.settle()
         self.acknowledge(2, 3)
-        self.assertEqual(self.bench.node.raft.conf_state.voters, (1, 2))
-        added = self.bench.node.membership.request("add-learner", 3, "127.0.0.1:8083")
-        self.bench.settle()
+        self.assertEqual(self.harness.node.raft.conf_state.voters, (1, 2))
+        added = self.harness.node.membership.request("add-learner", 3, "127.0.0.1:8083")
+        self.harness.settle()
         self.catch_up(2)
         self.assertIsNone(self.successResultOf(added))
-        self.assertEqual(self.bench.node.raft.conf_state.learners, (3,))
+        self.assertEqual(self.harness.node.raft.conf_state.learners, (3,))
 
     def test_removal_was_undone_by_an_earlier_leader(self) -> None:
         """A leader forgets the requests of other nodes when it loses its leadership."""
@@ -53,9 +53,9 @@ class CompetingChangesTests(MembershipTestCase):
         request = AdminRequest(
             to=1, from_=2, action="add", node_id=3, address="127.0.0.1:8083", age=0
         )
-        self.bench.node.peers.receive(2, [request])
+        self.harness.node.peers.receive(2, [request])
         self.catch_up(2)
-        raft = self.bench.node.raft
+        raft = self.harness.node.raft
         self.assertEqual(raft.conf_state.learners, (3,))
         removal = ConfChange((ConfChangeSingle(ConfChangeKind.REMOVE_NODE, 3),))
         term, index = raft.term + 1, raft.last_index + 1
@@ -69,8 +69,8 @@ class CompetingChangesTests(MembershipTestCase):
             entries=(entry,),
             commit=index,
         )
-        self.bench.node.peers.receive(2, [append])
-        self.bench.settle()
+        self.harness.node.peers.receive(2, [append])
+        self.harness.settle()
         self.assertEqual((raft.leader_id, raft.conf_state.learners), (2, ()))
         self.lead_again()
         self.catch_up(2)
@@ -80,45 +80,45 @@ class CompetingChangesTests(MembershipTestCase):
         """A request to add a member ends a removal that waits for the other voters."""
         self.add(2)
         self.add(3)
-        for progress in self.bench.node.raft._state.progress.values():
+        for progress in self.harness.node.raft._state.progress.values():
             progress.recent_active = False
-        removed = self.bench.node.membership.request("remove", 3)
-        added = self.bench.node.membership.request("add", 3)
+        removed = self.harness.node.membership.request("remove", 3)
+        added = self.harness.node.membership.request("add", 3)
         self.failureResultOf(removed, Conflict)
         self.catch_up(2, 3)
         self.assertIsNone(self.successResultOf(added))
-        self.assertEqual(self.bench.node.raft.conf_state.voters, (1, 2, 3))
+        self.assertEqual(self.harness.node.raft.conf_state.voters, (1, 2, 3))
 
     def test_node_was_added_after_its_removal_was_refused(self) -> None:
         """A removal waits for an entry that adds the node, also if its request has ended."""
         self.add(2)
-        added = self.bench.node.membership.request("add", 3, "127.0.0.1:8083")
-        removed = self.bench.node.membership.request("remove", 3)
+        added = self.harness.node.membership.request("add", 3, "127.0.0.1:8083")
+        removed = self.harness.node.membership.request("remove", 3)
         self.failureResultOf(added, Conflict)
-        self.bench.pass_time(0.1)
+        self.harness.pass_time(0.1)
         self.assertNoResult(removed)
         self.catch_up(2)
         self.catch_up(2)
         self.assertIsNone(self.successResultOf(removed))
-        self.assertEqual(self.bench.node.raft.conf_state.learners, ())
+        self.assertEqual(self.harness.node.raft.conf_state.learners, ())
 
     def test_follower_refused_to_remove_a_node_that_it_had_asked_to_add(self) -> None:
         """A follower asks the leader, which may have begun to add the node."""
         self.add(2)
-        raft = self.bench.node.raft
-        self.bench.node.peers.receive(2, [Heartbeat(to=1, from_=2, term=raft.term + 1)])
-        self.bench.settle()
-        added = self.bench.node.membership.request("add", 3, "127.0.0.1:8083")
-        removed = self.bench.node.membership.request("remove", 3)
+        raft = self.harness.node.raft
+        self.harness.node.peers.receive(2, [Heartbeat(to=1, from_=2, term=raft.term + 1)])
+        self.harness.settle()
+        added = self.harness.node.membership.request("add", 3, "127.0.0.1:8083")
+        removed = self.harness.node.membership.request("remove", 3)
         self.failureResultOf(added, Conflict)
-        self.bench.pass_time(0.1)
+        self.harness.pass_time(0.1)
         self.assertNoResult(removed)
-        requests = [each for _, each in self.bench.mesh.sent if isinstance(each, AdminRequest)]
+        requests = [each for _, each in self.harness.mesh.sent if isinstance(each, AdminRequest)]
         self.assertEqual([each.action for each in requests], ["add", "remove"])
         self.assertTrue(requests[1].confirm)
         reply = AdminReply(to=1, from_=2, action="remove", node_id=3, code="", detail="")
-        self.bench.node.peers.receive(2, [reply])
-        self.bench.pass_time(0.1)
+        self.harness.node.peers.receive(2, [reply])
+        self.harness.pass_time(0.1)
         self.assertIsNone(self.successResultOf(removed))
 
     def test_leader_confirms_a_removal(self) -> None:
@@ -126,27 +126,27 @@ class CompetingChangesTests(MembershipTestCase):
         self.add(2)
         add = AdminRequest(to=1, from_=2, action="add", node_id=3, address="127.0.0.1:8083")
         remove = AdminRequest(to=1, from_=2, action="remove", node_id=3, address="", confirm=True)
-        self.bench.node.peers.receive(2, [add])
-        self.bench.pass_time(0.1)
-        self.bench.node.peers.receive(2, [remove])
-        self.bench.pass_time(0.1)
+        self.harness.node.peers.receive(2, [add])
+        self.harness.pass_time(0.1)
+        self.harness.node.peers.receive(2, [remove])
+        self.harness.pass_time(0.1)
         self.assertEqual(self.replies(), [("add", Conflict.code)])
         self.catch_up(2)
         self.catch_up(2)
-        self.assertEqual(self.bench.node.raft.conf_state.learners, ())
-        self.bench.mesh.sent.clear()
-        self.bench.node.peers.receive(2, [remove])  # the first confirmation may be lost
-        self.bench.pass_time(0.1)
+        self.assertEqual(self.harness.node.raft.conf_state.learners, ())
+        self.harness.mesh.sent.clear()
+        self.harness.node.peers.receive(2, [remove])  # the first confirmation may be lost
+        self.harness.pass_time(0.1)
         self.assertEqual(self.replies(), [("remove", "")])
 
     def replies(self) -> list[tuple[str, str]]:
-        sent = [each for _, each in self.bench.mesh.sent if isinstance(each, AdminReply)]
+        sent = [each for _, each in self.harness.mesh.sent if isinstance(each, AdminReply)]
         return [(each.action, each.code) for each in sent]
 
     def test_new_leader_refused_to_remove_a_node_that_an_earlier_leader_adds(self) -> None:
         """A new leader first applies the changes that an earlier leader has proposed."""
         self.add(2)
-        raft = self.bench.node.raft
+        raft = self.harness.node.raft
         addition = ConfChange(
             (ConfChangeSingle(ConfChangeKind.ADD_LEARNER, 3),),
             context=encode_member(3, MemberRecord("127.0.0.1:8083")),
@@ -156,10 +156,10 @@ class CompetingChangesTests(MembershipTestCase):
         append = Append(
             to=1, from_=2, term=term, prev_index=index - 1, prev_term=raft.term, entries=(entry,)
         )
-        self.bench.node.peers.receive(2, [append])
-        self.bench.settle()
+        self.harness.node.peers.receive(2, [append])
+        self.harness.settle()
         self.lead_again()
-        removed = self.bench.node.membership.request("remove", 3)
+        removed = self.harness.node.membership.request("remove", 3)
         self.assertNoResult(removed)
         self.catch_up(2)
         self.catch_up(2)
@@ -172,19 +172,19 @@ class CompetingChangesTests(MembershipTestCase):
         request = AdminRequest(
             to=1, from_=2, action="add", node_id=3, address="127.0.0.1:8083", age=0
         )
-        self.bench.node.peers.receive(2, [request])
+        self.harness.node.peers.receive(2, [request])
         self.catch_up(2)
-        removed = self.bench.node.membership.request("remove", 3)
+        removed = self.harness.node.membership.request("remove", 3)
         self.catch_up(2)
         self.assertIsNone(self.successResultOf(removed))
-        self.bench.mesh.sent.clear()
-        self.bench.node.peers.receive(2, [replace(request, age=1_000_000)])
+        self.harness.mesh.sent.clear()
+        self.harness.node.peers.receive(2, [replace(request, age=1_000_000)])
         self.assertEqual(self.replies(), [("add", Conflict.code)])
         self.catch_up(2)
-        self.assertEqual(self.bench.node.raft.conf_state.learners, ())
-        self.bench.node.peers.receive(2, [request])  # a new one
+        self.assertEqual(self.harness.node.raft.conf_state.learners, ())
+        self.harness.node.peers.receive(2, [request])  # a new one
         self.catch_up(2)
-        self.assertEqual(self.bench.node.raft.conf_state.learners, (3,))
+        self.assertEqual(self.harness.node.raft.conf_state.learners, (3,))
 
 
 class ClientRequestTests(ServingTestCase):
@@ -214,11 +214,14 @@ class ClientRequestTests(ServingTestCase):
 
     def test_only_member(self) -> None:
         """A node without others answers by itself."""
-        bench = make_bench(self.mktemp())
-        self.addCleanup(bench.close)
-        bench.settle()
-        removed, added = bench.node.engine.remove_member(9), bench.node.engine.add_member(1, None)
-        bench.settle()
+        harness = make_harness(self.mktemp())
+        self.addCleanup(harness.close)
+        harness.settle()
+        removed, added = (
+            harness.node.engine.remove_member(9),
+            harness.node.engine.add_member(1, None),
+        )
+        harness.settle()
         self.failureResultOf(removed, NotFound)
         self.assertIsNone(self.successResultOf(added))
 
@@ -228,8 +231,8 @@ class ClientRequestTests(ServingTestCase):
 
     def requested(self, follower: Follower) -> list[str]:
         """Let the follower catch up, and return the changes that it requests from the leader."""
-        follower.bench.settle()
+        follower.harness.settle()
         follower.confirm()
         follower.replicate()
-        sent = [each for _, each in follower.bench.mesh.sent if isinstance(each, AdminRequest)]
+        sent = [each for _, each in follower.harness.mesh.sent if isinstance(each, AdminRequest)]
         return [each.action for each in sent]

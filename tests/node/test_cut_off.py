@@ -2,7 +2,7 @@
 
 from tests.node.test_node import NodeTestCase
 from tests.support.commands import get, put
-from tests.support.node import ELECTION, TICK
+from tests.support.node_harness import ELECTION, TICK
 from uring.api.schema.locks import Unlock
 from uring.engine.callbacks import Retryable
 from uring.errors import NoLeader, OutcomeUnknown
@@ -15,7 +15,7 @@ class CutOffTests(NodeTestCase):
     """A follower that hears its leader, but gets no answers."""
 
     def setUp(self):
-        self.follower = self.bench(bootstrap=False)
+        self.follower = self.harness(bootstrap=False)
         self.follower.directory.set_cluster_id(b"c" * 16)
         self.wait(TICK)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.internet.defer import Deferred
 
-from tests.node.bench_cluster import BenchClusterTestCase
+from tests.node.harness_cluster import HarnessClusterTestCase
 from tests.support.commands import put
 from uring.api.etcd import cluster, lease, maintenance
 from uring.api.schema.members import GetNode
@@ -15,9 +15,9 @@ from uring.node.members import bootstrap
 from uring.recipes.locks import is_lock_key
 
 
-class ServicesTestCase(BenchClusterTestCase):
+class ServicesTestCase(HarnessClusterTestCase):
     def begin(self, node_id, call, *arguments):
-        return Deferred.fromCoroutine(call(self.benches[node_id].node.engine, *arguments))
+        return Deferred.fromCoroutine(call(self.harnesses[node_id].node.engine, *arguments))
 
     def call(self, node_id, call, *arguments, seconds=1):
         result = self.begin(node_id, call, *arguments)
@@ -28,7 +28,7 @@ class ServicesTestCase(BenchClusterTestCase):
 class MemberTests(ServicesTestCase):
     def setUp(self):
         self.found(3)
-        for node_id in self.benches:
+        for node_id in self.harnesses:
             self.call(node_id, cluster.publish, node_id, f"http://client:{node_id}")
 
     def test_simultaneous_additions(self):
@@ -41,7 +41,7 @@ class MemberTests(ServicesTestCase):
 
     def test_removed_id_is_not_chosen(self):
         """This also holds for a member that another API has added, and that never started."""
-        engine = self.benches[1].node.engine
+        engine = self.harnesses[1].node.engine
         for change in (
             lambda: engine.add_member(20, "a:1", True),
             lambda: engine.remove_member(20),
@@ -65,21 +65,21 @@ class MemberTests(ServicesTestCase):
     def test_follower_removes_itself(self):
         removed = self.call(3, cluster.remove, m.MemberRequest(3), seconds=2)
         self.assertEqual([each.ID for each in removed.members], [1, 2])
-        self.assertEqual([*self.benches[1].node.engine.members()], [1, 2])
+        self.assertEqual([*self.harnesses[1].node.engine.members()], [1, 2])
 
     def test_leader_removes_itself(self):
         removed = self.call(1, cluster.remove, m.MemberRequest(1), seconds=3)
         self.assertEqual([each.ID for each in removed.members], [2, 3])
-        self.assertEqual([*self.benches[2].node.engine.members()], [2, 3])
+        self.assertEqual([*self.harnesses[2].node.engine.members()], [2, 3])
 
     def test_without_quorum(self):
-        del self.benches[2], self.benches[3]
+        del self.harnesses[2], self.harnesses[3]
         self.pass_time(3)
         listed = self.call(1, cluster.member_list, m.MemberListRequest())
         self.assertEqual([each.name for each in listed.members], ["node-1", "node-2", "node-3"])
         linearizable = self.begin(1, cluster.member_list, m.MemberListRequest(True))
         self.failureResultOf(linearizable, Unavailable)
-        backup, pieces = self.benches[1].node.engine.begin_backup(stale=True), []
+        backup, pieces = self.harnesses[1].node.engine.begin_backup(stale=True), []
         while not pieces or pieces[-1]:
             backup.next(pieces.append)
             self.pass_time(0.1)
@@ -101,7 +101,7 @@ class LeaseTests(ServicesTestCase):
         self.pass_time(7)
         self.add(3)
         self.assertIn(self.left(3, 5), (9, 10))
-        self.benches[1].node.engine.transfer_leadership(2)  # it gives the whole time again
+        self.harnesses[1].node.engine.transfer_leadership(2)  # it gives the whole time again
         self.pass_time(1)
         self.assertIn(self.left(1, 5), (18, 19))
 
@@ -130,9 +130,9 @@ class LeaseIdTests(ServicesTestCase):
 class EarlierVersionTests(ServicesTestCase):
     def test_new_commands_are_refused(self):
         self.patch(bootstrap, "VERSION", 2)
-        bench = self.found(cluster_version=2)
+        harness = self.found(cluster_version=2)
         large = put("a", "x" * (2**20 + 1))
         for command in (large, Txn((), (), (large,)), Grant(5000, 2**63)):
-            (refusal,) = bench.submit(command)
+            (refusal,) = harness.submit(command)
             self.assertIsInstance(refusal, BadRequest)
             self.assertIn("until all members are upgraded", str(refusal))

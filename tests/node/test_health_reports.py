@@ -6,7 +6,7 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.node import Bench, make_bench
+from tests.support.node_harness import NodeHarness, make_harness
 from uring.engine.metrics import Histogram, Recent
 from uring.node.monitoring.health_reports import BODY_BYTES_MAX, EVERY_SECONDS
 from uring.peers.messages import Report
@@ -37,12 +37,12 @@ class MeasureTests(SynchronousTestCase):
 
 class ReportTests(SynchronousTestCase):
     def setUp(self) -> None:
-        self.bench: Bench = make_bench(self.mktemp())
-        self.addCleanup(self.bench.close)
-        self.bench.settle()
+        self.harness: NodeHarness = make_harness(self.mktemp())
+        self.addCleanup(self.harness.close)
+        self.harness.settle()
 
     def reports(self) -> list[Report]:
-        return [each for _, each in self.bench.mesh.sent if isinstance(each, Report)]
+        return [each for _, each in self.harness.mesh.sent if isinstance(each, Report)]
 
     def tell(self, **changed: Any) -> None:
         fields: dict[str, Any] = {
@@ -53,36 +53,36 @@ class ReportTests(SynchronousTestCase):
             "held": 0,
             "body": self.reports()[-1].body,
         }
-        self.bench.node.peers.receive(2, [Report(**{**fields, **changed})])
+        self.harness.node.peers.receive(2, [Report(**{**fields, **changed})])
 
     def test_told(self) -> None:
         """Once a second each peer that is connected is told how the node is."""
-        self.bench.pass_time(EVERY_SECONDS + 0.2)
+        self.harness.pass_time(EVERY_SECONDS + 0.2)
         told = self.reports()
         self.assertEqual({each.to for each in told}, set(range(1, 10)))
-        self.bench.mesh.sent.clear()
-        self.bench.pass_time(EVERY_SECONDS / 2)
+        self.harness.mesh.sent.clear()
+        self.harness.pass_time(EVERY_SECONDS / 2)
         self.assertEqual(self.reports(), [])
 
     def test_round_trip(self) -> None:
         """A stamp that comes back says how long it was under way, not how long it was held."""
-        self.bench.pass_time(EVERY_SECONDS + 0.2)
-        now = self.bench.clock.seconds()
+        self.harness.pass_time(EVERY_SECONDS + 0.2)
+        now = self.harness.clock.seconds()
         stamp = int((now - 0.75) * 1_000_000)
-        node = self.bench.node
+        node = self.harness.node
         node.context.members = {**node.context.members, 2: node.context.members[1]}
         self.tell(echo=stamp, held=500_000)
         self.assertAlmostEqual(node.engine.cluster()[1]["round_trip_ms"], 250, places=0)
 
     def test_echo(self) -> None:
         """The newest stamp of a member is echoed, with how long ago it came."""
-        node = self.bench.node
+        node = self.harness.node
         node.context.members = {**node.context.members, 2: node.context.members[1]}
-        self.bench.pass_time(EVERY_SECONDS + 0.2)
+        self.harness.pass_time(EVERY_SECONDS + 0.2)
         self.tell(stamp=41)
         self.tell(stamp=42)
-        self.bench.mesh.sent.clear()
-        self.bench.pass_time(EVERY_SECONDS)
+        self.harness.mesh.sent.clear()
+        self.harness.pass_time(EVERY_SECONDS)
         (echo,) = (each for each in self.reports() if each.to == 2)
         self.assertEqual(echo.echo, 42)
         self.assertTrue(0 < echo.held <= 1_000_000, echo.held)
@@ -93,16 +93,16 @@ class ReportTests(SynchronousTestCase):
 
     def test_unreadable(self) -> None:
         """A malformed or oversized report is ignored, and the node continues."""
-        self.bench.pass_time(EVERY_SECONDS + 0.2)
+        self.harness.pass_time(EVERY_SECONDS + 0.2)
         for body in (b"", b"\xc1", b"\x91" * 2000, bytes(BODY_BYTES_MAX + 1)):
             self.tell(body=body)
-        self.assertEqual(self.bench.stopped, [])
-        self.assertEqual([each["id"] for each in self.bench.node.engine.cluster()], [1])
+        self.assertEqual(self.harness.stopped, [])
+        self.assertEqual([each["id"] for each in self.harness.node.engine.cluster()], [1])
 
     def test_cluster(self) -> None:
         """Only members are shown, the node itself among them."""
-        self.bench.pass_time(EVERY_SECONDS + 0.2)
+        self.harness.pass_time(EVERY_SECONDS + 0.2)
         self.tell()
-        shown = self.bench.node.engine.cluster()
+        shown = self.harness.node.engine.cluster()
         self.assertEqual([each["id"] for each in shown], [1])
         self.assertEqual((shown[0]["role"], shown[0]["age"]), ("Leader", 0.0))

@@ -6,7 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import delete, get, put, values
 from tests.support.disk import ManualDisk
-from tests.support.node import TICK, make_bench
+from tests.support.node_harness import TICK, make_harness
 from uring.api.authorization import Guard
 from uring.auth import tokens
 from uring.auth.tokens import Token
@@ -45,26 +45,26 @@ class LeaderTestCase(SynchronousTestCase):
         self.start()
 
     def start(self):
-        self.bench = make_bench(self.path, cluster_version=self.version)
-        self.addCleanup(self.bench.close)
-        self.engine = self.bench.node.engine
-        self.bench.settle()
+        self.harness = make_harness(self.path, cluster_version=self.version)
+        self.addCleanup(self.harness.close)
+        self.engine = self.harness.node.engine
+        self.harness.settle()
 
     def do(self, *commands, engine=None):
         answers = []
         (engine or self.engine).submit(commands, answers.extend)
-        self.bench.settle()
+        self.harness.settle()
         return answers
 
     def read(self, query):
-        answers = self.bench.query(query)
-        self.bench.settle()
+        answers = self.harness.query(query)
+        self.harness.settle()
         return answers[0]
 
     def pass_ticks(self, count):
         for _ in range(count):
-            self.bench.pass_time(TICK)
-            self.bench.settle()
+            self.harness.pass_time(TICK)
+            self.harness.settle()
 
     def add_token(self, token):
         self.do(tokens.add(self.read(tokens.QUERY), token))
@@ -82,21 +82,21 @@ class PostponedTests(LeaderTestCase):
         """A client's commands keep their order, and another client does not wait for all."""
         heavy, later, other = [], [], []
         self.engine.submit([delete(key) for key in self.keys], heavy.extend, client="heavy")
-        self.bench.clock.advance(0)
+        self.harness.clock.advance(0)
         self.engine.submit([put("big5", "later")], later.extend, client="heavy")
         self.engine.submit([put("other", "1")], other.extend, client="other")
-        self.bench.settle()
+        self.harness.settle()
         self.assertEqual([each.revision for each in heavy], [8, 9, 11, 12, 13, 14])
         self.assertEqual((other[0].revision, later[0].revision), (10, 15))
-        proposals = self.bench.node.proposals
+        proposals = self.harness.node.proposals
         self.assertEqual((proposals.waiting, proposals.waiting_bytes), (0, 0))
 
     def test_store_is_behind(self):
         """Postponed commands wait for the store, but not for long, and others do not wait."""
-        heavy, proposals = [], self.bench.node.proposals
+        heavy, proposals = [], self.harness.node.proposals
         proposals.has_room = lambda: False
         self.engine.submit([delete(key) for key in self.keys[:4]], heavy.extend)
-        self.bench.settle()
+        self.harness.settle()
         self.assertEqual((self.do(put("other", "1"))[0].revision, heavy), (10, []))
         self.pass_ticks(round(REST_SECONDS / TICK) + 1)
         self.assertEqual([each.revision for each in heavy], [8, 9, 11, 12])
@@ -107,9 +107,9 @@ class PostponedTests(LeaderTestCase):
         self.patch(state_machine, "ENTRY_BYTES", 1)
         self.engine.submit([delete(key) for key in self.keys], answers.extend)
         while not answers:
-            self.bench.pass_time(self.bench.node.context.settings.election / 2)
-            self.bench.disk.run_one()
-            self.bench.clock.rightNow += 2
+            self.harness.pass_time(self.harness.node.context.settings.election / 2)
+            self.harness.disk.run_one()
+            self.harness.clock.rightNow += 2
         self.assertEqual([len(each.previous) for each in answers], [1] * 6)
 
 
@@ -121,7 +121,7 @@ class LargeResultTests(LeaderTestCase):
         self.patch(omitted_values, "ONCE_RESULT_BYTES_MAX", 1000)
         self.patch(idempotency, "ONCE_RESULT_BYTES_MAX", 1000)
         self.do(*(put(key, key * 600) for key in "abcde"))
-        self.scanner = self.bench.node.context.scanner = ManualDisk()
+        self.scanner = self.harness.node.context.scanner = ManualDisk()
         self.txn = Txn((), (put("e", "E" * 600), ALL, put("c", "later")))
 
     def values(self, answers):
@@ -133,7 +133,7 @@ class LargeResultTests(LeaderTestCase):
         answers, others = [], []
         self.engine.submit([self.txn], answers.extend)
         self.engine.submit([delete("d")], others.extend)
-        self.bench.settle()
+        self.harness.settle()
         self.assertEqual((answers, len(others)), ([], 1))
         self.scanner.run_all()
         self.assertEqual(self.values(answers), [each.encode() * 600 for each in "abcdE"])
@@ -162,8 +162,8 @@ class SliceTests(LeaderTestCase):
         """A node that applies its log again returns to the reactor after each slice."""
         for number in range(9):
             self.do(put(f"k{number}", "1"))
-        self.patch(type(self.bench.directory.state), "flush_before_close", lambda state: None)
-        self.bench.close()
+        self.patch(type(self.harness.directory.state), "flush_before_close", lambda state: None)
+        self.harness.close()
         self.patch(applier, "SLICE_STEPS", 2)
         apply_next, sizes = applier.Applier.apply_next, []
 
@@ -194,7 +194,7 @@ class LargeLeaseTests(LeaderTestCase):
     def test_restart(self):
         """The next leader deletes the remaining keys."""
         answers = self.do(Revoke(1))
-        self.bench.close()
+        self.harness.close()
         self.assertIsInstance(answers[0], OutcomeUnknown)
         self.start()
         self.pass_ticks(5)
@@ -210,42 +210,42 @@ class ReadTests(LeaderTestCase):
         """A transaction that only reads needs no entry and no role write, also with a key."""
         self.add_token(ADMIN)
         guard = self.add_token(Token("1" * 16, tokens.digest("r"), "read"))
-        index, reading = self.bench.directory.log.last_index(), Txn((), (ALL, get("a")))
+        index, reading = self.harness.directory.log.last_index(), Txn((), (ALL, get("a")))
         for answer in self.do(reading, Once("key", reading), engine=guard):
             self.assertEqual([each.count for each in answer.results], [4, 1])
-        self.assertEqual(self.bench.directory.log.last_index(), index)
+        self.assertEqual(self.harness.directory.log.last_index(), index)
 
     def test_count_with_a_limit(self):
         """It visits the whole range, so it does not run in the reactor."""
         self.patch(queries, "SMALL_BUDGET", Budget(3, 10_000))
-        answers = self.bench.query(Range(b"k", b"l", limit=1, count_all=True), stale=True)
-        self.assertEqual((answers, self.bench.reader.pending), ([], 1))
+        answers = self.harness.query(Range(b"k", b"l", limit=1, count_all=True), stale=True)
+        self.assertEqual((answers, self.harness.reader.pending), ([], 1))
 
     def test_short_list(self):
         """It needs no thread, which may be busy with writing large changes."""
-        self.assertEqual(self.bench.query(ALL, stale=True)[0].count, 4)
+        self.assertEqual(self.harness.query(ALL, stale=True)[0].count, 4)
 
     def test_count_of_large_values(self):
         """The disk reads the values of keys that are counted, so they count for the reactor."""
         self.patch(queries, "SMALL_BUDGET", Budget(100, 1000))
-        self.assertEqual(self.bench.query(Range(b"k", b"l", count_only=True), stale=True), [])
+        self.assertEqual(self.harness.query(Range(b"k", b"l", count_only=True), stale=True), [])
 
     def test_long_query(self):
         """It does not keep the thread that shorter ones need."""
         self.patch(queries, "SMALL_BUDGET", Budget(1, 10_000))
         self.patch(queries, "READER_BUDGET", Budget(3, 10_000))
-        scanner = self.bench.node.context.scanner = ManualDisk()
-        long, short = self.bench.query(ALL), self.bench.query(Range(b"ka", b"kc"))
-        self.bench.settle()
+        scanner = self.harness.node.context.scanner = ManualDisk()
+        long, short = self.harness.query(ALL), self.harness.query(Range(b"ka", b"kc"))
+        self.harness.settle()
         self.assertEqual((long, short[0].count), ([], 2))
         scanner.run_all()
         self.assertEqual(long[0].count, 4)
 
     def test_large_answers_in_turns(self):
         self.patch(queries, "TURN_BYTES", 1000)
-        answers = [self.bench.query(get(key), stale=True) for key in "abcd"]
+        answers = [self.harness.query(get(key), stale=True) for key in "abcd"]
         self.assertEqual(list(map(len, answers)), [1, 1, 0, 0])
-        self.bench.settle()
+        self.harness.settle()
         self.assertEqual([values(each) for each in answers], [["x" * 600]] * 4)
 
     def test_token_removed_meanwhile(self):
@@ -255,10 +255,10 @@ class ReadTests(LeaderTestCase):
         removal = tokens.remove(self.read(tokens.QUERY), "1" * 16)
         self.patch(queries, "SMALL_BUDGET", Budget(0, 0))
         guard.query([ALL], answers.extend, stale=True)
-        self.bench.submit(removal)
-        self.bench.clock.advance(0)
-        self.bench.disk.run_all()
-        self.bench.settle()
+        self.harness.submit(removal)
+        self.harness.clock.advance(0)
+        self.harness.disk.run_all()
+        self.harness.settle()
         self.assertEqual(answers[0].code, "unauthorized")
 
 
@@ -269,9 +269,9 @@ class RevokeTests(LeaderTestCase):
         guard = self.add_token(Token("1" * 16, tokens.digest("w"), "write", ("mine/",)))
         self.do(Grant(60_000, 1))
         answers = []
-        self.bench.submit(put("theirs", "1", 1))
+        self.harness.submit(put("theirs", "1", 1))
         guard.submit([Revoke(1)], answers.extend)
-        self.bench.settle()
+        self.harness.settle()
         self.assertEqual((answers[0].code, self.read(ALL).count), ("forbidden", 1))
 
 
@@ -282,7 +282,7 @@ class DamagedTokenTests(LeaderTestCase):
 
     def test_cluster_without_tokens(self):
         self.overwrite()
-        self.assertEqual((self.bench.stopped, self.engine.access.required), ([], False))
+        self.assertEqual((self.harness.stopped, self.engine.access.required), ([], False))
 
     def test_earlier_tokens_stay(self):
         """They are stored again, so that a compaction and a restart do not lose them."""
@@ -297,9 +297,9 @@ class DamagedTokenTests(LeaderTestCase):
         self.add_token(ADMIN)
         self.overwrite()
         self.do(put("a", "1"), Compact(5))
-        self.bench.node.compaction.flush()
-        self.bench.settle()
-        self.bench.close()
+        self.harness.node.compaction.flush()
+        self.harness.settle()
+        self.harness.close()
         self.start()
         self.pass_ticks(1)
         self.assertEqual(self.do(put("a", "2"), engine=Guard(self.engine))[0].code, "unauthorized")
@@ -316,10 +316,10 @@ class Version1Tests(LeaderTestCase):
     def test_refused_before_the_log(self):
         self.patch(txn, "TXN_KEYS_MAX", 3)
         self.do(put("a", "1"), put("b", "1"))
-        index = self.bench.directory.log.last_index()
+        index = self.harness.directory.log.last_index()
         heavy = Txn((), (put("c", "1"), ALL, ALL))
         self.assertEqual(list(map(type, self.do(heavy, Once("key", heavy)))), [TooLarge] * 2)
-        self.assertEqual(self.bench.directory.log.last_index(), index)
+        self.assertEqual(self.harness.directory.log.last_index(), index)
         self.assertEqual(len(self.do(DeleteRange(b"k", b"l"))[0].previous), 2)
 
     def test_large_result_with_an_idempotency_key(self):
@@ -330,7 +330,7 @@ class Version1Tests(LeaderTestCase):
 
     def test_entries_for_older_programs(self):
         self.do(Grant(60_000), RevokeWithin(1, (b"k",)))
-        log = self.bench.directory.log
+        log = self.harness.directory.log
         (entry,) = log.entries(log.last_index(), log.last_index() + 1, 1 << 20)
         self.assertEqual((entry.kind, entry.data[0]), (EntryKind.NORMAL, 0x96))  # six fields
         self.assertEqual(decode(entry.data).commands, [Grant(60_000), Revoke(1)])

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from tests.node.bench_cluster import BenchClusterTestCase
+from tests.node.harness_cluster import HarnessClusterTestCase
 from tests.support.commands import put
 from uring.keyspace import history
 from uring.keyspace.commands import Compact, CompactResult, Range
 from uring.keyspace.state_machine import StateMachine
 
 
-class HistoryInSnapshotsTests(BenchClusterTestCase):
+class HistoryInSnapshotsTests(HarnessClusterTestCase):
     def setUp(self):
         self.patch(history, "SNAPSHOT_BYTES", 20_000)
         self.leader = self.found(trailing_entries=0)
@@ -19,8 +19,8 @@ class HistoryInSnapshotsTests(BenchClusterTestCase):
         self.leader.node.compaction.flush()
         self.leader.settle()
 
-    def read(self, bench, revision):
-        answers = bench.query(Range(b"ka", revision=revision))
+    def read(self, harness, revision):
+        answers = harness.query(Range(b"ka", revision=revision))
         self.pass_time(0.5)
         return getattr(answers[0], "code", None) or int(answers[0].items[0].value)
 
@@ -40,7 +40,7 @@ class HistoryInSnapshotsTests(BenchClusterTestCase):
         self.pass_time(0.5)
         self.assertEqual(answers, [CompactResult(10)])
         self.assertGreater(new.node.engine.position().oldest_revision, 10)
-        digests = {StateMachine().digest(each.directory.state) for each in self.benches.values()}
+        digests = {StateMachine().digest(each.directory.state) for each in self.harnesses.values()}
         self.assertEqual(len(digests), 1)
 
     def test_backup(self):

@@ -2,7 +2,7 @@
 
 from twisted.internet.defer import Deferred
 
-from tests.node.bench_cluster import BenchClusterTestCase
+from tests.node.harness_cluster import HarnessClusterTestCase
 from uring.api.schema import members
 from uring.api.schema.idempotent_tasks import Stamp, run_once
 from uring.api.schema.tokens import AddToken, RemoveToken
@@ -20,13 +20,13 @@ from uring.node.members.cluster_version import VERSION
 from uring.peers.messages import AdminRequest
 
 
-class LateChangeTests(BenchClusterTestCase):
+class LateChangeTests(HarnessClusterTestCase):
     def setUp(self):
         self.leader = self.found(3).node
         self.call = Call("call", self.leader.engine.stamp())
 
     def run_at(self, node_id, task, call=None):
-        running = Deferred.fromCoroutine(run_once(self.benches[node_id].node.engine, task, call))
+        running = Deferred.fromCoroutine(run_once(self.harnesses[node_id].node.engine, task, call))
         self.pass_time(2)
         return running
 
@@ -56,7 +56,7 @@ class LateChangeTests(BenchClusterTestCase):
         self.add_learner()
         self.leader.engine.remove_member(4, False, self.call)
         self.pass_time(1)
-        self.assertTrue(self.benches[3].node.engine.is_finished(self.call))
+        self.assertTrue(self.harnesses[3].node.engine.is_finished(self.call))
 
     def test_follower_has_paused(self):
         """A follower may pause after its own check, and ask the leader much later."""
@@ -94,11 +94,11 @@ class LateChangeTests(BenchClusterTestCase):
         self.assertTrue(self.leader.raft.is_leader)
 
 
-class EarlierVersionTests(BenchClusterTestCase):
+class EarlierVersionTests(HarnessClusterTestCase):
     def test_paused_node_keeps_the_stamp(self):
         """The cluster version may have been raised during its pause, and with it the rules."""
         self.found(2)
-        follower, answers = self.benches[2], []
+        follower, answers = self.harnesses[2], []
         self.patch(idempotency, "STAMPS_VERSION", VERSION + 1)
         follower.node.reads.caught_up_at = float("-inf")
         follower.node.engine.submit([Stamped("call", Grant(5000), 1)], answers.extend)

@@ -10,20 +10,20 @@ class LostLeaderTests(ServingTestCase):
     def setUp(self):
         self.own = self.follower()
         self.own.serve()
-        self.node, self.bench = self.own.node, self.own.bench
+        self.node, self.harness = self.own.node, self.own.harness
         self.node.leadership.on_refused(1)
 
     def receive(self, message):
         self.node.peers.receive(2, [message])
-        self.bench.settle()
+        self.harness.settle()
 
     def campaigns(self):
         """Let another connection be refused; return the terms that the node then asks for."""
-        self.bench.mesh.sent.clear()
+        self.harness.mesh.sent.clear()
         self.node.leadership.on_refused(1)
-        self.bench.clock.advance(1.25 * self.node.context.settings.lost_leader)
-        self.bench.settle()
-        return [each.term for to, each in self.bench.mesh.sent if to == 2 and type(each) is Vote]
+        self.harness.clock.advance(1.25 * self.node.context.settings.lost_leader)
+        self.harness.settle()
+        return [each.term for to, each in self.harness.mesh.sent if to == 2 and type(each) is Vote]
 
     def test_repeated(self):
         """A campaign is repeated if it gets no answer, and after a split vote."""

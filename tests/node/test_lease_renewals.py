@@ -3,8 +3,8 @@
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.node.bench_cluster import BenchClusterTestCase
-from tests.support.node import ELECTION, TICK, make_bench
+from tests.node.harness_cluster import HarnessClusterTestCase
+from tests.support.node_harness import ELECTION, TICK, make_harness
 from uring.errors import Forbidden, NoLeader, OutcomeUnknown
 from uring.keyspace import leases
 from uring.keyspace.commands import (
@@ -29,7 +29,7 @@ from uring.peers.messages import RenewalReply, RenewalRequest
 RENEWED = Lease(1, 2000, True)
 
 
-class RenewalTestCase(BenchClusterTestCase):
+class RenewalTestCase(HarnessClusterTestCase):
     def begin(self, size):
         self.patch(leases, "RESERVED_IDS", 0)  # so that the lease has the ID 1
         self.leader = self.found(size)
@@ -45,13 +45,13 @@ class RenewalTestCase(BenchClusterTestCase):
 class ClusterTests(RenewalTestCase):
     def setUp(self):
         self.begin(3)
-        self.follower = self.benches[2]
+        self.follower = self.harnesses[2]
 
     def test_no_entries(self):
         """A lease outlives its length through any node, and ends when the renewals do."""
         last = self.leader.node.raft.last_index
-        for bench in [*self.benches.values()] * 2:
-            answer = bench.submit(KeepAlive(1))
+        for harness in [*self.harnesses.values()] * 2:
+            answer = harness.submit(KeepAlive(1))
             self.pass_time(1)
             self.assertEqual(answer, [RENEWED])
         self.assertEqual(self.leader.node.raft.last_index, last)
@@ -62,7 +62,7 @@ class ClusterTests(RenewalTestCase):
 
     def test_remaining_time_on_a_follower(self):
         self.pass_time(1)
-        self.benches[3].submit(KeepAlive(1))
+        self.harnesses[3].submit(KeepAlive(1))
         self.pass_time(0.3)
         left = self.follower.node.engine.lease_seconds_left(1)
         self.pass_time(0.2)
@@ -114,7 +114,7 @@ class ClusterTests(RenewalTestCase):
         self.assertEqual([each.alive for each in granted + missing], [True, False])
 
     def test_leader_without_majority(self):
-        del self.benches[2], self.benches[3]
+        del self.harnesses[2], self.harnesses[3]
         answer = self.leader.submit(KeepAlive(1))
         self.pass_time(7)
         self.assertEqual(list(map(type, answer)), [OutcomeUnknown])
@@ -163,7 +163,7 @@ class ClusterTests(RenewalTestCase):
         self.follower.settle()
         (old,) = [each for _, each in self.follower.mesh.sent if type(each) is RenewalRequest]
         self.follower.close()
-        restarted = self.benches[2] = make_bench(self.follower.directory.path, False, 2)
+        restarted = self.harnesses[2] = make_harness(self.follower.directory.path, False, 2)
         self.addCleanup(restarted.close)
         self.pass_time(0.5)
         answer = restarted.submit(KeepAlive(1))
@@ -194,10 +194,10 @@ class ClusterTests(RenewalTestCase):
 
     def test_changed_tokens(self):
         """A follower that does not know yet of a removed token renews nothing for it."""
-        del self.benches[2]
+        del self.harnesses[2]
         self.leader.submit(Put(AUTH, b"other tokens"))
         self.pass_time(0.3)
-        self.benches[2], answer, refusal = self.follower, [], Forbidden("the token was removed")
+        self.harnesses[2], answer, refusal = self.follower, [], Forbidden("the token was removed")
         self.follower.node.engine.submit([KeepAlive(1)], answer.extend, lambda asked: [refusal])
         self.pass_time(0.8)
         self.assertEqual(answer, [refusal])
@@ -220,9 +220,9 @@ class LeaderChangeTests(RenewalTestCase):
         self.leader.node.engine.transfer_leadership(2)
         answers = []
         for _ in range(4):
-            answers += [bench.submit(KeepAlive(1)) for bench in self.benches.values()]
+            answers += [harness.submit(KeepAlive(1)) for harness in self.harnesses.values()]
             self.pass_time(TICK)
-        self.leader = self.benches[2]
+        self.leader = self.harnesses[2]
         self.pass_time(2 - TICK)
         self.assertTrue(self.leader.node.raft.is_leader and self.is_alive())
         results = [each for (each,) in answers if type(each) is not NoLeader]
@@ -257,11 +257,11 @@ class LeaderChangeTests(RenewalTestCase):
 
     def test_end_in_the_log_of_a_new_leader(self):
         """A new leader confirms nothing before it has applied the ends of its predecessor."""
-        old, new = self.benches.pop(1), self.benches[2]
+        old, new = self.harnesses.pop(1), self.harnesses[2]
         old.submit(ExpireInTerm(1, 0, old.node.raft.term))
         old.settle()
         new.node.peers.receive(1, [each for to, each in old.mesh.sent if to == 2])
-        self.benches[3].node.raft.forget_leader()
+        self.harnesses[3].node.raft.forget_leader()
         new.node.raft.campaign()
         while not new.node.raft.is_leader:
             self.pass_time(TICK)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.node import Bench, make_bench
+from tests.support.node_harness import NodeHarness, make_harness
 from uring.keyspace.changes import Change
 from uring.keyspace.commands import Grant, Lease, Put, Revoke
 from uring.keyspace.records import CLIENT
@@ -90,28 +90,28 @@ class LeaseTimesTests(SynchronousTestCase):
 class NodeTests(SynchronousTestCase):
     def test_held_since(self) -> None:
         """A node tells for how long a lock is held, and that it knows it exactly."""
-        bench: Bench = make_bench(self.mktemp())
-        self.addCleanup(bench.close)
-        bench.settle()
-        bench.pass_time(2)
+        harness: NodeHarness = make_harness(self.mktemp())
+        self.addCleanup(harness.close)
+        harness.settle()
+        harness.pass_time(2)
 
         def lock(lease: int) -> None:
-            bench.submit(Grant(60_000, lease))
-            bench.settle()
-            bench.submit(Put(CLIENT + lock_key(b"jobs", lease), b"me", lease))
-            bench.settle()
+            harness.submit(Grant(60_000, lease))
+            harness.settle()
+            harness.submit(Put(CLIENT + lock_key(b"jobs", lease), b"me", lease))
+            harness.settle()
 
         def held(lease: int, name: bytes | None) -> tuple[int, bool]:
-            seconds, is_exact = bench.node.engine.held_since(lease, name)
+            seconds, is_exact = harness.node.engine.held_since(lease, name)
             return round(seconds), is_exact
 
         lock(1)
-        bench.pass_time(5)
+        harness.pass_time(5)
         lock(2)
-        bench.pass_time(5)
+        harness.pass_time(5)
         self.assertEqual(held(1, b"jobs"), (10, True))
-        bench.submit(Revoke(1))
-        bench.settle()
-        bench.pass_time(5)
+        harness.submit(Revoke(1))
+        harness.settle()
+        harness.pass_time(5)
         self.assertEqual(held(2, b"jobs"), (5, True))
         self.assertEqual(held(2, None), (10, True))

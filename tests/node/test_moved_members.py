@@ -14,10 +14,10 @@ class MovedMemberTests(MembershipTestCase):
     """The leader records the new addresses."""
 
     def recorded(self, node_id: int) -> str:
-        self.bench.pass_time(0.1)
-        self.bench.settle()
+        self.harness.pass_time(0.1)
+        self.harness.settle()
         self.catch_up(2, 3)
-        return self.bench.node.engine.members()[node_id]
+        return self.harness.node.engine.members()[node_id]
 
     def test_member_that_moved(self) -> None:
         """The address of a connected member is recorded."""
@@ -29,19 +29,19 @@ class MovedMemberTests(MembershipTestCase):
         """The leader may learn an address only from a member that is connected to both."""
         self.add(2)
         self.add(3)
-        self.bench.mesh.away.add(3)
+        self.harness.mesh.away.add(3)
         moved = "127.0.0.1:9083"
         for instance, expected in (
             (b"w" * 16, "127.0.0.1:8083"),  # the member has lost its data
             (hello(3).instance_id, moved),
         ):
             announce = Announce(to=1, from_=2, node_id=3, address=moved, instance=instance)
-            self.bench.node.peers.receive(2, [announce])
+            self.harness.node.peers.receive(2, [announce])
             self.assertEqual(self.recorded(3), expected)
 
     def test_leader_that_moved(self) -> None:
         """The leader records its own address."""
-        context = self.bench.node.context
+        context = self.harness.node.context
         context.settings = evolve(context.settings, address="127.0.0.1:9081")
         self.assertEqual(self.recorded(1), "127.0.0.1:9081")
 
@@ -49,11 +49,11 @@ class MovedMemberTests(MembershipTestCase):
         """A new leader does not record an address that an earlier leader has replaced."""
         self.add(2)
         self.add(3)
-        self.bench.mesh.away.add(3)
+        self.harness.mesh.away.add(3)
         moved = MemberRecord("127.0.0.1:9083", hello(3).instance_id)
         change = ConfChange(
             (ConfChangeSingle(ConfChangeKind.UPDATE_NODE, 3),), context=encode_member(3, moved)
         )
-        self.bench.node.raft.propose_conf_change(change)
+        self.harness.node.raft.propose_conf_change(change)
         self.assertEqual(self.recorded(3), moved.address)
         self.assertEqual(self.recorded(3), moved.address)

@@ -18,15 +18,15 @@ class ForwardTests(MembershipTestCase):
     def test_together(self) -> None:
         """Batches that arrive together reach each follower in one message."""
         self.add(2)
-        self.bench.mesh.sent.clear()
+        self.harness.mesh.sent.clear()
         batches = [encode(Proposal(2, 1, each, 1, [put("k", str(each))])) for each in (1, 2, 3)]
         forwarded = [
             Forward(to=1, from_=2, sequence=number, batch=batch)
             for number, batch in enumerate(batches, 1)
         ]
-        self.bench.node.peers.receive(2, forwarded)
-        self.bench.settle()
-        appends = [each for _, each in self.bench.mesh.sent if isinstance(each, Append)]
+        self.harness.node.peers.receive(2, forwarded)
+        self.harness.settle()
+        appends = [each for _, each in self.harness.mesh.sent if isinstance(each, Append)]
         self.assertEqual([len(each.entries) for each in appends], [3])
 
 
@@ -35,11 +35,11 @@ class RepeatTests(MembershipTestCase):
         """Write values of these sizes as a follower, then lead with a limit of 300 bytes."""
         self.add(2)
         self.become_follower()
-        raft = self.bench.node.raft
+        raft = self.harness.node.raft
         answers = []
         for size in sizes:
-            answers.append(self.bench.submit(put("k", "x" * size)))
-            self.bench.settle()
+            answers.append(self.harness.submit(put("k", "x" * size)))
+            self.harness.settle()
         raft._state.settings = evolve(raft._state.settings, max_uncommitted_bytes=300)
         self.lead_again()
         return answers
@@ -54,8 +54,8 @@ class RepeatTests(MembershipTestCase):
         """No batch is proposed before an older one that waits for room."""
         answers = self.lead_with_little_room(100, 250, 1)
         self.acknowledge(2)  # there is room again before the next tick
-        answers.append(self.bench.submit(put("k", "last")))
-        self.bench.settle()
+        answers.append(self.harness.submit(put("k", "last")))
+        self.harness.settle()
         self.catch_up(2)
         revisions = [answer.revision for (answer,) in answers]
         self.assertEqual(revisions, sorted(revisions))
@@ -64,11 +64,11 @@ class RepeatTests(MembershipTestCase):
         """A new leader proposes its unanswered batches before a write that has just arrived."""
         self.add(2)
         self.become_follower()
-        answers = [self.bench.submit(put("k", "first"))]
-        self.bench.settle()
+        answers = [self.harness.submit(put("k", "first"))]
+        self.harness.settle()
         self.win_election()
-        answers.append(self.bench.submit(put("k", "last")))
-        self.bench.settle()
+        answers.append(self.harness.submit(put("k", "last")))
+        self.harness.settle()
         self.catch_up(2)
         revisions = [answer.revision for (answer,) in answers]
         self.assertEqual(revisions, sorted(revisions))
@@ -81,22 +81,22 @@ class RefusalTests(MembershipTestCase):
         super().setUp()
         self.add(2)
         self.become_follower()
-        self.bench.mesh.sent.clear()
+        self.harness.mesh.sent.clear()
         self.submit("first")
 
     def submit(self, value: str) -> list[Any]:
-        answer = self.bench.submit(put("k", value))
-        self.bench.settle()
+        answer = self.harness.submit(put("k", value))
+        self.harness.settle()
         return answer
 
     def refuse(self, code: str, sequence: int, from_: int = 2) -> None:
         refusal = ForwardRefused(to=1, from_=from_, sequence=sequence, code=code, detail="")
-        self.bench.node.peers.receive(from_, [refusal])
-        self.bench.settle()
+        self.harness.node.peers.receive(from_, [refusal])
+        self.harness.settle()
 
     def forwarded(self) -> list[int]:
         """Return the sequence numbers of the batches that were sent since the last call."""
-        sent, self.bench.mesh.sent = self.bench.mesh.sent, []
+        sent, self.harness.mesh.sent = self.harness.mesh.sent, []
         return [each.sequence for _, each in sent if isinstance(each, Forward)]
 
     def test_later_write_overtook_a_refused_one(self) -> None:
@@ -105,19 +105,19 @@ class RefusalTests(MembershipTestCase):
         self.refuse(NotLeader.code, first)
         self.submit("last")
         self.assertEqual(self.forwarded(), [])
-        self.bench.pass_time(0.5)
+        self.harness.pass_time(0.5)
         self.assertEqual(self.forwarded(), [first, first + 1])
 
     def test_later_write_overtook_a_repeated_one(self) -> None:
         """A repeated batch waits for room at the leader, and later ones wait for it."""
-        self.bench.node.peers.on_up(2)
-        self.bench.settle()
+        self.harness.node.peers.on_up(2)
+        self.harness.settle()
         first, _ = self.forwarded()
         self.refuse(Overloaded.code, first)
         self.refuse(Overloaded.code, first)  # the other copy
         last = self.submit("last")
         self.assertEqual(self.forwarded(), [])
-        self.bench.pass_time(0.5)
+        self.harness.pass_time(0.5)
         self.assertEqual(self.forwarded(), [first, first + 1])
         self.refuse(Overloaded.code, first + 1)
         self.assertIsInstance(last[0], Overloaded)
@@ -125,13 +125,13 @@ class RefusalTests(MembershipTestCase):
     def test_lost_batch_is_repeated_before_a_refused_one(self) -> None:
         """A batch without an answer keeps its place, too."""
         (first,) = self.forwarded()
-        self.bench.pass_time(0.9)
-        beat = Heartbeat(to=1, from_=2, term=self.bench.node.raft.term)
-        self.bench.node.peers.receive(2, [beat])
+        self.harness.pass_time(0.9)
+        beat = Heartbeat(to=1, from_=2, term=self.harness.node.raft.term)
+        self.harness.node.peers.receive(2, [beat])
         self.submit("last")
         self.refuse(NotLeader.code, first + 1)
         self.forwarded()
-        self.bench.pass_time(0.3)
+        self.harness.pass_time(0.3)
         self.assertEqual(self.forwarded(), [first, first + 1])
 
     def test_refusal_of_an_earlier_leader(self) -> None:

@@ -7,7 +7,7 @@ import sys
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import get, put, values
-from tests.support.node import Bench, make_bench
+from tests.support.node_harness import NodeHarness, make_harness
 from uring.errors import Unavailable
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
@@ -24,11 +24,11 @@ class NodeTestCase(SynchronousTestCase):
     """A leader with one key, whose threads work when they are told."""
 
     def setUp(self) -> None:
-        self.bench: Bench = make_bench(self.mktemp())
-        self.addCleanup(self.bench.close)
-        self.bench.settle()
-        self.bench.submit(put("a", "1"))
-        self.bench.settle()
+        self.harness: NodeHarness = make_harness(self.mktemp())
+        self.addCleanup(self.harness.close)
+        self.harness.settle()
+        self.harness.submit(put("a", "1"))
+        self.harness.settle()
 
 
 class QueryTests(NodeTestCase):
@@ -39,46 +39,46 @@ class QueryTests(NodeTestCase):
     def test_in_a_thread(self) -> None:
         """A query that may read many keys does not keep the reactor; others are answered."""
         for stale in (True, False):
-            answers = self.bench.query(ALL, stale)
-            one = self.bench.query(get("a"), stale)
-            few = self.bench.query(Range(CLIENT, after(CLIENT), limit=QUICK_KEYS), stale)
-            self.bench.clock.advance(0)
+            answers = self.harness.query(ALL, stale)
+            one = self.harness.query(get("a"), stale)
+            few = self.harness.query(Range(CLIENT, after(CLIENT), limit=QUICK_KEYS), stale)
+            self.harness.clock.advance(0)
             self.assertEqual((answers, values(one), values(few)), ([], ["1"], ["1"]))
-            self.bench.settle()
+            self.harness.settle()
             self.assertEqual(values(answers), ["1"])
 
     def test_sees_what_was_there(self) -> None:
         """It is answered from the state of when it was its turn."""
-        answers = self.bench.query(ALL, stale=True)
-        self.bench.submit(put("a", "2"))
-        self.bench.clock.advance(0)
-        self.bench.disk.run_all()
-        self.bench.clock.advance(0)
-        self.assertEqual(values(self.bench.query(get("a"), stale=True)), ["2"])
-        self.bench.reader.run_all()
+        answers = self.harness.query(ALL, stale=True)
+        self.harness.submit(put("a", "2"))
+        self.harness.clock.advance(0)
+        self.harness.disk.run_all()
+        self.harness.clock.advance(0)
+        self.assertEqual(values(self.harness.query(get("a"), stale=True)), ["2"])
+        self.harness.reader.run_all()
         self.assertEqual(values(answers), ["1"])
 
     def test_state_that_cannot_be_read(self) -> None:
         """The client gets the error, and the node goes on until a write fails."""
-        answers = self.bench.query(ALL, stale=True)
-        self.bench.reader.fail_next(RuntimeError("the snapshot is gone"))
-        self.bench.reader.run_one()
+        answers = self.harness.query(ALL, stale=True)
+        self.harness.reader.fail_next(RuntimeError("the snapshot is gone"))
+        self.harness.reader.run_one()
         (error,) = answers
         self.assertIsInstance(error, Unavailable)
-        self.assertEqual(self.bench.stopped, [])
+        self.assertEqual(self.harness.stopped, [])
 
     def test_several(self) -> None:
         """Reads that are answered together do not depend on each other."""
-        found, missing = self.bench.query(get("a")), self.bench.query(get("b"))
-        self.bench.settle()
+        found, missing = self.harness.query(get("a")), self.harness.query(get("b"))
+        self.harness.settle()
         self.assertEqual((values(found), values(missing)), (["1"], [None]))
 
     def test_several_after_a_failure(self) -> None:
         """If the database has failed, each read gets an error."""
-        health = self.bench.directory.state.health
+        health = self.harness.directory.state.health
         self.patch(health, "failure", StoreFailed("the disk is gone"))
-        answers = [self.bench.query(get("a")), self.bench.query(get("b"))]
-        self.bench.settle()
+        answers = [self.harness.query(get("a")), self.harness.query(get("b"))]
+        self.harness.settle()
         for (error,) in answers:
             self.assertIsInstance(error, Unavailable)
 
@@ -86,13 +86,13 @@ class QueryTests(NodeTestCase):
 class ComputeTests(NodeTestCase):
     def test_result(self) -> None:
         """The result and an exception come back; a node that has stopped computes nothing."""
-        engine = self.bench.node.engine
+        engine = self.harness.node.engine
         results = engine.compute(lambda: 6 * 7), engine.compute(lambda: 1 // 0)
         self.assertNoResult(results[0])
-        self.bench.background.run_all()
+        self.harness.background.run_all()
         self.assertEqual(self.successResultOf(results[0]), 42)
         self.failureResultOf(results[1], ZeroDivisionError)
-        self.bench.node.stop()
+        self.harness.node.stop()
         self.failureResultOf(engine.compute(lambda: 1), Unavailable)
 
 

@@ -12,12 +12,12 @@ class AcknowledgementTests(SynchronousTestCase):
     def test_several_entries(self) -> None:
         """A follower acknowledges all entries of one write to the disk with one message."""
         follower = Follower(self.mktemp())
-        self.addCleanup(follower.bench.close)
+        self.addCleanup(follower.harness.close)
         follower.serve()
-        bench, first = follower.bench, len(follower.log)
+        harness, first = follower.harness, len(follower.log)
         for _ in range(3):
             follower.write(b"")
-        bench.mesh.sent.clear()
+        harness.mesh.sent.clear()
         for index in range(first, first + 3):  # the first write begins before the others arrive
             append = Append(
                 to=3,
@@ -29,7 +29,7 @@ class AcknowledgementTests(SynchronousTestCase):
                 commit=first,
             )
             follower.node.peers.receive(1, [append])
-            bench.clock.advance(0)
-        bench.settle()
-        sent = [each.index for _, each in bench.mesh.sent if type(each) is AppendResponse]
+            harness.clock.advance(0)
+        harness.settle()
+        sent = [each.index for _, each in harness.mesh.sent if type(each) is AppendResponse]
         self.assertEqual(sent, [first + 1, first + 3])

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
 from tests.support.commands import get, put, values
-from tests.support.node import Bench, make_bench
+from tests.support.node_harness import NodeHarness, make_harness
 from uring.auth import tokens
 from uring.auth.tokens import Token
 from uring.errors import StillLearning
@@ -32,13 +32,13 @@ class TransferTestCase(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.patch(snapshot_transfer, "CHUNK_BYTES", 500)
-        self.leader = self.bench(1, log_entries_max=10, trailing_entries=2)
+        self.leader = self.harness(1, log_entries_max=10, trailing_entries=2)
         for number in range(60):
             self.leader.submit(put(f"k{number:02}", "v" * 100))
             self.leader.settle()
         self.assertGreater(self.leader.node.engine.status()["first_index"], 10)
         self.free = RESERVE
-        self.newcomer = self.bench(
+        self.newcomer = self.harness(
             2, bootstrap=False, free_bytes=lambda: self.free, disk_reserve=RESERVE
         )
         instance = self.newcomer.directory.identity.instance_id
@@ -49,11 +49,11 @@ class TransferTestCase(SynchronousTestCase):
         self.leader.settle()
         self.chunks = 0
 
-    def bench(self, node_id: int, **options: Any) -> Bench:
-        bench = make_bench(self.mktemp(), node_id=node_id, **options)
-        self.addCleanup(bench.close)
-        bench.settle()
-        return bench
+    def harness(self, node_id: int, **options: Any) -> NodeHarness:
+        harness = make_harness(self.mktemp(), node_id=node_id, **options)
+        self.addCleanup(harness.close)
+        harness.settle()
+        return harness
 
     def exchange(self, drop: Any = lambda message: False) -> None:
         """Deliver everything that the two have for each other, but what ``drop`` takes."""
@@ -68,9 +68,9 @@ class TransferTestCase(SynchronousTestCase):
 
     def pass_time(self, seconds: float, drop: Any = lambda message: False) -> None:
         for _ in range(int(seconds / 0.1)):
-            for bench in (self.leader, self.newcomer):
-                bench.pass_time(0.1)
-                bench.settle()
+            for harness in (self.leader, self.newcomer):
+                harness.pass_time(0.1)
+                harness.settle()
             self.exchange(drop)
 
     def complete(self) -> None:
@@ -306,14 +306,14 @@ class TransferTests(TransferTestCase):
 class LargeRecordTests(TransferTestCase):
     """The state has a record that does not fit in a message."""
 
-    def bench(self, node_id, **options):
+    def harness(self, node_id, **options):
         self.patch(snapshot_transfer, "PART_BYTES", 1000)
         self.patch(snapshot_transfer, "PeerLimits", lambda: PeerLimits(frame_bytes=5000))
-        bench = super().bench(node_id, **options)
+        harness = super().harness(node_id, **options)
         if node_id == 1:
-            bench.submit(put("large", "x" * 9000))
-            bench.settle()
-        return bench
+            harness.submit(put("large", "x" * 9000))
+            harness.settle()
+        return harness
 
     def complete(self):
         super().complete()
@@ -362,9 +362,9 @@ class SlowLinkTests(TransferTestCase):
 
     RATE = 150
 
-    def bench(self, node_id, **options):
+    def harness(self, node_id, **options):
         self.patch(snapshot_transfer, "PART_BYTES_MIN", 10)
-        return super().bench(node_id, **options)
+        return super().harness(node_id, **options)
 
     @slow
     def test_snapshot_arrives_with_few_duplicates(self):
@@ -408,13 +408,13 @@ class SlowLinkTests(TransferTestCase):
 class TokenTests(TransferTestCase):
     """Tokens that a node never saw being made."""
 
-    def bench(self, node_id: int, **options: Any) -> Bench:
-        bench = super().bench(node_id, **options)
+    def harness(self, node_id: int, **options: Any) -> NodeHarness:
+        harness = super().harness(node_id, **options)
         if node_id == 1:
             token = Token("a" * 16, bytes(32), "admin", name="first of all")
-            bench.submit(tokens.add(RangeResult(1, (), 0), token))
-            bench.settle()
-        return bench
+            harness.submit(tokens.add(RangeResult(1, (), 0), token))
+            harness.settle()
+        return harness
 
     def test_with_a_snapshot(self) -> None:
         """A node that got its state from another asks for tokens from then on."""
@@ -428,6 +428,6 @@ class TokenTests(TransferTestCase):
         """A node that starts again asks for tokens before it serves anybody."""
         path = self.leader.directory.path
         self.leader.close()
-        again = make_bench(str(path))
+        again = make_harness(str(path))
         self.addCleanup(again.close)
         self.assertTrue(again.node.engine.access.required)

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from tests.node.bench_cluster import BenchClusterTestCase
+from tests.node.harness_cluster import HarnessClusterTestCase
 from tests.support.commands import get, put, values
 from uring.keyspace.state_machine import StateMachine
 
 
-class StalledDiskTests(BenchClusterTestCase):
+class StalledDiskTests(HarnessClusterTestCase):
     def setUp(self) -> None:
         self.assertEqual(self.found(3).node.raft.conf_state.voters, (1, 2, 3))
 
     def test_leader(self) -> None:
         """Another node leads and accepts writes, and the old leader catches up afterwards."""
-        old, other = self.benches[1], self.benches[2]
+        old, other = self.harnesses[1], self.harnesses[2]
         old.disk.since = old.clock.seconds()
         old.submit(put("stalled", "v"))
         self.pass_time(5)
@@ -30,5 +30,5 @@ class StalledDiskTests(BenchClusterTestCase):
         self.assertEqual((status["leader"], status["faults"], old.stopped), (leader, [], []))
         self.assertEqual(old.directory.log.last_index(), other.directory.log.last_index())
         self.assertEqual(values(old.query(get("e"), stale=True)), ["v"])
-        digests = {StateMachine().digest(each.directory.state) for each in self.benches.values()}
+        digests = {StateMachine().digest(each.directory.state) for each in self.harnesses.values()}
         self.assertEqual(len(digests), 1)

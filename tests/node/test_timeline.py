@@ -6,7 +6,7 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.node import Bench, make_bench
+from tests.support.node_harness import NodeHarness, make_harness
 from uring.node.monitoring.timeline import EVENTS_MAX, KEPT_SECONDS, SILENT_SECONDS, Seen, Timeline
 
 
@@ -158,15 +158,15 @@ class NodeTests(SynchronousTestCase):
 
     def test_kept(self) -> None:
         """The node's own rise to leadership is there; a member that never spoke is silent."""
-        bench: Bench = make_bench(self.mktemp())
-        self.addCleanup(bench.close)
-        bench.settle()
-        node = bench.node
+        harness: NodeHarness = make_harness(self.mktemp())
+        self.addCleanup(harness.close)
+        harness.settle()
+        node = harness.node
         node.context.members = {**node.context.members, 2: node.context.members[1]}
-        bench.pass_time(SILENT_SECONDS + 3)
+        harness.pass_time(SILENT_SECONDS + 3)
         shown = node.engine.history(3600)
         kinds = [(event["kind"], event.get("node")) for event in shown["events"]]
         self.assertIn(("leader", None), kinds)
         self.assertIn(("silent", 2), kinds)
         self.assertGreaterEqual(shown["since"], SILENT_SECONDS + 3)
-        self.assertEqual(bench.stopped, [])
+        self.assertEqual(harness.stopped, [])

@@ -6,33 +6,33 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from tests.node.bench_cluster import BenchClusterTestCase
+from tests.node.harness_cluster import HarnessClusterTestCase
 from tests.support.commands import get, put
 from tests.support.disk import copy_live
-from tests.support.node import make_bench
-from tests.support.watching import Recorder
+from tests.support.node_harness import make_harness
+from tests.support.watch_harness import Recorder
 from uring.errors import Unavailable
 from uring.peers.hello import Hello
 from uring.raft.messages import Heartbeat
 from uring.watch import Watch
 
 
-class OlderCopyTests(BenchClusterTestCase):
+class OlderCopyTests(HarnessClusterTestCase):
     def setUp(self):
         self.leader = self.found(2)
-        self.copy = copy_live(self.benches[2].directory.path, Path(self.mktemp()))
+        self.copy = copy_live(self.harnesses[2].directory.path, Path(self.mktemp()))
         self.leader.submit(put("beep", "boop"))
         self.pass_time(1.5)
 
     def restart(self, path):
         """Start node 2 again; return what it gets from node 1 before any message of Raft."""
-        self.benches[2].close()
-        bench = self.benches[2] = make_bench(path, False, 2)
-        self.addCleanup(bench.close)
+        self.harnesses[2].close()
+        harness = self.harnesses[2] = make_harness(path, False, 2)
+        self.addCleanup(harness.close)
         self.leader.mesh.sent.clear()
         self.leader.node.peers.on_up(2)
-        bench.node.peers.receive(1, [message for _, message in self.leader.mesh.sent])
-        return bench
+        harness.node.peers.receive(1, [message for _, message in self.leader.mesh.sent])
+        return harness
 
     def test_noticed_when_it_connects(self):
         """This needs no leader, so the copy cannot vote first."""
@@ -46,9 +46,9 @@ class OlderCopyTests(BenchClusterTestCase):
         self.assertIn("has lost entries that it had acknowledged", reason)
 
     def test_own_directory(self):
-        bench = self.restart(self.benches[2].directory.path)
+        harness = self.restart(self.harnesses[2].directory.path)
         self.pass_time(2)
-        self.assertEqual((bench.stopped, bench.node.engine.is_current()), ([], True))
+        self.assertEqual((harness.stopped, harness.node.engine.is_current()), ([], True))
 
     def test_new_directory(self):
         """A replacement need not have the entries that the lost directory had applied."""
@@ -56,14 +56,14 @@ class OlderCopyTests(BenchClusterTestCase):
         self.assertEqual(self.restart(self.mktemp()).stopped, [])
 
     def test_stops_serving(self):
-        bench, sink = self.benches[2], Recorder()
-        node, term = bench.node, bench.node.raft.term
+        harness, sink = self.harnesses[2], Recorder()
+        node, term = harness.node, harness.node.raft.term
         node.context.runner.on_diverged = node.withdraw
         node.engine.watch(Watch(prefix=b"k"), sink)
         self.assertEqual(node.hub.count(b""), 1)
         node.peers.receive(1, [Heartbeat(to=2, from_=1, term=term, commit=99)])
-        bench.mesh.sent.clear()
-        answers = [*bench.query(get("beep"), stale=True), *bench.submit(put("a", "b"))]
+        harness.mesh.sent.clear()
+        answers = [*harness.query(get("beep"), stale=True), *harness.submit(put("a", "b"))]
         self.assertEqual([type(each) for each in answers], [Unavailable] * 2)
         status = node.engine.status()
         self.assertEqual(status["fault_codes"], ["diverged"])
@@ -71,11 +71,11 @@ class OlderCopyTests(BenchClusterTestCase):
         self.assertIn("first compare the members", status["unavailable"])
         self.assertEqual((node.engine.is_current(), node.hub.count(b"")), (False, 0))
         node.peers.receive(1, [Heartbeat(to=2, from_=1, term=term)])
-        bench.pass_time(5)
-        self.assertEqual((bench.mesh.sent, bench.stopped), ([], []))
+        harness.pass_time(5)
+        self.assertEqual((harness.mesh.sent, harness.stopped), ([], []))
 
 
-class RecoveredClusterTests(BenchClusterTestCase):
+class RecoveredClusterTests(HarnessClusterTestCase):
     def test_spare_forgets_what_a_node_has_applied_in_another_cluster(self):
         member = self.found(1)
         spare, instance = self.start(2), member.directory.identity.instance_id

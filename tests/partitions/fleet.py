@@ -11,7 +11,7 @@ from attrs import define, field
 from twisted.internet.base import DelayedCall
 from twisted.internet.defer import Deferred
 
-from tests.support.nearby import Nearby
+from tests.support.memory_cluster import MemoryCluster
 from uring.diagnosis.cluster_view import ProbeResult
 from uring.diagnosis.partitions_and_rings import check_work
 from uring.engine.requests import read, write
@@ -108,7 +108,7 @@ class Fleet:
     """The number of keys below partitions/ that were changed."""
     random: Random = field(init=False)
     clock: HeapClock = field(init=False)
-    cluster: Nearby = field(init=False)
+    cluster: MemoryCluster = field(init=False)
     keeper: Keeper = field(init=False)
     _owners: dict = field(factory=dict, init=False)
     _coroutines: list = field(factory=list, init=False)
@@ -117,7 +117,7 @@ class Fleet:
     def __attrs_post_init__(self):
         self.random, self.clock = Random(self.seed), HeapClock()
         self.clock.advance(BEGINNING + self.random.uniform(0, 60))
-        self.cluster = Nearby(self.clock)
+        self.cluster = MemoryCluster(self.clock)
         self.cluster.engine.watch(Watch(prefix=PREFIX), self)
         self._start_keeper()
         self.clock.callLater(1.0, self._add_loads)

@@ -45,17 +45,17 @@ class Halfway(Random):
 class Endpoint:
     """Records each attempt to connect; the test decides its result."""
 
-    bench: MeshBench
+    harness: MeshHarness
     address: str
 
     def connect(self, factory: Any) -> Deferred[Any]:
         attempt: Deferred[Any] = Deferred()
-        self.bench.attempts.append((self.address, self.bench.clock.seconds(), factory, attempt))
+        self.harness.attempts.append((self.address, self.harness.clock.seconds(), factory, attempt))
         return attempt
 
 
 @define
-class MeshBench:
+class MeshHarness:
     """The mesh of node 1, or of another node."""
 
     node_id: int = 1

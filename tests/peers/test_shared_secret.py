@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.inputs.forms import saved_forms
-from tests.peers.base import LIMIT, MeshBench, Wire, hello
+from tests.peers.base import LIMIT, MeshHarness, Wire, hello
 from uring.peers.framing import encode_frame
 from uring.peers.hello import MAGIC, Hello, HelloRefused, Proof, encode_hello
 from uring.peers.shared_secret import NONCE_BYTES, Secret
@@ -26,7 +26,7 @@ class PairTests(SynchronousTestCase):
     """Node 2 dials node 1; the test can read the data between them."""
 
     def pair(self, secret: Secret | None, other: Secret | None) -> None:
-        self.one, self.two = MeshBench(1, secret), MeshBench(2, other)
+        self.one, self.two = MeshHarness(1, secret), MeshHarness(2, other)
         self.two.mesh.add_seed("10.0.0.1:1")
         self.accepted, self.dialled = self.one.accept(), self.two.succeed()
         self.said: dict[str, bytes] = {"accepted": b"", "dialled": b""}
@@ -43,8 +43,8 @@ class PairTests(SynchronousTestCase):
                 if data and not other.closed:
                     other.link.dataReceived(data.removeprefix(MAGIC))
 
-    def ups(self, bench: MeshBench) -> list[object]:
-        return [each[1] for each in bench.news if each[0] == "up"]
+    def ups(self, harness: MeshHarness) -> list[object]:
+        return [each[1] for each in harness.news if each[0] == "up"]
 
     def test_both_have_it(self) -> None:
         """Nodes with the same secret connect, and do not send the secret."""
@@ -101,23 +101,23 @@ class PairTests(SynchronousTestCase):
 
     def test_stranger_is_shown_no_proof(self) -> None:
         """The accepting side sends no proof before it has received a valid one."""
-        wire = MeshBench(1, SECRET).accept()
+        wire = MeshHarness(1, SECRET).accept()
         wire.link.dataReceived(frame(hello(2, nonce=NONCE)))
         (answer,) = wire.hellos()
         self.assertIsInstance(answer, Hello)
 
     def test_messages_instead_of_a_proof(self) -> None:
         """P5: messages instead of a proof close the connection."""
-        bench = MeshBench(1, SECRET)
-        wire = bench.accept()
+        harness = MeshHarness(1, SECRET)
+        wire = harness.accept()
         wire.link.dataReceived(frame(hello(2, nonce=NONCE)))
         wire.say([BEAT])
         self.assertTrue(wire.closed)
-        self.assertEqual(bench.news, [])
+        self.assertEqual(harness.news, [])
 
     def test_large_frame_before_the_proof(self) -> None:
         """P1: the limit of hellos applies until the proof is accepted."""
-        wire = MeshBench(1, SECRET).accept()
+        wire = MeshHarness(1, SECRET).accept()
         wire.link.dataReceived(frame(hello(2, nonce=NONCE)) + (1 << 20).to_bytes(4))
         self.assertTrue(wire.closed)
 
@@ -143,7 +143,7 @@ class PairTests(SynchronousTestCase):
     def test_replay_of_the_accepting_side(self) -> None:
         """P8: a recorded proof of the accepting side is refused."""
         self.pair(SECRET, SECRET)
-        fresh = MeshBench(2, SECRET)
+        fresh = MeshHarness(2, SECRET)
         fresh.mesh.add_seed("10.0.0.1:1")
         wire = fresh.succeed()
         wire.link.dataReceived(self.said["accepted"])
@@ -152,21 +152,21 @@ class PairTests(SynchronousTestCase):
 
     def test_reflection(self) -> None:
         """P9: a node refuses its own messages when they are reflected."""
-        bench = MeshBench(1, SECRET)
-        bench.mesh.add_seed("10.0.0.2:1")
-        wire = bench.succeed()
+        harness = MeshHarness(1, SECRET)
+        harness.mesh.add_seed("10.0.0.2:1")
+        wire = harness.succeed()
         while wire.transport.value() and not wire.closed:
             data = wire.transport.value()
             wire.transport.clear()
             wire.link.dataReceived(data.removeprefix(MAGIC))
         self.assertTrue(wire.closed)
-        self.assertEqual((bench.news, bench.checked), ([], []))
+        self.assertEqual((harness.news, harness.checked), ([], []))
 
     def test_reflection_by_way_of_another_connection(self) -> None:
         """P9: a proof of one side is not valid for the other side."""
-        bench = MeshBench(1, SECRET)
-        bench.mesh.add_seed("10.0.0.2:1")
-        dialled, accepted = bench.succeed(), bench.accept()
+        harness = MeshHarness(1, SECRET)
+        harness.mesh.add_seed("10.0.0.2:1")
+        dialled, accepted = harness.succeed(), harness.accept()
         mine = dialled.transport.value().removeprefix(MAGIC)
         accepted.link.dataReceived(mine)  # its own hello, as if another node had dialled
         dialled.link.dataReceived(accepted.transport.value())
@@ -174,7 +174,7 @@ class PairTests(SynchronousTestCase):
         accepted.link.dataReceived(encode_frame(proof, LIMIT))
         answer = accepted.frames()
         # Only now do both ends know whom they met: this node itself, which it does not talk to.
-        self.assertEqual(bench.checked, [1])
+        self.assertEqual(harness.checked, [1])
         self.assertEqual(len(answer), 2)
 
     def test_proofs_differ(self) -> None:
@@ -196,9 +196,9 @@ class PairTests(SynchronousTestCase):
 
     def test_being_refused_after_the_proof(self) -> None:
         """An authenticated node that is refused receives the reason."""
-        self.one = MeshBench(1, SECRET)
+        self.one = MeshHarness(1, SECRET)
         self.one.refusal = HelloRefused("cluster", "another cluster")
-        self.two = MeshBench(2, SECRET)
+        self.two = MeshHarness(2, SECRET)
         self.two.mesh.add_seed("10.0.0.1:1")
         self.accepted, self.dialled = self.one.accept(), self.two.succeed()
         self.said = {"accepted": b"", "dialled": b""}
@@ -212,12 +212,12 @@ class ComplaintTests(SynchronousTestCase):
 
     def test_flood_of_nonsense(self) -> None:
         """P6: a thousand invalid hellos from one address cause one line in the log."""
-        bench = MeshBench()
+        harness = MeshHarness()
         lines: list[str] = []
-        self.patch(bench.mesh.log, "warn", lambda text, **fields: lines.append(text))
+        self.patch(harness.mesh.log, "warn", lambda text, **fields: lines.append(text))
         for _ in range(1000):
-            Wire(bench.mesh.factory.buildProtocol(None)).link.dataReceived(bytes(4))  # type: ignore[arg-type]
+            Wire(harness.mesh.factory.buildProtocol(None)).link.dataReceived(bytes(4))  # type: ignore[arg-type]
         self.assertEqual(len(lines), 1)
-        bench.clock.pump([60] * 11)
-        bench.accept().link.dataReceived(bytes(4))
+        harness.clock.pump([60] * 11)
+        harness.accept().link.dataReceived(bytes(4))
         self.assertEqual(len(lines), 2)

@@ -6,10 +6,10 @@ import os
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.raft.fuzzer import Fuzzer, SafetyChecker
+from tests.raft.memory_network import Cluster
+from tests.raft.single_core import SingleCore
 from tests.selection import slow
-from tests.support.bench import Bench
-from tests.support.chaos import Chaos, Watch
-from tests.support.cluster import Cluster
 from uring.raft.invariants import InvariantViolation
 
 SEEDS = int(os.environ.get("URING_CHAOS_SEEDS", "300"))
@@ -25,13 +25,13 @@ class Schedules(SynchronousTestCase):
         """
         committed = leaders = 0
         for seed in range(SEEDS):
-            chaos = Chaos(seed)
+            fuzzer = Fuzzer(seed)
             try:
-                chaos.run(STEPS)
+                fuzzer.run(STEPS)
             except Exception as error:
                 raise AssertionError(f"seed {seed}: {error}") from error
-            committed += len(chaos.watch.committed)
-            leaders += len(chaos.watch.leaders)
+            committed += len(fuzzer.checker.committed)
+            leaders += len(fuzzer.checker.leaders)
         self.assertGreater(committed, 5 * SEEDS)
         self.assertGreater(leaders, SEEDS)
 
@@ -41,28 +41,28 @@ class Watching(SynchronousTestCase):
 
     def test_sees_two_leaders(self) -> None:
         """Two leaders of one term are detected."""
-        watch, cluster = Watch(), Cluster(2)
+        checker, cluster = SafetyChecker(), Cluster(2)
         for node in (1, 2):
-            cluster.hosts[node].raw = Bench(node).lead([n for n in (1, 2, 3) if n != node]).raw
-        self.assertRaises(InvariantViolation, watch.look, cluster)
+            cluster.hosts[node].raw = SingleCore(node).lead([n for n in (1, 2, 3) if n != node]).raw
+        self.assertRaises(InvariantViolation, checker.look, cluster)
 
     def test_sees_two_histories(self) -> None:
         """Different applied entries at one index are detected."""
-        watch, clusters = Watch(), (Cluster(1), Cluster(1))
+        checker, clusters = SafetyChecker(), (Cluster(1), Cluster(1))
         for cluster, data in zip(clusters, (b"a", b"b"), strict=True):
             cluster.elect(1)
             cluster.propose(1, data)
-        watch.look(clusters[0])
+        checker.look(clusters[0])
         clusters[1].hosts[2] = clusters[1].hosts.pop(1)
-        clusters[1].hosts[2].settings = Bench(2).settings
-        self.assertRaises(InvariantViolation, watch.look, clusters[1])
+        clusters[1].hosts[2].settings = SingleCore(2).settings
+        self.assertRaises(InvariantViolation, checker.look, clusters[1])
 
     def test_sees_incomplete_leader(self) -> None:
         """A leader without a committed entry is detected."""
-        watch, cluster = Watch(), Cluster(3)
+        checker, cluster = SafetyChecker(), Cluster(3)
         cluster.elect(1)
         cluster.propose(1, b"x")
-        watch.look(cluster)
-        empty = Bench(2, term=5).lead((1, 3))
+        checker.look(cluster)
+        empty = SingleCore(2, term=5).lead((1, 3))
         cluster.hosts[2].raw = empty.raw
-        self.assertRaises(InvariantViolation, watch.look, cluster)
+        self.assertRaises(InvariantViolation, checker.look, cluster)

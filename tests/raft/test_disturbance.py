@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.bench import Bench, vote_request
-from tests.support.cluster import Cluster
+from tests.raft.memory_network import Cluster
+from tests.raft.single_core import SingleCore, vote_request
 from uring.raft.messages import (
     AppendResponse,
     Heartbeat,
@@ -31,7 +31,7 @@ class PreVoting(SynchronousTestCase):
             cluster[1].raw.campaign()
             cluster.settle()
         self.assertEqual((Role.PRE_CANDIDATE, 1), (cluster[1].role, cluster[1].raw.term))
-        voter = Bench(pre_vote=True, term=1)
+        voter = SingleCore(pre_vote=True, term=1)
         voter.step(Vote(pre=True, to=1, from_=2, term=2, last_index=0, last_term=0))
         self.assertEqual([(2, False)], [(m.term, m.reject) for m in voter.taken(VoteResponse)])
         self.assertEqual((1, 0), (voter.raw.term, voter.raw._state.vote))
@@ -46,29 +46,29 @@ class PreVoting(SynchronousTestCase):
 
     def test_pre_vote_lost(self) -> None:
         """A pre-candidate that a majority refuses becomes a follower of its old term."""
-        bench = Bench(pre_vote=True, term=1)
-        bench.raw.campaign()
-        bench.take()
+        core = SingleCore(pre_vote=True, term=1)
+        core.raw.campaign()
+        core.take()
         for voter in (2, 3):
-            bench.step(VoteResponse(to=1, from_=voter, term=1, pre=True, reject=True))
-        self.assertEqual((Role.FOLLOWER, 1), (bench.role, bench.raw.term))
+            core.step(VoteResponse(to=1, from_=voter, term=1, pre=True, reject=True))
+        self.assertEqual((Role.FOLLOWER, 1), (core.role, core.raw.term))
 
     def test_stale_pre_vote_does_not_elect(self) -> None:
         """Answers to the poll do not count in the election that follows it."""
-        bench = Bench(pre_vote=True, voters=(1, 2, 3, 4, 5))
-        bench.raw.campaign()
-        bench.take()
+        core = SingleCore(pre_vote=True, voters=(1, 2, 3, 4, 5))
+        core.raw.campaign()
+        core.take()
         for voter in (2, 3, 4):
-            bench.step(VoteResponse(to=1, from_=voter, term=1, pre=True))
-        bench.take()
-        self.assertEqual(Role.CANDIDATE, bench.role)
+            core.step(VoteResponse(to=1, from_=voter, term=1, pre=True))
+        core.take()
+        self.assertEqual(Role.CANDIDATE, core.role)
 
     def test_pre_candidate_is_told_newer_term(self) -> None:
         """A pre-candidate with an old term learns the new one from a rejection."""
-        bench = Bench(term=7)
-        bench.step(Vote(pre=True, to=1, from_=2, term=3, last_index=0, last_term=0))
-        self.assertEqual([(7, True)], [(m.term, m.reject) for m in bench.taken(VoteResponse)])
-        asker = Bench(pre_vote=True, term=2)
+        core = SingleCore(term=7)
+        core.step(Vote(pre=True, to=1, from_=2, term=3, last_index=0, last_term=0))
+        self.assertEqual([(7, True)], [(m.term, m.reject) for m in core.taken(VoteResponse)])
+        asker = SingleCore(pre_vote=True, term=2)
         asker.raw.campaign()
         asker.step(VoteResponse(to=1, from_=2, term=7, pre=True, reject=True))
         self.assertEqual((Role.FOLLOWER, 7), (asker.role, asker.raw.term))
@@ -103,79 +103,79 @@ class CheckingTheQuorum(SynchronousTestCase):
 
     def test_leader_without_majority_steps_down(self) -> None:
         """A leader steps down if an election timeout elapses without a majority's answers."""
-        bench = Bench(check_quorum=True, election_ticks=5).lead()
+        core = SingleCore(check_quorum=True, election_ticks=5).lead()
         for voter in (2, 3):
-            bench.step(AppendResponse(to=1, from_=voter, term=1, index=1))
-        bench.tick(5)
-        self.assertEqual(Role.LEADER, bench.role)
-        bench.tick(5)
-        self.assertEqual((Role.FOLLOWER, 1, 0), (bench.role, bench.raw.term, bench.raw.leader_id))
+            core.step(AppendResponse(to=1, from_=voter, term=1, index=1))
+        core.tick(5)
+        self.assertEqual(Role.LEADER, core.role)
+        core.tick(5)
+        self.assertEqual((Role.FOLLOWER, 1, 0), (core.role, core.raw.term, core.raw.leader_id))
 
     def test_leader_with_majority_stays(self) -> None:
         """Answers from a majority within each election timeout keep the leader."""
-        bench = Bench(check_quorum=True, election_ticks=5).lead()
+        core = SingleCore(check_quorum=True, election_ticks=5).lead()
         for _ in range(10):
-            bench.step(AppendResponse(to=1, from_=2, term=1, index=1))
-            bench.tick(5)
-        self.assertEqual(Role.LEADER, bench.role)
+            core.step(AppendResponse(to=1, from_=2, term=1, index=1))
+            core.tick(5)
+        self.assertEqual(Role.LEADER, core.role)
 
     def test_learners_do_not_keep_a_leader(self) -> None:
         """Answers of learners do not count as a majority."""
-        bench = Bench(check_quorum=True, election_ticks=5, learners=(4, 5)).lead()
-        bench.tick(5)
+        core = SingleCore(check_quorum=True, election_ticks=5, learners=(4, 5)).lead()
+        core.tick(5)
         for learner in (4, 5):
-            bench.step(AppendResponse(to=1, from_=learner, term=1, index=1))
-        bench.tick(5)
-        self.assertEqual(Role.FOLLOWER, bench.role)
+            core.step(AppendResponse(to=1, from_=learner, term=1, index=1))
+        core.tick(5)
+        self.assertEqual(Role.FOLLOWER, core.role)
 
     def test_votes_ignored_while_leader_is_heard(self) -> None:
         """A server that heard from a leader recently neither updates its term nor votes."""
-        bench = Bench(check_quorum=True, election_ticks=5)
-        bench.step(heartbeat(1))
-        bench.take()
-        bench.step(vote_request(9))
-        bench.step(Vote(pre=True, to=1, from_=3, term=9, last_index=9, last_term=9))
-        self.assertEqual((1, []), (bench.raw.term, bench.take()))
-        bench.tick(5)
-        bench.step(vote_request(9))
-        self.assertEqual([False], [answer.reject for answer in bench.taken(VoteResponse)])
+        core = SingleCore(check_quorum=True, election_ticks=5)
+        core.step(heartbeat(1))
+        core.take()
+        core.step(vote_request(9))
+        core.step(Vote(pre=True, to=1, from_=3, term=9, last_index=9, last_term=9))
+        self.assertEqual((1, []), (core.raw.term, core.take()))
+        core.tick(5)
+        core.step(vote_request(9))
+        self.assertEqual([False], [answer.reject for answer in core.taken(VoteResponse)])
 
     def test_transfer_overrides_lease(self) -> None:
         """A campaign that the leader asked for is answered in spite of the lease."""
-        bench = Bench(check_quorum=True)
-        bench.step(heartbeat(1))
-        bench.take()
-        bench.step(Vote(to=1, from_=2, term=2, last_index=0, last_term=0, transfer=True))
-        self.assertEqual([False], [answer.reject for answer in bench.taken(VoteResponse)])
+        core = SingleCore(check_quorum=True)
+        core.step(heartbeat(1))
+        core.take()
+        core.step(Vote(to=1, from_=2, term=2, last_index=0, last_term=0, transfer=True))
+        self.assertEqual([False], [answer.reject for answer in core.taken(VoteResponse)])
 
     def test_stuck_candidate_is_freed(self) -> None:
         """A candidate with a higher term makes an old leader step down by answering it."""
-        bench = Bench(check_quorum=True, term=5)
-        bench.step(heartbeat(3))
-        (answer,) = bench.taken(AppendResponse)
+        core = SingleCore(check_quorum=True, term=5)
+        core.step(heartbeat(3))
+        (answer,) = core.taken(AppendResponse)
         self.assertEqual((2, 5), (answer.to, answer.term))
 
     def test_forget_leader(self) -> None:
         """A follower that forgets its leader votes at once."""
-        bench = Bench(check_quorum=True)
-        bench.step(heartbeat(1))
-        bench.raw.forget_leader()
-        self.assertEqual(0, bench.raw.leader_id)
-        bench.take()
-        bench.step(vote_request(2))
-        self.assertEqual([False], [answer.reject for answer in bench.taken(VoteResponse)])
+        core = SingleCore(check_quorum=True)
+        core.step(heartbeat(1))
+        core.raw.forget_leader()
+        self.assertEqual(0, core.raw.leader_id)
+        core.take()
+        core.step(vote_request(2))
+        self.assertEqual([False], [answer.reject for answer in core.taken(VoteResponse)])
 
     def test_leader_forgets_nothing(self) -> None:
         """A leader does not forget itself."""
-        leader = Bench().lead()
+        leader = SingleCore().lead()
         leader.raw.forget_leader()
         self.assertEqual(1, leader.raw.leader_id)
 
     def test_step_down(self) -> None:
         """A leader that steps down has no leader in the same term."""
-        bench = Bench().lead()
-        bench.raw.step_down()
-        self.assertEqual((Role.FOLLOWER, 1, 0), (bench.role, bench.raw.term, bench.raw.leader_id))
+        core = SingleCore().lead()
+        core.raw.step_down()
+        self.assertEqual((Role.FOLLOWER, 1, 0), (core.role, core.raw.term, core.raw.leader_id))
 
 
 class JointElections(SynchronousTestCase):
@@ -183,21 +183,21 @@ class JointElections(SynchronousTestCase):
 
     def test_both_majorities_elect(self) -> None:
         """Agreement for elections requires separate majorities of the old and the new servers."""
-        bench = Bench(conf_state=ConfState(voters=(1, 2, 3), voters_outgoing=(1, 4, 5)))
-        bench.raw.campaign()
-        bench.take()
+        core = SingleCore(conf_state=ConfState(voters=(1, 2, 3), voters_outgoing=(1, 4, 5)))
+        core.raw.campaign()
+        core.take()
         for voter in (2, 3):
-            bench.step(VoteResponse(to=1, from_=voter, term=1))
-        bench.take()
-        self.assertEqual(Role.CANDIDATE, bench.role)
-        bench.step(VoteResponse(to=1, from_=4, term=1))
-        bench.take()
-        self.assertEqual(Role.LEADER, bench.role)
+            core.step(VoteResponse(to=1, from_=voter, term=1))
+        core.take()
+        self.assertEqual(Role.CANDIDATE, core.role)
+        core.step(VoteResponse(to=1, from_=4, term=1))
+        core.take()
+        self.assertEqual(Role.LEADER, core.role)
 
     def test_timeout_now_on_candidate_is_ignored(self) -> None:
         """A candidate ignores TimeoutNow."""
-        bench = Bench()
-        bench.raw.campaign()
-        bench.take()
-        bench.step(TimeoutNow(to=1, from_=2, term=1))
-        self.assertEqual((Role.CANDIDATE, 1), (bench.role, bench.raw.term))
+        core = SingleCore()
+        core.raw.campaign()
+        core.take()
+        core.step(TimeoutNow(to=1, from_=2, term=1))
+        self.assertEqual((Role.CANDIDATE, 1), (core.role, core.raw.term))

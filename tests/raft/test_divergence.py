@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.bench import Bench
+from tests.raft.single_core import SingleCore
 from uring.raft.encoding import seal
 from uring.raft.invariants import LogDiverged
 from uring.raft.messages import AppendResponse, Heartbeat, InstallSnapshot
@@ -16,32 +16,32 @@ MEMBERS = ConfState(voters=(1, 2, 3))
 
 def member(node_id, term, log, commit, compacted=0):
     """Return a core whose log is given as words like "2a": a term, and the data, if any."""
-    bench = Bench(node_id)
-    storage = bench.storage
+    core = SingleCore(node_id)
+    storage = core.storage
     words = enumerate(log.split(), 1)
     storage.append([seal(int(w[0]), at, EntryKind.NORMAL, w[1:].encode()) for at, w in words])
     storage.set_hard_state(HardState(term, 0, commit))
     if compacted:
-        compact(bench, compacted)
-    bench.raw = RawNode(bench.settings, storage, bench.raw._state.random)
-    bench.take()
-    return bench
+        compact(core, compacted)
+    core.raw = RawNode(core.settings, storage, core.raw._state.random)
+    core.take()
+    return core
 
 
-def compact(bench, index):
-    bench.storage.create_snapshot(index, MEMBERS)
-    bench.storage.compact(index)
+def compact(core, index):
+    core.storage.create_snapshot(index, MEMBERS)
+    core.storage.compact(index)
 
 
 def leader(term, log, *proposals):
     """Return node 2, which has won ``term`` and committed ``proposals`` together with node 3."""
-    bench = member(2, term - 1, log, 0).lead([3])
+    core = member(2, term - 1, log, 0).lead([3])
     for data in proposals:
-        bench.raw.propose(data)
-    bench.take()
-    bench.step(AppendResponse(to=2, from_=3, term=term, index=bench.raw.last_index))
-    bench.take()
-    return bench
+        core.raw.propose(data)
+    core.take()
+    core.step(AppendResponse(to=2, from_=3, term=term, index=core.raw.last_index))
+    core.take()
+    return core
 
 
 def connect(leading, following):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.bench import Bench, vote_request
-from tests.support.cluster import Cluster
+from tests.raft.memory_network import Cluster
+from tests.raft.single_core import SingleCore, vote_request
 from uring.raft.messages import Append, AppendResponse, Heartbeat, Vote, VoteResponse
 from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle, Entry, HardState, Role
 
@@ -20,36 +20,36 @@ class Terms(SynchronousTestCase):
     def test_term_updated_from_message(self) -> None:
         """If one server's term is smaller than the other's, it takes the larger value."""
         for message in (heartbeat(4), vote_request(4), VoteResponse(to=1, from_=2, term=4)):
-            bench = Bench(term=2)
-            bench.step(message)
-            self.assertEqual(4, bench.raw.term)
+            core = SingleCore(term=2)
+            core.step(message)
+            self.assertEqual(4, core.raw.term)
 
     def test_candidate_or_leader_with_stale_term_steps_down(self) -> None:
         """If a candidate or leader discovers that its term is out of date, it becomes follower."""
-        leader = Bench().lead()
+        leader = SingleCore().lead()
         leader.step(AppendResponse(to=1, from_=2, term=5, index=0))
         self.assertEqual(
             (Role.FOLLOWER, 5, 0), (leader.role, leader.raw.term, leader.raw.leader_id)
         )
-        candidate = Bench()
+        candidate = SingleCore()
         candidate.raw.campaign()
         candidate.step(heartbeat(5))
         self.assertEqual((Role.FOLLOWER, 2), (candidate.role, candidate.raw.leader_id))
 
     def test_stale_message_rejected(self) -> None:
         """If a server receives a request with a stale term number, it rejects the request."""
-        bench = Bench(terms=(1, 2), term=3)
-        bench.step(Append(to=1, from_=2, term=2, prev_index=2, prev_term=2, entries=(Entry(2, 3),)))
-        bench.step(vote_request(2, last=(9, 9)))
-        self.assertEqual([], bench.take())
-        self.assertEqual([(1, 1), (2, 2)], bench.log())
+        core = SingleCore(terms=(1, 2), term=3)
+        core.step(Append(to=1, from_=2, term=2, prev_index=2, prev_term=2, entries=(Entry(2, 3),)))
+        core.step(vote_request(2, last=(9, 9)))
+        self.assertEqual([], core.take())
+        self.assertEqual([(1, 1), (2, 2)], core.log())
 
     def test_new_term_forgets_vote(self) -> None:
         """A vote belongs to one term; the next one begins without it."""
-        bench = Bench(term=2, vote=3)
-        bench.step(heartbeat(3))
-        bench.take()
-        self.assertEqual(HardState(3, 0, 0), bench.storage.initial_state()[0])
+        core = SingleCore(term=2, vote=3)
+        core.step(heartbeat(3))
+        core.take()
+        self.assertEqual(HardState(3, 0, 0), core.storage.initial_state()[0])
 
 
 class StartingElections(SynchronousTestCase):
@@ -57,66 +57,66 @@ class StartingElections(SynchronousTestCase):
 
     def test_starts_as_follower(self) -> None:
         """When servers start up, they begin as followers."""
-        self.assertEqual(Role.FOLLOWER, Bench(terms=(1, 2), term=5, vote=1).role)
+        self.assertEqual(Role.FOLLOWER, SingleCore(terms=(1, 2), term=5, vote=1).role)
 
     def test_leader_sends_heartbeats(self) -> None:
         """Leaders send periodic heartbeats to all followers."""
-        bench = Bench(heartbeat_ticks=2).lead()
-        bench.tick(1)
-        self.assertEqual([], bench.taken(Heartbeat))
-        bench.tick(1)
-        self.assertEqual([2, 3], [message.to for message in bench.taken(Heartbeat)])
+        core = SingleCore(heartbeat_ticks=2).lead()
+        core.tick(1)
+        self.assertEqual([], core.taken(Heartbeat))
+        core.tick(1)
+        self.assertEqual([2, 3], [message.to for message in core.taken(Heartbeat)])
 
     def test_election_timeout(self) -> None:
         """A follower that receives no communication over the election timeout campaigns.
 
         It increments its term, votes for itself and asks all others in parallel.
         """
-        bench = Bench(term=4, election_ticks=10)
-        bench.tick(2 * 10)
-        votes = bench.taken(Vote)
-        self.assertEqual(Role.CANDIDATE, bench.role)
+        core = SingleCore(term=4, election_ticks=10)
+        core.tick(2 * 10)
+        votes = core.taken(Vote)
+        self.assertEqual(Role.CANDIDATE, core.role)
         self.assertEqual([(2, 5), (3, 5)], [(vote.to, vote.term) for vote in votes])
-        self.assertEqual(HardState(5, 1, 0), bench.storage.initial_state()[0])
+        self.assertEqual(HardState(5, 1, 0), core.storage.initial_state()[0])
 
     def test_heartbeat_resets_timeout(self) -> None:
         """A server remains follower as long as it receives valid messages from a leader."""
-        bench = Bench(election_ticks=10)
+        core = SingleCore(election_ticks=10)
         for _ in range(10):
-            bench.tick(9)
-            bench.step(heartbeat(1))
-        self.assertEqual(Role.FOLLOWER, bench.role)
+            core.tick(9)
+            core.step(heartbeat(1))
+        self.assertEqual(Role.FOLLOWER, core.role)
 
     def test_timeouts_are_randomized(self) -> None:
         """Election timeouts are chosen randomly from a fixed interval, anew for each election."""
-        bench = Bench(election_ticks=10)
+        core = SingleCore(election_ticks=10)
         seen = set()
         for _ in range(200):
-            bench.raw.campaign()
-            seen.add(bench.raw._state.randomized_timeout)
+            core.raw.campaign()
+            seen.add(core.raw._state.randomized_timeout)
         self.assertEqual(set(range(10, 20)), seen)
 
     def test_candidate_starts_new_election(self) -> None:
         """When a candidate times out, it starts a new election by incrementing its term."""
-        bench = Bench(election_ticks=10)
-        bench.raw.campaign()
-        bench.take()
-        bench.tick(20)
-        self.assertEqual((Role.CANDIDATE, 2), (bench.role, bench.raw.term))
-        self.assertEqual([2, 2], [vote.term for vote in bench.taken(Vote)])
+        core = SingleCore(election_ticks=10)
+        core.raw.campaign()
+        core.take()
+        core.tick(20)
+        self.assertEqual((Role.CANDIDATE, 2), (core.role, core.raw.term))
+        self.assertEqual([2, 2], [vote.term for vote in core.taken(Vote)])
 
     def test_learner_does_not_campaign(self) -> None:
         """A learner never campaigns."""
-        bench = Bench(voters=(2, 3), learners=(1,), election_ticks=5)
-        bench.tick(100)
-        bench.raw.campaign()
-        self.assertEqual((Role.FOLLOWER, []), (bench.role, bench.take()))
+        core = SingleCore(voters=(2, 3), learners=(1,), election_ticks=5)
+        core.tick(100)
+        core.raw.campaign()
+        self.assertEqual((Role.FOLLOWER, []), (core.role, core.take()))
 
     def test_stranger_does_not_campaign(self) -> None:
         """A node that is in no configuration never campaigns."""
-        bench = Bench(voters=(2, 3), election_ticks=5)
-        bench.tick(100)
-        self.assertEqual((Role.FOLLOWER, []), (bench.role, bench.take()))
+        core = SingleCore(voters=(2, 3), election_ticks=5)
+        core.tick(100)
+        self.assertEqual((Role.FOLLOWER, []), (core.role, core.take()))
 
     def test_unapplied_conf_change_prevents_campaign(self) -> None:
         """A node does not campaign while a committed membership change is not applied."""
@@ -158,69 +158,69 @@ class Winning(SynchronousTestCase):
             (5, {2: True, 3: False, 4: False, 5: False}, Role.FOLLOWER),
         ]
         for size, votes, role in cases:
-            bench = Bench(voters=tuple(range(1, size + 1)))
-            bench.raw.campaign()
-            bench.take()
+            core = SingleCore(voters=tuple(range(1, size + 1)))
+            core.raw.campaign()
+            core.take()
             for voter, granted in votes.items():
-                bench.step(VoteResponse(to=1, from_=voter, term=1, reject=not granted))
-            bench.take()
-            self.assertEqual((role, 1), (bench.role, bench.raw.term), (size, votes))
+                core.step(VoteResponse(to=1, from_=voter, term=1, reject=not granted))
+            core.take()
+            self.assertEqual((role, 1), (core.role, core.raw.term), (size, votes))
 
     def test_own_vote_counts_when_durable(self) -> None:
         """A candidate's own vote counts only when it is on its disk."""
-        bench = Bench()
-        bench.raw.campaign()
-        bench.step(VoteResponse(to=1, from_=2, term=1))
-        self.assertEqual(Role.CANDIDATE, bench.role)
-        bench.take()
-        self.assertEqual(Role.LEADER, bench.role)
+        core = SingleCore()
+        core.raw.campaign()
+        core.step(VoteResponse(to=1, from_=2, term=1))
+        self.assertEqual(Role.CANDIDATE, core.role)
+        core.take()
+        self.assertEqual(Role.LEADER, core.role)
 
     def test_repeated_vote_counts_once(self) -> None:
         """The same voter's answer, delivered twice, is one vote."""
-        bench = Bench(voters=(1, 2, 3, 4, 5))
-        bench.raw.campaign()
-        bench.take()
+        core = SingleCore(voters=(1, 2, 3, 4, 5))
+        core.raw.campaign()
+        core.take()
         for _ in range(3):
-            bench.step(VoteResponse(to=1, from_=2, term=1))
-        self.assertEqual(Role.CANDIDATE, bench.role)
+            core.step(VoteResponse(to=1, from_=2, term=1))
+        self.assertEqual(Role.CANDIDATE, core.role)
 
     def test_first_answer_of_a_voter_stands(self) -> None:
         """Only the first response of a voter in a term counts."""
-        bench = Bench(voters=(1, 2, 3, 4, 5))
-        bench.raw.campaign()
-        bench.take()
-        bench.step(VoteResponse(to=1, from_=2, term=1, reject=True))
+        core = SingleCore(voters=(1, 2, 3, 4, 5))
+        core.raw.campaign()
+        core.take()
+        core.step(VoteResponse(to=1, from_=2, term=1, reject=True))
         for voter in (2, 3):
-            bench.step(VoteResponse(to=1, from_=voter, term=1))
-        self.assertEqual(Role.CANDIDATE, bench.role)
-        bench.step(VoteResponse(to=1, from_=3, term=1, reject=True))
-        bench.step(VoteResponse(to=1, from_=4, term=1))
-        self.assertEqual(Role.LEADER, bench.role)
+            core.step(VoteResponse(to=1, from_=voter, term=1))
+        self.assertEqual(Role.CANDIDATE, core.role)
+        core.step(VoteResponse(to=1, from_=3, term=1, reject=True))
+        core.step(VoteResponse(to=1, from_=4, term=1))
+        self.assertEqual(Role.LEADER, core.role)
 
     def test_vote_of_stranger_is_refused(self) -> None:
         """A vote from a node that is not a member is not counted."""
-        bench = Bench()
-        bench.raw.campaign()
-        bench.take()
-        bench.step(VoteResponse(to=1, from_=9, term=1))
-        self.assertEqual(Role.CANDIDATE, bench.role)
+        core = SingleCore()
+        core.raw.campaign()
+        core.take()
+        core.step(VoteResponse(to=1, from_=9, term=1))
+        self.assertEqual(Role.CANDIDATE, core.role)
 
     def test_votes_of_another_term_do_not_count(self) -> None:
         """A vote given in an earlier term does not help in this one."""
-        bench = Bench()
-        bench.raw.campaign()
-        bench.take()
-        bench.raw.campaign()
-        bench.take()
-        bench.step(VoteResponse(to=1, from_=2, term=1))
-        self.assertEqual(Role.CANDIDATE, bench.role)
+        core = SingleCore()
+        core.raw.campaign()
+        core.take()
+        core.raw.campaign()
+        core.take()
+        core.step(VoteResponse(to=1, from_=2, term=1))
+        self.assertEqual(Role.CANDIDATE, core.role)
 
     def test_first_come_first_served(self) -> None:
         """Each server votes for at most one candidate in a given term."""
         for vote, from_, granted in ((0, 2, True), (0, 3, True), (2, 2, True), (2, 3, False)):
-            bench = Bench(term=1, vote=vote)
-            bench.step(vote_request(1, from_=from_))
-            (answer,) = bench.taken(VoteResponse)
+            core = SingleCore(term=1, vote=vote)
+            core.step(vote_request(1, from_=from_))
+            (answer,) = core.taken(VoteResponse)
             self.assertEqual((from_, 1, not granted), (answer.to, answer.term, answer.reject))
 
     def test_vote_survives_restart(self) -> None:
@@ -240,17 +240,17 @@ class Winning(SynchronousTestCase):
             Append(to=1, from_=2, term=1, prev_index=0, prev_term=0),
             heartbeat(2),
         ):
-            bench = Bench()
-            bench.raw.campaign()
-            bench.step(message)
-            self.assertEqual((Role.FOLLOWER, 2), (bench.role, bench.raw.leader_id))
+            core = SingleCore()
+            core.raw.campaign()
+            core.step(message)
+            self.assertEqual((Role.FOLLOWER, 2), (core.role, core.raw.leader_id))
 
     def test_candidate_ignores_stale_leader(self) -> None:
         """If the leader's term is smaller, the candidate rejects it and continues."""
-        bench = Bench(term=3)
-        bench.raw.campaign()
-        bench.step(heartbeat(3))
-        self.assertEqual((Role.CANDIDATE, 4), (bench.role, bench.raw.term))
+        core = SingleCore(term=3)
+        core.raw.campaign()
+        core.step(heartbeat(3))
+        self.assertEqual((Role.CANDIDATE, 4), (core.role, core.raw.term))
 
     def test_split_vote(self) -> None:
         """Two candidates of one term that split the votes both stay without a majority."""
@@ -292,22 +292,22 @@ class UpToDate(SynchronousTestCase):
             ((1, 2), (2, 2), True),
         ]
         for terms, last, granted in cases:
-            bench = Bench(terms=terms, term=3)
-            bench.step(vote_request(3, last=last))
-            (answer,) = bench.taken(VoteResponse)
+            core = SingleCore(terms=terms, term=3)
+            core.step(vote_request(3, last=last))
+            (answer,) = core.taken(VoteResponse)
             self.assertEqual(granted, not answer.reject, (terms, last))
 
     def test_request_carries_last_entry(self) -> None:
         """A vote request includes information about the candidate's log."""
-        bench = Bench(terms=(1, 1, 2))
-        bench.raw.campaign()
+        core = SingleCore(terms=(1, 1, 2))
+        core.raw.campaign()
         self.assertEqual(
             [(2, 3), (2, 3)],
-            [(vote.last_term, vote.last_index) for vote in bench.taken(Vote)],
+            [(vote.last_term, vote.last_index) for vote in core.taken(Vote)],
         )
 
     def test_learner_votes_when_asked(self) -> None:
         """A learner votes, because it may have become a voter already."""
-        bench = Bench(voters=(2, 3), learners=(1,))
-        bench.step(vote_request(1))
-        self.assertEqual([False], [answer.reject for answer in bench.taken(VoteResponse)])
+        core = SingleCore(voters=(2, 3), learners=(1,))
+        core.step(vote_request(1))
+        self.assertEqual([False], [answer.reject for answer in core.taken(VoteResponse)])

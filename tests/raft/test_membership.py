@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.bench import Bench
-from tests.support.cluster import Cluster
+from tests.raft.memory_network import Cluster
+from tests.raft.single_core import SingleCore
 from uring.raft.confchange import Changer, ConfChangeError, Configuration
 from uring.raft.invariants import InvariantViolation
 from uring.raft.membership import decode_conf_change, encode_conf_change
@@ -64,84 +64,84 @@ class OneAtATime(SynchronousTestCase):
 
     def test_leader_forgets_that_it_removed_the_other_voter(self) -> None:
         """The removed server tells it so when it refuses its vote, because of its longer log."""
-        bench = Bench(voters=(1, 2)).lead(voters=(2,))
-        bench.step(AppendResponse(to=1, from_=2, term=1, index=1))
-        bench.raw.propose_conf_change(change((REMOVE, 2)))
-        bench.take()
-        bench.raw.step_down()  # as after a power cut, its commit index is that of an earlier entry
-        bench.raw.campaign()
-        bench.take()
+        core = SingleCore(voters=(1, 2)).lead(voters=(2,))
+        core.step(AppendResponse(to=1, from_=2, term=1, index=1))
+        core.raw.propose_conf_change(change((REMOVE, 2)))
+        core.take()
+        core.raw.step_down()  # as after a power cut, its commit index is that of an earlier entry
+        core.raw.campaign()
+        core.take()
         unknown = VoteResponse(to=1, from_=2, term=2, reject=True, commit=2, commit_term=2)
-        bench.step(unknown)
-        self.assertEqual((1, 2), bench.raw.conf_state.voters)
-        bench.raw.campaign()
-        bench.take()
-        bench.step(VoteResponse(to=1, from_=2, term=3, reject=True, commit=2, commit_term=1))
-        bench.take()
-        self.assertEqual((1,), bench.raw.conf_state.voters)
-        bench.raw.campaign()
-        bench.take()
-        self.assertTrue(bench.raw.is_leader)
+        core.step(unknown)
+        self.assertEqual((1, 2), core.raw.conf_state.voters)
+        core.raw.campaign()
+        core.take()
+        core.step(VoteResponse(to=1, from_=2, term=3, reject=True, commit=2, commit_term=1))
+        core.take()
+        self.assertEqual((1,), core.raw.conf_state.voters)
+        core.raw.campaign()
+        core.take()
+        self.assertTrue(core.raw.is_leader)
 
     def test_one_change_under_way(self) -> None:
         """A second change is refused until the first one is applied; it becomes an empty entry."""
-        bench = Bench().lead()
-        bench.step(AppendResponse(to=1, from_=2, term=1, index=1))
-        bench.take()
-        bench.raw.propose_conf_change(change((ADD, 4)))
-        self.assertTrue(bench.raw.conf_change_pending)
-        bench.raw.propose_conf_change(change((ADD, 5)))
-        bench.take()
-        first, second = bench.storage.entries(2, 4, 1 << 20)
+        core = SingleCore().lead()
+        core.step(AppendResponse(to=1, from_=2, term=1, index=1))
+        core.take()
+        core.raw.propose_conf_change(change((ADD, 4)))
+        self.assertTrue(core.raw.conf_change_pending)
+        core.raw.propose_conf_change(change((ADD, 5)))
+        core.take()
+        first, second = core.storage.entries(2, 4, 1 << 20)
         self.assertEqual(
             (EntryKind.CONF_CHANGE_V2, EntryKind.NORMAL, b""),
             (first.kind, second.kind, second.data),
         )
-        bench.step(AppendResponse(to=1, from_=2, term=1, index=3))
-        bench.take()
-        self.assertFalse(bench.raw.conf_change_pending)
-        self.assertEqual((1, 2, 3, 4), bench.raw.conf_state.voters)
+        core.step(AppendResponse(to=1, from_=2, term=1, index=3))
+        core.take()
+        self.assertFalse(core.raw.conf_change_pending)
+        self.assertEqual((1, 2, 3, 4), core.raw.conf_state.voters)
 
     def test_new_leader_waits_with_changes(self) -> None:
         """A new leader proposes no change before it has applied what it found in its log."""
-        bench = Bench(terms=(1,), term=1).lead()
-        bench.raw.propose_conf_change(change((ADD, 4)))
-        bench.take()
-        self.assertEqual(EntryKind.NORMAL, bench.storage.entries(3, 4, 1 << 20)[0].kind)
+        core = SingleCore(terms=(1,), term=1).lead()
+        core.raw.propose_conf_change(change((ADD, 4)))
+        core.take()
+        self.assertEqual(EntryKind.NORMAL, core.storage.entries(3, 4, 1 << 20)[0].kind)
 
     def test_validation_can_be_switched_off(self) -> None:
         """With validation off a second change takes its place in the log."""
-        bench = Bench(disable_conf_change_validation=True).lead()
-        bench.raw.propose_conf_change(change((ADD, 4)))
-        bench.raw.propose_conf_change(change((ADD, 5)))
-        bench.take()
-        kinds = [entry.kind for entry in bench.storage.entries(2, 4, 1 << 20)]
+        core = SingleCore(disable_conf_change_validation=True).lead()
+        core.raw.propose_conf_change(change((ADD, 4)))
+        core.raw.propose_conf_change(change((ADD, 5)))
+        core.take()
+        kinds = [entry.kind for entry in core.storage.entries(2, 4, 1 << 20)]
         self.assertEqual([EntryKind.CONF_CHANGE_V2] * 2, kinds)
 
     def test_removal_commits_what_a_smaller_majority_has(self) -> None:
         """Entries that wait for a server are committed when it is removed."""
-        bench = Bench().lead()
-        bench.step(AppendResponse(to=1, from_=2, term=1, index=1))
-        bench.take()
-        bench.raw.propose_conf_change(change((REMOVE, 3)))
-        bench.take()
-        bench.step(AppendResponse(to=1, from_=2, term=1, index=2))
-        last = bench.raw.propose(b"x")
-        bench.take()
-        self.assertEqual(2, bench.raw.commit)
-        bench.raw.apply_conf_change(change((REMOVE, 2)))
-        self.assertEqual(last, bench.raw.commit)
+        core = SingleCore().lead()
+        core.step(AppendResponse(to=1, from_=2, term=1, index=1))
+        core.take()
+        core.raw.propose_conf_change(change((REMOVE, 3)))
+        core.take()
+        core.step(AppendResponse(to=1, from_=2, term=1, index=2))
+        last = core.raw.propose(b"x")
+        core.take()
+        self.assertEqual(2, core.raw.commit)
+        core.raw.apply_conf_change(change((REMOVE, 2)))
+        self.assertEqual(last, core.raw.commit)
 
     def test_removed_leader_manages_without_itself(self) -> None:
         """A leader that is not part of the new configuration does not count itself."""
-        bench = Bench().lead()
-        bench.raw.apply_conf_change(change((REMOVE, 1)))
-        bench.take()
-        bench.step(AppendResponse(to=1, from_=2, term=1, index=1))
-        self.assertEqual(0, bench.raw.commit)
-        bench.step(AppendResponse(to=1, from_=3, term=1, index=1))
-        self.assertEqual(1, bench.raw.commit)
-        self.assertRaises(ProposalDropped, bench.raw.propose, b"x")
+        core = SingleCore().lead()
+        core.raw.apply_conf_change(change((REMOVE, 1)))
+        core.take()
+        core.step(AppendResponse(to=1, from_=2, term=1, index=1))
+        self.assertEqual(0, core.raw.commit)
+        core.step(AppendResponse(to=1, from_=3, term=1, index=1))
+        self.assertEqual(1, core.raw.commit)
+        self.assertRaises(ProposalDropped, core.raw.propose, b"x")
 
     def test_removed_leader_steps_down(self) -> None:
         """A leader that is removed, or made a learner, steps down once that is committed."""
@@ -167,10 +167,10 @@ class OneAtATime(SynchronousTestCase):
 
     def test_impossible_change_stops_the_node(self) -> None:
         """A change in the log that the configuration does not allow cannot be applied."""
-        bench = Bench(voters=(1,))
-        self.assertRaises(ConfChangeError, bench.raw.apply_conf_change, change((REMOVE, 1)))
-        self.assertRaises(ConfChangeError, bench.raw.apply_conf_change, ConfChange())
-        self.assertEqual((1,), bench.raw.conf_state.voters)
+        core = SingleCore(voters=(1,))
+        self.assertRaises(ConfChangeError, core.raw.apply_conf_change, change((REMOVE, 1)))
+        self.assertRaises(ConfChangeError, core.raw.apply_conf_change, ConfChange())
+        self.assertEqual((1,), core.raw.conf_state.voters)
 
 
 class Learners(SynchronousTestCase):
@@ -222,12 +222,12 @@ class Joint(SynchronousTestCase):
     def test_entries_need_both_majorities(self) -> None:
         """While joint, entries are committed by separate majorities of both configurations."""
         joint = ConfState(voters=(1, 2, 3), voters_outgoing=(1, 4, 5))
-        bench = Bench(conf_state=joint).lead((2, 4))
-        bench.step(AppendResponse(to=1, from_=2, term=1, index=1))
-        bench.step(AppendResponse(to=1, from_=3, term=1, index=1))
-        self.assertEqual(0, bench.raw.commit)
-        bench.step(AppendResponse(to=1, from_=5, term=1, index=1))
-        self.assertEqual(1, bench.raw.commit)
+        core = SingleCore(conf_state=joint).lead((2, 4))
+        core.step(AppendResponse(to=1, from_=2, term=1, index=1))
+        core.step(AppendResponse(to=1, from_=3, term=1, index=1))
+        self.assertEqual(0, core.raw.commit)
+        core.step(AppendResponse(to=1, from_=5, term=1, index=1))
+        self.assertEqual(1, core.raw.commit)
 
     def test_explicit_transition_waits(self) -> None:
         """An explicit transition stays joint until it is left, and refuses other changes."""
@@ -352,7 +352,7 @@ class Arithmetic(SynchronousTestCase):
             ConfState(voters=(1,), auto_leave=True),
             ConfState(learners=(1,)),
         ):
-            self.assertRaises(ConfChangeError, Bench, conf_state=conf_state)
+            self.assertRaises(ConfChangeError, SingleCore, conf_state=conf_state)
 
 
 class Encoding(SynchronousTestCase):
@@ -393,13 +393,13 @@ class Alarms(SynchronousTestCase):
 
     def test_applied_past_the_log(self) -> None:
         """A state machine that is ahead of its log means that the log was lost."""
-        self.assertRaises(InvariantViolation, Bench, terms=(1, 1), applied=5)
+        self.assertRaises(InvariantViolation, SingleCore, terms=(1, 1), applied=5)
 
     def test_commit_past_the_log(self) -> None:
         """A commit index past the end of the log means that the log was truncated."""
-        self.assertRaises(InvariantViolation, Bench, terms=(1, 1), commit=3)
+        self.assertRaises(InvariantViolation, SingleCore, terms=(1, 1), commit=3)
 
     def test_applied_past_commit_index(self) -> None:
         """Applied entries are committed, even if the stored commit index is older."""
-        bench = Bench(terms=(1, 1, 1), commit=1, applied=3)
-        self.assertEqual(3, bench.raw.commit)
+        core = SingleCore(terms=(1, 1, 1), commit=1, applied=3)
+        self.assertEqual(3, core.raw.commit)

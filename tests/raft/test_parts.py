@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.chaos import check_logs_match
+from tests.raft.fuzzer import check_logs_match
 from tests.support.memory_storage import MemoryStorage
 from uring.raft.confchange import Configuration
 from uring.raft.invariants import InvariantViolation, check_hard_state

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.bench import Bench
-from tests.support.cluster import Cluster
+from tests.raft.memory_network import Cluster
+from tests.raft.single_core import SingleCore
 from uring.raft import replication
 from uring.raft.invariants import InvariantViolation
 from uring.raft.messages import Append, AppendResponse, Heartbeat
@@ -28,8 +28,8 @@ def append(
     )
 
 
-def acknowledge(bench: Bench, from_: int, index: int) -> None:
-    bench.step(AppendResponse(to=1, from_=from_, term=bench.raw.term, index=index))
+def acknowledge(core: SingleCore, from_: int, index: int) -> None:
+    core.step(AppendResponse(to=1, from_=from_, term=core.raw.term, index=index))
 
 
 class Leading(SynchronousTestCase):
@@ -37,57 +37,57 @@ class Leading(SynchronousTestCase):
 
     def test_appends_and_sends_in_parallel(self) -> None:
         """The leader appends the command to its log and sends it to the others in parallel."""
-        bench = Bench().lead()
+        core = SingleCore().lead()
         for voter in (2, 3):
-            acknowledge(bench, voter, 1)
-        bench.take()
-        index = bench.raw.propose(b"x")
-        sent = bench.taken(Append)
+            acknowledge(core, voter, 1)
+        core.take()
+        index = core.raw.propose(b"x")
+        sent = core.taken(Append)
         entry = Entry(1, 2, EntryKind.NORMAL, b"x")
         self.assertEqual(2, index)
         self.assertEqual([(2, (entry,)), (3, (entry,))], [(m.to, m.entries) for m in sent])
-        self.assertEqual([(1, 1), (1, 2)], bench.log())
+        self.assertEqual([(1, 1), (1, 2)], core.log())
 
     def test_append_carries_preceding_entry(self) -> None:
         """The leader includes the index and term of the entry that precedes the new ones."""
-        bench = Bench(terms=(1, 2), term=2).lead()
-        self.assertEqual(3, bench.raw.term)
+        core = SingleCore(terms=(1, 2), term=2).lead()
+        self.assertEqual(3, core.raw.term)
         for voter in (2, 3):
-            acknowledge(bench, voter, 3)
-        bench.take()
-        bench.raw.propose(b"x")
+            acknowledge(core, voter, 3)
+        core.take()
+        core.raw.propose(b"x")
         self.assertEqual(
-            [(3, 3), (3, 3)], [(m.prev_term, m.prev_index) for m in bench.taken(Append)]
+            [(3, 3), (3, 3)], [(m.prev_term, m.prev_index) for m in core.taken(Append)]
         )
 
     def test_committed_when_majority_has_it(self) -> None:
         """An entry is committed once the leader has replicated it on a majority of servers."""
         for size, others_needed in ((3, 1), (4, 2), (5, 2), (7, 3)):
             voters = tuple(range(1, size + 1))
-            bench = Bench(voters=voters).lead(voters[1:])
-            index = bench.raw.propose(b"x")
-            bench.take()
+            core = SingleCore(voters=voters).lead(voters[1:])
+            index = core.raw.propose(b"x")
+            core.take()
             for voter in voters[1:others_needed]:
-                acknowledge(bench, voter, index)
-            self.assertLess(bench.raw.commit, index, size)
-            acknowledge(bench, voters[others_needed], index)
-            self.assertEqual(index, bench.raw.commit, size)
+                acknowledge(core, voter, index)
+            self.assertLess(core.raw.commit, index, size)
+            acknowledge(core, voters[others_needed], index)
+            self.assertEqual(index, core.raw.commit, size)
 
     def test_alone(self) -> None:
         """A single server commits its durable entries."""
-        bench = Bench(voters=(1,)).lead(())
-        index = bench.raw.propose(b"x")
-        bench.take()
-        self.assertEqual((index, b"x"), (bench.raw.commit, bench.applied[-1].data))
+        core = SingleCore(voters=(1,)).lead(())
+        index = core.raw.propose(b"x")
+        core.take()
+        self.assertEqual((index, b"x"), (core.raw.commit, core.applied[-1].data))
 
     def test_own_disk_counts_as_one(self) -> None:
         """The leader counts itself only when the entry is on its own disk."""
-        bench = Bench().lead()
-        index = bench.raw.propose(b"x")
-        acknowledge(bench, 2, index)
-        self.assertLess(bench.raw.commit, index)
-        bench.take()
-        self.assertEqual(index, bench.raw.commit)
+        core = SingleCore().lead()
+        index = core.raw.propose(b"x")
+        acknowledge(core, 2, index)
+        self.assertLess(core.raw.commit, index)
+        core.take()
+        self.assertEqual(index, core.raw.commit)
 
     def test_followers_learn_commit_index(self) -> None:
         """Once a follower learns that an entry is committed, it applies it, in log order."""
@@ -125,11 +125,11 @@ class Leading(SynchronousTestCase):
 
     def test_commit_index_in_later_append(self) -> None:
         """The leader includes the highest committed index in future Appends."""
-        bench = Bench().lead()
-        acknowledge(bench, 2, 1)
-        bench.take()
-        bench.raw.propose(b"x")
-        (sent,) = [m for m in bench.taken(Append) if m.to == 2]
+        core = SingleCore().lead()
+        acknowledge(core, 2, 1)
+        core.take()
+        core.raw.propose(b"x")
+        (sent,) = [m for m in core.taken(Append) if m.to == 2]
         self.assertEqual(1, sent.commit)
 
     def test_only_own_term_is_committed_by_counting(self) -> None:
@@ -137,42 +137,42 @@ class Leading(SynchronousTestCase):
 
         Once one is, all entries before it are committed with it (5.4.2 and figure 8).
         """
-        bench = Bench(terms=(1, 2), term=2).lead()
-        acknowledge(bench, 2, 2)
-        self.assertEqual(0, bench.raw.commit)
-        acknowledge(bench, 2, 3)
-        self.assertEqual(3, bench.raw.commit)
+        core = SingleCore(terms=(1, 2), term=2).lead()
+        acknowledge(core, 2, 2)
+        self.assertEqual(0, core.raw.commit)
+        acknowledge(core, 2, 3)
+        self.assertEqual(3, core.raw.commit)
 
     def test_stale_acknowledgement(self) -> None:
         """Acknowledgements that arrive late or twice neither lower nor raise anything."""
-        bench = Bench().lead()
-        bench.raw.propose(b"x")
-        acknowledge(bench, 2, 2)
-        bench.take()
-        acknowledge(bench, 2, 1)
-        acknowledge(bench, 2, 2)
-        self.assertEqual(2, bench.raw.status().progress[2].match)
-        self.assertEqual([], bench.taken(Append))
+        core = SingleCore().lead()
+        core.raw.propose(b"x")
+        acknowledge(core, 2, 2)
+        core.take()
+        acknowledge(core, 2, 1)
+        acknowledge(core, 2, 2)
+        self.assertEqual(2, core.raw.status().progress[2].match)
+        self.assertEqual([], core.taken(Append))
 
     def test_leader_never_rewrites_its_log(self) -> None:
         """A leader never overwrites or deletes entries in its log; another's Append is an alarm."""
-        bench = Bench().lead()
-        self.assertRaises(InvariantViolation, bench.step, append(1, (0, 0), Entry(1, 1)))
-        self.assertEqual([(1, 1)], bench.log())
+        core = SingleCore().lead()
+        self.assertRaises(InvariantViolation, core.step, append(1, (0, 0), Entry(1, 1)))
+        self.assertEqual([(1, 1)], core.log())
 
     def test_stranger_is_refused(self) -> None:
         """An acknowledgement of a node that is not a member is not counted."""
-        bench = Bench().lead()
-        bench.step(AppendResponse(to=1, from_=9, term=1, index=1))
-        self.assertEqual(0, bench.raw.commit)
+        core = SingleCore().lead()
+        core.step(AppendResponse(to=1, from_=9, term=1, index=1))
+        self.assertEqual(0, core.raw.commit)
 
     def test_many_together(self) -> None:
         """Entries proposed together stand together and leave in one Append for each follower."""
-        bench = Bench().lead()
-        acknowledge(bench, 2, 1)
-        bench.take()
-        last = bench.raw.propose(b"a", b"b", b"c")
-        (sent,) = [m for m in bench.taken(Append) if m.to == 2]
+        core = SingleCore().lead()
+        acknowledge(core, 2, 1)
+        core.take()
+        last = core.raw.propose(b"a", b"b", b"c")
+        (sent,) = [m for m in core.taken(Append) if m.to == 2]
         self.assertEqual([b"a", b"b", b"c"], [entry.data for entry in sent.entries])
         self.assertEqual(last, sent.entries[-1].index)
 
@@ -201,19 +201,19 @@ class Following(SynchronousTestCase):
     def test_refuses_where_logs_differ(self) -> None:
         """If the follower does not find the preceding entry, it refuses the new ones."""
         for prev in ((2, 2), (2, 1), (2, 9)):
-            bench = Bench(terms=(1, 1), term=2)
-            bench.step(append(2, prev, Entry(2, prev[1] + 1)))
-            (answer,) = bench.taken(AppendResponse)
+            core = SingleCore(terms=(1, 1), term=2)
+            core.step(append(2, prev, Entry(2, prev[1] + 1)))
+            (answer,) = core.taken(AppendResponse)
             self.assertEqual((True, prev[1]), (answer.reject, answer.index))
-            self.assertEqual([(1, 1), (1, 2)], bench.log())
+            self.assertEqual([(1, 1), (1, 2)], core.log())
 
     def test_accepts_where_logs_agree(self) -> None:
         """When an Append returns successfully, the follower's log is the leader's up to there."""
-        bench = Bench(terms=(1, 1), term=2)
-        bench.step(append(2, (1, 2), Entry(2, 3), Entry(2, 4)))
-        (answer,) = bench.taken(AppendResponse)
+        core = SingleCore(terms=(1, 1), term=2)
+        core.step(append(2, (1, 2), Entry(2, 3), Entry(2, 4)))
+        (answer,) = core.taken(AppendResponse)
         self.assertEqual((False, 4), (answer.reject, answer.index))
-        self.assertEqual([(1, 1), (1, 2), (2, 3), (2, 4)], bench.log())
+        self.assertEqual([(1, 1), (1, 2), (2, 3), (2, 4)], core.log())
 
     def test_conflicts_are_overwritten(self) -> None:
         """Conflicting entries, and all that follow them, are replaced by the leader's."""
@@ -223,18 +223,18 @@ class Following(SynchronousTestCase):
             ((1, 1, 2), (1, 2), [Entry(3, 3), Entry(3, 4)], [(1, 1), (1, 2), (3, 3), (3, 4)]),
         ]
         for terms, prev, entries, log in cases:
-            bench = Bench(terms=terms, term=3)
-            bench.step(append(3, prev, *entries))
-            bench.take()
-            self.assertEqual(log, bench.log())
+            core = SingleCore(terms=terms, term=3)
+            core.step(append(3, prev, *entries))
+            core.take()
+            self.assertEqual(log, core.log())
 
     def test_no_conflict_no_truncation(self) -> None:
         """An Append that arrives late does not cut off entries that came after it."""
-        bench = Bench(terms=(1, 1, 1), term=1)
-        bench.step(append(1, (0, 0), Entry(1, 1)))
-        bench.step(append(1, (1, 1)))
-        bench.take()
-        self.assertEqual([(1, 1), (1, 2), (1, 3)], bench.log())
+        core = SingleCore(terms=(1, 1, 1), term=1)
+        core.step(append(1, (0, 0), Entry(1, 1)))
+        core.step(append(1, (1, 1)))
+        core.take()
+        self.assertEqual([(1, 1), (1, 2), (1, 3)], core.log())
 
     def test_commit_bounded_by_last_new_entry(self) -> None:
         """commitIndex = min(leaderCommit, index of last new entry)."""
@@ -244,42 +244,42 @@ class Following(SynchronousTestCase):
             ([Entry(1, 2), Entry(1, 3)], 2, 2),
             ([Entry(1, 2)], 0, 0),
         ):
-            bench = Bench(terms=(1,), term=1)
-            bench.step(append(1, (1, 1), *entries, commit=commit))
-            self.assertEqual(expected, bench.raw.commit)
+            core = SingleCore(terms=(1,), term=1)
+            core.step(append(1, (1, 1), *entries, commit=commit))
+            self.assertEqual(expected, core.raw.commit)
 
     def test_tail_beyond_append_is_not_committed(self) -> None:
         """Entries past those the leader spoke of are not committed, they may be another's."""
-        bench = Bench(terms=(1, 1, 1), term=2)
-        bench.step(append(2, (1, 1), commit=3))
-        self.assertEqual(1, bench.raw.commit)
+        core = SingleCore(terms=(1, 1, 1), term=2)
+        core.step(append(2, (1, 1), commit=3))
+        self.assertEqual(1, core.raw.commit)
 
     def test_old_append_is_answered_with_commit_index(self) -> None:
         """An outdated Append is acknowledged with the commit index."""
-        bench = Bench(terms=(1, 1, 1), term=1, commit=3)
-        bench.step(append(1, (1, 1), Entry(1, 2)))
-        (answer,) = bench.taken(AppendResponse)
+        core = SingleCore(terms=(1, 1, 1), term=1, commit=3)
+        core.step(append(1, (1, 1), Entry(1, 2)))
+        (answer,) = core.taken(AppendResponse)
         self.assertEqual((False, 3), (answer.reject, answer.index))
 
     def test_committed_entry_is_never_replaced(self) -> None:
         """A leader that would replace a committed entry violates Leader Completeness."""
-        bench = Bench(terms=(1, 1), term=1, commit=2)
-        bench.step(append(2, (1, 2), Entry(2, 3), commit=3))
-        bench.take()
-        error = self.assertRaises(InvariantViolation, bench.raw._state.log.append, [Entry(3, 3)])
+        core = SingleCore(terms=(1, 1), term=1, commit=2)
+        core.step(append(2, (1, 2), Entry(2, 3), commit=3))
+        core.take()
+        error = self.assertRaises(InvariantViolation, core.raw._state.log.append, [Entry(3, 3)])
         self.assertEqual("5.4.3", error.section)
 
     def test_commit_past_the_log(self) -> None:
         """A commit index after the end of the log violates an invariant."""
-        bench = Bench(terms=(1,), term=1)
+        core = SingleCore(terms=(1,), term=1)
         message = Heartbeat(to=1, from_=2, term=1, commit=5)
-        self.assertRaises(InvariantViolation, bench.step, message)
+        self.assertRaises(InvariantViolation, core.step, message)
 
     def test_acknowledged_when_durable(self) -> None:
         """A follower acknowledges what is on its disk: the answer waits for the write."""
-        bench = Bench()
-        bench.step(append(1, (0, 0), Entry(1, 1)))
-        ready = bench.raw.ready()
+        core = SingleCore()
+        core.step(append(1, (0, 0), Entry(1, 1)))
+        ready = core.raw.ready()
         self.assertEqual((), ready.messages)
         assert ready.append is not None
         kinds = [type(message) for message in ready.append.responses]
@@ -288,9 +288,9 @@ class Following(SynchronousTestCase):
 
     def test_two_leaders_of_one_term(self) -> None:
         """A second leader of the same term violates an invariant."""
-        bench = Bench()
-        bench.step(append(1, (0, 0), from_=2))
-        error = self.assertRaises(InvariantViolation, bench.step, append(1, (0, 0), from_=3))
+        core = SingleCore()
+        core.step(append(1, (0, 0), from_=2))
+        error = self.assertRaises(InvariantViolation, core.step, append(1, (0, 0), from_=3))
         self.assertEqual("5.2", error.section)
 
 
@@ -304,18 +304,18 @@ class FindingAgreement(SynchronousTestCase):
             ((1, 3, 3, 4, 4, 5), (3, 5), (3, 3)),  # skip all terms after the leader's
             ((), (1, 1), (0, 0)),
         ):
-            bench = Bench(terms=terms, term=9)
-            bench.step(append(9, prev))
-            (answer,) = bench.taken(AppendResponse)
+            core = SingleCore(terms=terms, term=9)
+            core.step(append(9, prev))
+            (answer,) = core.taken(AppendResponse)
             self.assertEqual(hint, (answer.hint_term, answer.hint_index), terms)
 
     def test_leader_skips_whole_terms(self) -> None:
         """One Append is required for each term with conflicting entries, not for each entry."""
-        bench = Bench(terms=(1, 3, 3, 3, 5, 5, 5, 5, 5), term=5).lead()
-        bench.step(
+        core = SingleCore(terms=(1, 3, 3, 3, 5, 5, 5, 5, 5), term=5).lead()
+        core.step(
             AppendResponse(to=1, from_=2, term=6, index=9, reject=True, hint_index=6, hint_term=2)
         )
-        (probe,) = bench.taken(Append)
+        (probe,) = core.taken(Append)
         self.assertEqual((1, 1), (probe.prev_term, probe.prev_index))
 
     def test_figure_7(self) -> None:
@@ -347,12 +347,12 @@ class FindingAgreement(SynchronousTestCase):
 
     def test_stale_rejection(self) -> None:
         """A rejection of something acknowledged since is ignored."""
-        bench = Bench().lead()
-        acknowledge(bench, 2, 1)
-        bench.take()
-        bench.step(AppendResponse(to=1, from_=2, term=1, index=1, reject=True))
-        self.assertEqual([], bench.taken(Append))
-        self.assertEqual(ProgressState.REPLICATE, bench.raw.status().progress[2].state)
+        core = SingleCore().lead()
+        acknowledge(core, 2, 1)
+        core.take()
+        core.step(AppendResponse(to=1, from_=2, term=1, index=1, reject=True))
+        self.assertEqual([], core.taken(Append))
+        self.assertEqual(ProgressState.REPLICATE, core.raw.status().progress[2].state)
 
     def test_lost_append_is_found(self) -> None:
         """A follower that missed an Append refuses the next one and is sent both."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.bench import Bench
-from tests.support.cluster import Cluster
+from tests.raft.memory_network import Cluster
+from tests.raft.single_core import SingleCore
 from uring.raft.invariants import InvariantViolation
 from uring.raft.messages import AppendResponse, HeartbeatResponse, InstallSnapshot
 from uring.raft.progress import ProgressState
@@ -26,50 +26,50 @@ class Installing(SynchronousTestCase):
 
     def test_newer_snapshot_replaces_log(self) -> None:
         """A snapshot with new information replaces the follower's entire log."""
-        bench = Bench(terms=(1, 1), term=2)
-        bench.step(install(10, 2))
-        self.assertTrue(bench.raw.installing_snapshot)
-        (answer,) = bench.taken(AppendResponse)
+        core = SingleCore(terms=(1, 1), term=2)
+        core.step(install(10, 2))
+        self.assertTrue(core.raw.installing_snapshot)
+        (answer,) = core.taken(AppendResponse)
         self.assertEqual((False, 10), (answer.reject, answer.index))
-        raw = bench.raw
+        raw = core.raw
         self.assertEqual(
             (11, 10, 10, 10),
             (raw._state.log.first_index, raw.last_index, raw.applied, raw.commit),
         )
-        self.assertFalse(bench.raw.installing_snapshot)
+        self.assertFalse(core.raw.installing_snapshot)
 
     def test_prefix_keeps_rest_of_log(self) -> None:
         """If the snapshot is a prefix of the log, the entries that follow it stay."""
-        bench = Bench(terms=(1, 1, 1), term=2)
-        bench.step(install(2, 1))
-        self.assertFalse(bench.raw.installing_snapshot)
-        bench.take()
-        self.assertEqual(([(1, 1), (1, 2), (1, 3)], 2), (bench.log(), bench.raw.commit))
+        core = SingleCore(terms=(1, 1, 1), term=2)
+        core.step(install(2, 1))
+        self.assertFalse(core.raw.installing_snapshot)
+        core.take()
+        self.assertEqual(([(1, 1), (1, 2), (1, 3)], 2), (core.log(), core.raw.commit))
 
     def test_old_snapshot_is_ignored(self) -> None:
         """A snapshot of what is committed already is answered with the commit index."""
-        bench = Bench(terms=(1, 1, 1), term=2, commit=3)
-        bench.step(install(2, 1))
-        (answer,) = bench.taken(AppendResponse)
+        core = SingleCore(terms=(1, 1, 1), term=2, commit=3)
+        core.step(install(2, 1))
+        (answer,) = core.taken(AppendResponse)
         self.assertEqual(3, answer.index)
-        self.assertEqual(1, bench.raw._state.log.first_index)
+        self.assertEqual(1, core.raw._state.log.first_index)
 
     def test_snapshot_from_before_the_log_is_ignored(self) -> None:
         """A snapshot before the first index is ignored."""
-        bench = Bench(terms=(1, 1, 1, 1), term=2, commit=4)
-        bench.take()
-        bench.storage.create_snapshot(3, MEMBERS)
-        bench.storage.compact(3)
-        bench.step(install(1, 1))
-        self.assertFalse(bench.raw.installing_snapshot)
-        self.assertEqual((4, 4), (bench.raw.last_index, bench.raw.commit))
+        core = SingleCore(terms=(1, 1, 1, 1), term=2, commit=4)
+        core.take()
+        core.storage.create_snapshot(3, MEMBERS)
+        core.storage.compact(3)
+        core.step(install(1, 1))
+        self.assertFalse(core.raw.installing_snapshot)
+        self.assertEqual((4, 4), (core.raw.last_index, core.raw.commit))
 
     def test_snapshot_for_others_is_ignored(self) -> None:
         """A snapshot whose members do not include this node is not installed."""
-        bench = Bench(terms=(1,), term=2)
-        bench.step(install(10, 2, ConfState(voters=(2, 3))))
-        self.assertFalse(bench.raw.installing_snapshot)
-        self.assertEqual(1, bench.raw.last_index)
+        core = SingleCore(terms=(1,), term=2)
+        core.step(install(10, 2, ConfState(voters=(2, 3))))
+        self.assertFalse(core.raw.installing_snapshot)
+        self.assertEqual(1, core.raw.last_index)
 
     def test_brings_membership(self) -> None:
         """The latest configuration is part of a snapshot, joint ones with learners as well."""
@@ -80,39 +80,39 @@ class Installing(SynchronousTestCase):
             learners_next=(3,),
             auto_leave=True,
         )
-        bench = Bench()
-        bench.step(install(10, 2, joint))
-        bench.take()
-        self.assertEqual(joint, bench.raw.conf_state)
+        core = SingleCore()
+        core.step(install(10, 2, joint))
+        core.take()
+        self.assertEqual(joint, core.raw.conf_state)
 
     def test_learner_stays_learner(self) -> None:
         """A learner that installs a snapshot in which it is a learner does not become a voter."""
-        bench = Bench(voters=(2, 3), learners=(1,), election_ticks=5)
-        bench.step(install(10, 2, ConfState(voters=(2, 3), learners=(1,))))
-        bench.take()
-        bench.tick(50)
-        self.assertEqual(Role.FOLLOWER, bench.role)
+        core = SingleCore(voters=(2, 3), learners=(1,), election_ticks=5)
+        core.step(install(10, 2, ConfState(voters=(2, 3), learners=(1,))))
+        core.take()
+        core.tick(50)
+        self.assertEqual(Role.FOLLOWER, core.role)
 
     def test_no_campaign_while_installing(self) -> None:
         """A node with a snapshot to install does not campaign."""
-        bench = Bench(election_ticks=5)
-        bench.step(install(10, 2))
-        bench.tick(50)
-        self.assertEqual(Role.FOLLOWER, bench.role)
+        core = SingleCore(election_ticks=5)
+        core.step(install(10, 2))
+        core.tick(50)
+        self.assertEqual(Role.FOLLOWER, core.role)
 
     def test_entries_wait_for_snapshot(self) -> None:
         """No entries are applied while a snapshot is being installed."""
-        bench = Bench(terms=(1,), term=2)
-        bench.step(install(10, 2))
-        ready = bench.raw.ready()
+        core = SingleCore(terms=(1,), term=2)
+        core.step(install(10, 2))
+        ready = core.raw.ready()
         self.assertIsNone(ready.apply)
         assert ready.append is not None and ready.append.snapshot is not None
         self.assertEqual(10, ready.append.snapshot.meta.index)
-        self.assertFalse(bench.raw.has_ready())
+        self.assertFalse(core.raw.has_ready())
         for response in ready.append.responses:
             if response.to == 1:
-                bench.step(response)
-        self.assertEqual(10, bench.raw.applied)
+                core.step(response)
+        self.assertEqual(10, core.raw.applied)
 
 
 class Sending(SynchronousTestCase):
@@ -175,18 +175,18 @@ class Sending(SynchronousTestCase):
 
     def test_successful_report_probes_after_snapshot(self) -> None:
         """A snapshot that arrived is probed after, even if the follower's answer was lost."""
-        bench = Bench(terms=(1,) * 5, term=1, commit=5).lead()
-        bench.take()
-        bench.storage.create_snapshot(5, MEMBERS)
-        bench.storage.compact(5)
+        core = SingleCore(terms=(1,) * 5, term=1, commit=5).lead()
+        core.take()
+        core.storage.create_snapshot(5, MEMBERS)
+        core.storage.compact(5)
         for message in (
             AppendResponse(to=1, from_=2, term=2, index=5, reject=True),
             HeartbeatResponse(to=1, from_=2, term=2),
         ):
-            bench.step(message)
-        self.assertEqual([2], [m.to for m in bench.taken(InstallSnapshot)])
-        bench.raw.report_snapshot(2, True)
-        progress = bench.raw.status().progress[2]
+            core.step(message)
+        self.assertEqual([2], [m.to for m in core.taken(InstallSnapshot)])
+        core.raw.report_snapshot(2, True)
+        progress = core.raw.status().progress[2]
         self.assertEqual(
             (ProgressState.PROBE, 6, True), (progress.state, progress.next, progress.is_paused)
         )
@@ -223,11 +223,11 @@ class Sending(SynchronousTestCase):
 
     def test_compacted_without_snapshot(self) -> None:
         """A log that was compacted without a snapshot violates an invariant."""
-        bench = Bench(terms=(1,) * 5, term=1, commit=5).lead()
-        bench.take()
-        bench.storage.compact(5)
+        core = SingleCore(terms=(1,) * 5, term=1, commit=5).lead()
+        core.take()
+        core.storage.compact(5)
         rejection = AppendResponse(to=1, from_=2, term=2, index=5, reject=True)
-        self.assertRaises(InvariantViolation, bench.step, rejection)
+        self.assertRaises(InvariantViolation, core.step, rejection)
 
     def test_recovers_by_any_snapshot(self) -> None:
         """The response after any snapshot resumes replication."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.bench import Bench
-from tests.support.cluster import Cluster
+from tests.raft.memory_network import Cluster
+from tests.raft.single_core import SingleCore
 from uring.raft.messages import Append, TimeoutNow, Vote
 from uring.raft.types import (
     ConfChange,
@@ -116,10 +116,10 @@ class Transfer(SynchronousTestCase):
 
     def test_higher_term_ends_it(self) -> None:
         """A transfer ends when the leader is deposed."""
-        bench = Bench().lead()
-        bench.raw.transfer_leader(2)
-        bench.step(Append(to=1, from_=3, term=5, prev_index=0, prev_term=0))
-        self.assertEqual(0, bench.raw.status().lead_transferee)
+        core = SingleCore().lead()
+        core.raw.transfer_leader(2)
+        core.step(Append(to=1, from_=3, term=5, prev_index=0, prev_term=0))
+        self.assertEqual(0, core.raw.status().lead_transferee)
 
     def test_removed_target(self) -> None:
         """When the target is removed or demoted, the leader takes proposals again."""
@@ -135,9 +135,9 @@ class Transfer(SynchronousTestCase):
 
     def test_no_leader_to_ask(self) -> None:
         """A request that finds no leader is dropped."""
-        bench = Bench()
-        bench.raw.transfer_leader(2)
-        self.assertEqual([], bench.take())
+        core = SingleCore()
+        core.raw.transfer_leader(2)
+        self.assertEqual([], core.take())
 
     def test_leaving_a_joint_configuration_waits(self) -> None:
         """A joint configuration does not end during a leadership transfer."""
@@ -156,6 +156,6 @@ class Transfer(SynchronousTestCase):
 
     def test_timeout_now_on_learner(self) -> None:
         """A learner ignores TimeoutNow."""
-        bench = Bench(voters=(2, 3), learners=(1,))
-        bench.step(TimeoutNow(to=1, from_=2, term=1))
-        self.assertEqual([], bench.take())
+        core = SingleCore(voters=(2, 3), learners=(1,))
+        core.step(TimeoutNow(to=1, from_=2, term=1))
+        self.assertEqual([], core.take())

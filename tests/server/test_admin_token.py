@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.disk import JOURNAL_BYTES
 from tests.support.fake_engine import FakeEngine
-from tests.support.node import make_bench
+from tests.support.node_harness import make_harness
 from uring.auth import tokens
 from uring.auth.tokens import Token, digest
 from uring.cli.commands.recover import recover
@@ -113,21 +113,21 @@ class RescueTests(SynchronousTestCase):
 
     def test_node(self) -> None:
         """A node whose admin is lost takes the new one, and its doors know it."""
-        bench = make_bench(self.mktemp())
-        self.addCleanup(bench.close)
-        bench.settle()
+        harness = make_harness(self.mktemp())
+        self.addCleanup(harness.close)
+        harness.settle()
         lost = Token("a" * 16, bytes(32), "admin", name="lost")
-        bench.submit(tokens.add(RangeResult(1, (), 0), lost))
-        bench.settle()
+        harness.submit(tokens.add(RangeResult(1, (), 0), lost))
+        harness.settle()
         path = Path(self.mktemp())
         path.mkdir()
         (path / "journal").touch()
         text = admin_token.create(path)
         token = admin_token.read(path)
         assert token is not None
-        TokenRecovery(bench.node.engine, bench.clock, path / FILE, token).start()
-        bench.settle()
-        found = bench.node.engine.access.find(text)
+        TokenRecovery(harness.node.engine, harness.clock, path / FILE, token).start()
+        harness.settle()
+        found = harness.node.engine.access.find(text)
         assert found is not None
         self.assertEqual(found.role, "admin")
         self.assertFalse((path / FILE).exists())

@@ -11,7 +11,7 @@ from twisted.logger import Logger, globalLogPublisher
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
-from tests.peers.base import MeshBench
+from tests.peers.base import MeshHarness
 from uring.errors import NodeFailure, stops_node_on_error
 from uring.net.fair_share import FairShare
 from uring.node.fail_stop import ProgramTooOld
@@ -102,14 +102,14 @@ class RecurringTests(SynchronousTestCase):
 
     def test_connections_to_members(self) -> None:
         """An error while members are dialled or looked after stops the node: nobody else would."""
-        bench = MeshBench()
-        bench.mesh.add_seed("b:1")
+        harness = MeshHarness()
+        harness.mesh.add_seed("b:1")
         self.patch(Mesh, "unreachable", lambda *about: fail(ZeroDivisionError("planted")))
-        bench.fail()
-        bench.attempts.clear()  # only an error that nobody holds any more is logged
+        harness.fail()
+        harness.attempts.clear()  # only an error that nobody holds any more is logged
         gc.collect()
-        bench.mesh.opened(None)  # type: ignore[arg-type]
-        self.assertRaises(NodeFailure, bench.clock.advance, SWEEP_SECONDS)
+        harness.mesh.opened(None)  # type: ignore[arg-type]
+        self.assertRaises(NodeFailure, harness.clock.advance, SWEEP_SECONDS)
         self.assertEqual(len(self.flushLoggedErrors(NodeFailure)), 1)
 
     def test_turns_of_clients(self) -> None:

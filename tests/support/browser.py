@@ -17,8 +17,7 @@ from twisted.internet.protocol import ProcessProtocol
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SkipTest
 
-from tests.support.patience import WAIT_SECONDS
-from tests.support.waiting import TimedOut, until
+from tests.support.waiting import WAIT_SECONDS, TimedOut, until
 
 NAMES = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable")
 OPTIONS = (

@@ -54,3 +54,8 @@ def value(result: Any) -> str | None:
 def values(results: Iterable[Any]) -> list[str | None]:
     """Return the value of each result; see :func:`value`."""
     return [value(each) for each in results]
+
+
+def single(done):
+    """Return the callback for a list of one command or query; ``done`` gets the one answer."""
+    return lambda answers: done(answers[0])

@@ -17,7 +17,7 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import TestCase
 
 from tests.support.fake_engine import FakeEngine
-from tests.support.patience import TEST_SECONDS
+from tests.support.waiting import TEST_SECONDS
 from uring.api.client_limits import Limits
 from uring.api.site import make_site
 from uring.errors import ERRORS

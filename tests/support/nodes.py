@@ -9,8 +9,7 @@ from contrib import Cluster
 from contrib.blocking_cluster import BlockingCluster
 from contrib.cluster import free_ports
 from tests.support.etcd import HOST, Server, wait_until_healthy
-from tests.support.patience import WAIT_SECONDS
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_SECONDS, wait_until
 
 
 class Node(Server):

@@ -14,7 +14,7 @@ from attrs import frozen
 from twisted.trial.unittest import SkipTest
 
 from contrib.cluster import free_ports
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 
 _ACCOUNT = "nobody" if os.geteuid() == 0 else None
 """PostgreSQL refuses to run as root."""

@@ -11,7 +11,7 @@ from pathlib import Path
 from unittest import SkipTest
 
 from contrib import ROOT, SOURCE
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 
 
 def find(program):

@@ -3,7 +3,7 @@
 from contextlib import closing
 from http.client import HTTPConnection
 
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 
 
 def request(address, method, path, body=None, headers=(), timeout=WAIT_SECONDS):

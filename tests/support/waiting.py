@@ -1,13 +1,20 @@
-"""Waiting in real time for a condition: ``wait_until`` blocks, and ``until`` is awaited."""
+"""Waiting in real time for a condition: ``wait_until`` blocks, and ``until`` is awaited.
+
+The timeouts only end a test that has failed, so they are long enough for a machine that is twenty
+times slower than usual because of other work.
+"""
 
 import inspect
 import time
 
 from twisted.internet.task import deferLater
 
-from tests.support.patience import WAIT_SECONDS
 from uring.errors import UringError
 
+WAIT_SECONDS = 120.0
+"""For one thing that must happen, such as the start of a process."""
+TEST_SECONDS = 900.0
+"""For a whole test."""
 POLL_SECONDS = 0.025
 
 

@@ -7,7 +7,7 @@ from random import Random
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import put
-from tests.support.watching import Recorder, Replica
+from tests.support.watch_harness import Recorder, Replica
 from uring.keyspace.records import CLIENT
 from uring.watch import history_cache, hub, recent_changes
 

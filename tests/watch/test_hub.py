@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import cas, delete, put
-from tests.support.watching import Recorder, Replica
+from tests.support.watch_harness import Recorder, Replica
 from uring.errors import InternalError, Overloaded, Unavailable
 from uring.keyspace.commands import Compact, Put, Txn
 from uring.keyspace.records import CLIENT, SYSTEM

@@ -10,7 +10,7 @@ from attrs import define
 from tests.api import test_watch as own_api
 from tests.api.etcd import test_watch as etcd_api
 from tests.support.commands import cas, delete, put
-from tests.support.watching import Recorder
+from tests.support.watch_harness import Recorder
 from tests.watch.test_hub import HubTestCase
 from uring.api.etcd.watch import WatchStream
 from uring.errors import Unavailable

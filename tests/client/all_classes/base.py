@@ -13,8 +13,7 @@ from tests.client.all_classes.flavours import FLAVOURS
 from tests.client.all_classes.relay import NO_WEBSOCKET, OLD_NODE, SHARED, Relay
 from tests.integration.base import ProcessTestCase
 from tests.selection import slow
-from tests.support.patience import WAIT_SECONDS
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_SECONDS, wait_until
 
 
 class BlockingTestCase(ProcessTestCase):

@@ -4,8 +4,7 @@ from queue import SimpleQueue
 
 from tests.client.all_classes.base import for_all_classes
 from tests.selection import slow
-from tests.support.patience import WAIT_SECONDS
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import LockLost
 
 

@@ -13,7 +13,7 @@ from contrib.cluster import free_ports
 from tests.client.all_classes.base import BlockingTestCase, for_all_classes
 from tests.client.all_classes.flavours import FLAVOURS
 from tests.selection import slow
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 from uring.client.errors import CertificateRefused, WrongCertificate
 from uring.errors import Conflict, Forbidden, Unauthorized
 from uring.runtime.tls_contexts import authorities

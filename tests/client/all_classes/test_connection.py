@@ -6,7 +6,7 @@ from contrib.certificates import Authority
 from contrib.cluster import free_ports
 from tests.client.all_classes.base import BlockingTestCase, for_all_classes
 from tests.selection import slow
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 from uring.client.errors import TlsFailed, TlsNotSpoken, Unreachable, WrongCertificate
 from uring.client.transport import failover
 from uring.errors import OutcomeUnknown, TlsRequired, Unauthorized

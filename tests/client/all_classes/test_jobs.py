@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from queue import Queue
 
 from tests.client.all_classes.base import for_all_classes
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 from uring.client import GiveUp, LockLost, RateLimited, Snooze
 from uring.errors import NotFound
 

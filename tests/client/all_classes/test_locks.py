@@ -5,7 +5,7 @@ import threading
 from tests.client.all_classes.base import for_all_classes
 from tests.client.all_classes.relay import OLD_NODE, SHARED
 from tests.selection import slow
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 from uring.client import LockLost, LockTimeout
 from uring.client.fencing import FencedKey
 from uring.runtime.base import Runtime

@@ -4,7 +4,7 @@ import threading
 
 from tests.client.all_classes.base import for_all_classes
 from tests.selection import slow
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 from uring.errors import NotFound
 from uring.recipes.partitions import partition_number
 

@@ -9,7 +9,7 @@ from queue import Queue
 
 from tests.client.all_classes.base import for_all_classes
 from tests.selection import slow
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 from uring.client import LockLost, LockTimeout, delete_op, put_op
 
 

@@ -1,7 +1,7 @@
 """Watches."""
 
 from tests.client.all_classes.base import for_all_classes
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 from uring.client import Snapshot, put_op
 from uring.client.watches import watch as watching
 from uring.errors import BadRequest

@@ -6,14 +6,14 @@ from functools import partial
 from twisted.internet.defer import Deferred
 from twisted.logger import formatEvent, globalLogPublisher
 
-from tests.client.locks.test_locks import NearbyTestCase
+from tests.client.locks.test_locks import MemoryClusterTestCase
 from uring.partitions.keeper import SETTLE_SECONDS, Keeper
 
 TTL = 3.0
 SETTLED = SETTLE_SECONDS + 0.3
 
 
-class AssignmentsTestCase(NearbyTestCase):
+class AssignmentsTestCase(MemoryClusterTestCase):
     """Fails if an item has two holders, or if a new holder's token is not greater."""
 
     def setUp(self):

@@ -7,7 +7,7 @@ from twisted.internet.defer import CancelledError, Deferred, succeed
 
 from tests.client.assignments.base import TTL, AssignmentsTestCase
 from tests.selection import slow
-from tests.support.fleet import Process
+from tests.support.simulated_process import Process
 from uring.client import put_op
 from uring.client.assignments import follower
 from uring.client.assignments.runner import RECOVERED_SECONDS, RETURNED, STUCK, STUCK_SECONDS

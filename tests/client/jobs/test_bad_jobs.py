@@ -9,8 +9,8 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
-from tests.support.fleet import ExactClock, Process
-from tests.support.nearby import Nearby
+from tests.support.memory_cluster import MemoryCluster
+from tests.support.simulated_process import ExactClock, Process
 from uring.client import Run, put_op
 from uring.client.jobs import execution as job_module
 from uring.client.jobs.batching import Writer
@@ -37,7 +37,7 @@ class FleetTestCase(SynchronousTestCase):
         self.addCleanup(gc.unfreeze)
         self._attributes = set(vars(self))
         self.clock = ExactClock()
-        self.cluster = Nearby(self.clock)
+        self.cluster = MemoryCluster(self.clock)
         self.processes: list[Process] = []
         self.starts: list[Start] = []
         self.behaviour: dict[str, Any] = {}

@@ -3,7 +3,7 @@
 import json
 from collections import Counter
 
-from tests.client.locks.test_locks import TTL, NearbyTestCase
+from tests.client.locks.test_locks import TTL, MemoryClusterTestCase
 from uring.client import compare, put_op
 from uring.client.jobs.batching import Writer
 from uring.client.jobs.due_time_options import make_timetable
@@ -14,7 +14,7 @@ from uring.recipes.schedules.keys import STATE
 from uring.recipes.schedules.state import State, WorkerInfo, encode
 
 
-class SchedulesTestCase(NearbyTestCase):
+class SchedulesTestCase(MemoryClusterTestCase):
     def setUp(self):
         super().setUp()
         self.clock.advance(0.5)

@@ -16,7 +16,7 @@ import uring.client.asyncio
 import uring.client.sync
 from tests.client.all_classes.base import for_all_classes
 from tests.client.all_classes.flavours import Asyncio, Sync
-from tests.support.patience import WAIT_SECONDS
+from tests.support.waiting import WAIT_SECONDS
 from uring.client import LockTimeout, SelfDeadlock
 from uring.client.errors import InvalidType, InvalidValue
 from uring.runtime.threaded import process_loop

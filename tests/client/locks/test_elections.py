@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.client.locks.test_locks import TTL, NearbyTestCase
+from tests.client.locks.test_locks import TTL, MemoryClusterTestCase
 from uring.client import Leader, Leadership, LockLost
 from uring.client.transactions import put_op
 
 
-class ElectionTests(NearbyTestCase):
+class ElectionTests(MemoryClusterTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.election = self.client.election("boss", TTL)

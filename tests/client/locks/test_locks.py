@@ -9,7 +9,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.nearby import TICK, Nearby
+from tests.support.memory_cluster import TICK, MemoryCluster
 from uring.client import Client, Lock, LockLost, LockTimeout, compare, put_op
 from uring.client.configuration import TIMEOUT_SECONDS
 from uring.client.lease_renewal import HeldLease
@@ -24,10 +24,10 @@ class ReactorClock(Clock):
         self.callLater(0, work)
 
 
-class NearbyTestCase(SynchronousTestCase):
+class MemoryClusterTestCase(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = ReactorClock()
-        self.cluster = Nearby(self.clock)
+        self.cluster = MemoryCluster(self.clock)
         self.client = self.cluster.client()
         self._started: list[Deferred[Any]] = []
         self._locks: list[Lock] = []
@@ -79,7 +79,7 @@ class NearbyTestCase(SynchronousTestCase):
         return lock
 
 
-class LockTests(NearbyTestCase):
+class LockTests(MemoryClusterTestCase):
     """Acquiring and releasing."""
 
     def test_held(self) -> None:
@@ -243,7 +243,7 @@ class LockTests(NearbyTestCase):
         self.assertTrue(lock.is_held)
 
 
-class UnknownTests(NearbyTestCase):
+class UnknownTests(MemoryClusterTestCase):
     """Answers that get lost."""
 
     def test_lost_answers(self) -> None:
@@ -290,7 +290,7 @@ class UnknownTests(NearbyTestCase):
         self.failureResultOf(taking, CancelledError)
 
 
-class LossTests(NearbyTestCase):
+class LossTests(MemoryClusterTestCase):
     """Losing a lock."""
 
     def lost(self, lock: Lock) -> Deferred[Any]:

@@ -1,12 +1,12 @@
 """The error of a wait for a lock tells an outage from a busy lock."""
 
-from tests.client.locks.test_locks import NearbyTestCase
+from tests.client.locks.test_locks import MemoryClusterTestCase
 from uring.cli import exit_codes
 from uring.client import LockTimeout, LockUnavailable
 from uring.errors import Unavailable
 
 
-class OutageTests(NearbyTestCase):
+class OutageTests(MemoryClusterTestCase):
     def tearDown(self):
         self.start(self.client.close())
         super().tearDown()

@@ -8,7 +8,7 @@ from typing import Any
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import deferLater
 
-from tests.client.locks.test_locks import NearbyTestCase
+from tests.client.locks.test_locks import MemoryClusterTestCase
 from tests.selection import slow
 from uring.client import LockLost, Partition, Partitions, TxnResult
 from uring.client.key_calls import KeyCalls
@@ -18,7 +18,7 @@ from uring.partitions.keeper import SETTLE_SECONDS, Keeper
 TTL = 3.0
 
 
-class PartitionsTestCase(NearbyTestCase):
+class PartitionsTestCase(MemoryClusterTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.keeper = Keeper(self.cluster.engine, self.clock, lambda: True, self.clock.seconds)

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from contrib import ROOT, SOURCE
 from contrib.cluster import free_ports
-from tests.support.patience import TEST_SECONDS
+from tests.support.waiting import TEST_SECONDS
 
 PROJECT = "tests.integrations.django.project"
 

@@ -8,7 +8,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_asyn
 
 from tests.integrations.sqlalchemy.support import EFFECTS, Base, DatabaseTestCase, Effect
 from tests.selection import slow
-from tests.support.patience import TEST_SECONDS, WAIT_SECONDS
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
 from uring.client.asyncio import Client, GiveUp, LockLost, LockTimeout, Snooze
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import OutboxTable

@@ -12,8 +12,7 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from tests.integrations.sqlalchemy.support import EFFECTS, Base, DatabaseTestCase, Effect
 from tests.selection import slow
-from tests.support.patience import WAIT_SECONDS
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import GiveUp, LockLost, LockTimeout, Snooze
 from uring.client.sync import Client
 from uring.integrations.sqlalchemy import Database

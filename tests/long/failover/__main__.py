@@ -10,7 +10,7 @@ from twisted.internet.threads import deferToThread
 from twisted.python.failure import Failure
 
 from tests.long.failover import faults, slow
-from tests.long.failover.stage import Report, Stage
+from tests.long.failover.cluster import RelayedCluster, Report
 from tests.long.runner import Parser
 
 PARTS = {"faults": faults.measure, "slow": slow.slow_link, "load": slow.full_load}
@@ -28,8 +28,11 @@ def main():
         report = Report()
         for part in asked.scenarios:
             for size in [asked.nodes] if asked.nodes else [3, 5] if part == "faults" else [3]:
-                with tempfile.TemporaryDirectory() as directory, Stage(size, directory) as stage:
-                    PARTS[part](stage, report, asked)
+                with (
+                    tempfile.TemporaryDirectory() as directory,
+                    RelayedCluster(size, directory) as cluster,
+                ):
+                    PARTS[part](cluster, report, asked)
         print(f"{report.failures} of {report.count} targets are missed")
         return report.failures
 
@@ -37,7 +40,7 @@ def main():
         """Threads that wait for the reactor would keep the process alive after a signal."""
         if isinstance(outcome, Failure):
             outcome.printTraceback(sys.stderr)
-        Stage.kill_all()
+        RelayedCluster.kill_all()
         sys.stdout.flush()
         os._exit(0 if outcome == 0 else 1)
 

@@ -5,7 +5,7 @@ import sys
 import time
 from functools import partial
 
-from tests.long.failover.stage import KINDS, PATIENCE, Stage, recovered
+from tests.long.failover.cluster import KINDS, PATIENCE, RelayedCluster, recovered
 
 TTL = 2.0
 """The lease of the holders.  The default of ten seconds would survive a slow fail-over."""
@@ -18,11 +18,15 @@ with Client(*sys.argv[2:]).lock(sys.argv[1], ttl=60, witness=True):
     print(flush=True)
     time.sleep(60)
 """
-FAULTS = {"stopped": Stage.pause, "silent": Stage.drop, "cut off": Stage.cut_off}
+FAULTS = {
+    "stopped": RelayedCluster.pause,
+    "silent": RelayedCluster.drop,
+    "cut off": RelayedCluster.cut_off,
+}
 
 
-def measure(stage, report, asked):
-    victims = ["a follower", "the leader", *(["two followers"] if stage.size > 3 else [])]
+def measure(cluster, report, asked):
+    victims = ["a follower", "the leader", *(["two followers"] if cluster.size > 3 else [])]
     runs = {
         f"{who} {name}": partial(_lose, who=who, fault=fault)
         for who in victims
@@ -30,20 +34,20 @@ def measure(stage, report, asked):
     }
     for name, run in (runs | {"an outage longer than the TTL": _outage}).items():
         if asked.only in name:
-            print(f"\n{stage.size} nodes, {name}")
-            run(stage, report, f"{name}/")
-            stage.close_users()
+            print(f"\n{cluster.size} nodes, {name}")
+            run(cluster, report, f"{name}/")
+            cluster.close_users()
 
 
-def _lose(stage, report, prefix, who, fault):
+def _lose(cluster, report, prefix, who, fault):
     """Each client begins at the lost nodes, and has one job."""
-    leader, followers = stage.roles()
+    leader, followers = cluster.roles()
     lost = {"a follower": followers[:1], "the leader": [leader]}.get(who, followers[:2])
-    healthy = stage.servers[followers[-1]].address
-    other = stage.user("blocking", [healthy])
+    healthy = cluster.servers[followers[-1]].address
+    other = cluster.user("blocking", [healthy])
 
     def users(first=lost):
-        return {kind: stage.user(kind, stage.endpoints(first, kind)) for kind in KINDS}
+        return {kind: cluster.user(kind, cluster.endpoints(first, kind)) for kind in KINDS}
 
     writers = {"a write": users()}
     if leader in lost:
@@ -54,25 +58,25 @@ def _lose(stage, report, prefix, who, fault):
     held = {kind: user.hold(f"{prefix}held-{kind}", ttl) for kind, user in users().items()}
     gates = [other.hold(prefix + kind, 60) for kind in KINDS]
     waiters = {
-        kind: stage.timed(partial(it.hold, prefix + kind, 60)) for kind, it in users().items()
+        kind: cluster.timed(partial(it.hold, prefix + kind, 60)) for kind, it in users().items()
     }
     recovered(lambda: len(list(other.client.keys(prefix))) == 3 * len(KINDS))
-    hangs = leader not in lost and fault is not Stage.cut_off
-    worker = _start_holder(f"{prefix}witness", stage.endpoints(lost)) if hangs else None
+    hangs = leader not in lost and fault is not RelayedCluster.cut_off
+    worker = _start_holder(f"{prefix}witness", cluster.endpoints(lost)) if hangs else None
     for user in [user for group in writers.values() for user in group.values()]:
         _put(user)
 
-    fault(stage, lost)
+    fault(cluster, lost)
     began = time.monotonic()
     writes = {
-        what: {kind: stage.timed(partial(_put, user)) for kind, user in group.items()}
+        what: {kind: cluster.timed(partial(_put, user)) for kind, user in group.items()}
         for what, group in writers.items()
     }
-    reads = {kind: stage.timed(partial(_read, each)) for kind, each in watches.items()}
-    new = _new_clients(stage, lost, other, worker, f"{prefix}witness") if hangs else {}
-    prober = stage.user("blocking", [healthy], timeout=0.1, retry=False)
+    reads = {kind: cluster.timed(partial(_read, each)) for kind, each in watches.items()}
+    new = _new_clients(cluster, lost, other, worker, f"{prefix}witness") if hangs else {}
+    prober = cluster.user("blocking", [healthy], timeout=0.1, retry=False)
     recovered(lambda: prober.client.put(f"{prefix}news", "1"))
-    cluster = time.monotonic() - began
+    outage = time.monotonic() - began
     for gate in gates:
         gate.release()
 
@@ -80,20 +84,20 @@ def _lose(stage, report, prefix, who, fault):
         return {kind: each.result() - began for kind, each in futures.items()}
 
     if leader in lost:
-        print(f"  the cluster takes writes after {cluster:.2f} s")
+        print(f"  the cluster takes writes after {outage:.2f} s")
     for what, futures in writes.items():
-        report.row(what, seconds(futures), cluster + 1.5 if leader in lost else 2)
+        report.row(what, seconds(futures), outage + 1.5 if leader in lost else 2)
     report.row("a watch", seconds(reads), 5)
     report.row("a waiter", seconds(waiters), 5)
     if hangs:
         report.row("a new client", seconds(new), 0.5 + 0.5 * len(lost))
         started = time.monotonic()
-        command = [sys.executable, "-m", "uring", "-e", ",".join(stage.endpoints(lost))]
+        command = [sys.executable, "-m", "uring", "-e", ",".join(cluster.endpoints(lost))]
         subprocess.run([*command, "put", "a", "b"], check=True, stdout=subprocess.DEVNULL)
         report.row("uring put", {"": time.monotonic() - started}, 0.5 + 0.5 * len(lost))
     time.sleep(max(0.0, began + min(ttl, 5) + 1 - time.monotonic()))
     report.row(f"lost leases of {ttl:g} s", {kind: not it.is_held for kind, it in held.items()}, 0)
-    stage.heal()
+    cluster.heal()
 
 
 def _put(user):
@@ -112,18 +116,18 @@ def _start_holder(name, endpoints):
     return worker
 
 
-def _new_clients(stage, lost, other, worker, name):
+def _new_clients(cluster, lost, other, worker, name):
     """The witness of the killed worker is a new client, too: it frees the worker's lock."""
     worker.kill()
     worker.wait()
-    users = [stage.user(kind, stage.endpoints(lost, kind)) for kind in KINDS]
-    futures = {user.kind: stage.timed(partial(_put, user)) for user in users}
-    return futures | {"witness": stage.timed(partial(other.hold, name, 60))}
+    users = [cluster.user(kind, cluster.endpoints(lost, kind)) for kind in KINDS]
+    futures = {user.kind: cluster.timed(partial(_put, user)) for user in users}
+    return futures | {"witness": cluster.timed(partial(other.hold, name, 60))}
 
 
-def _outage(stage, report, prefix):
+def _outage(cluster, report, prefix):
     """A leader of each kind of client loses its lease, and is elected again."""
-    stage.roles()
+    cluster.roles()
     elected, elections = {kind: [] for kind in KINDS}, []
 
     def run(user):
@@ -136,11 +140,11 @@ def _outage(stage, report, prefix):
         election.run(user.flavour.work(lead))
 
     for kind in KINDS:
-        stage.timed(partial(run, stage.user(kind, stage.endpoints([0], kind))))
+        cluster.timed(partial(run, cluster.user(kind, cluster.endpoints([0], kind))))
     recovered(lambda: all(elected.values()))
-    stage.pause(range(stage.size))
+    cluster.pause(range(cluster.size))
     time.sleep(OUTAGE_TTL + 1)
-    stage.heal()
+    cluster.heal()
     began = time.monotonic()
     recovered(lambda: all(len(times) > 1 for times in elected.values()))
     report.row("an election", {kind: times[1] - began for kind, times in elected.items()}, 3)

@@ -10,8 +10,8 @@ from concurrent.futures import ProcessPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import partial
 
+from tests.long.failover.cluster import KINDS, in_reactor
 from tests.long.failover.links import Link
-from tests.long.failover.stage import KINDS, in_reactor
 from uring.client.asyncio import Client
 
 RATE, ROUND_TRIP = 125_000, 0.08
@@ -21,14 +21,14 @@ TTL = 2.0
 TASKS = 64
 
 
-def slow_link(stage, report, asked):
-    print(f"\n{stage.size} nodes, 1 Mbit/s and a round trip of {ROUND_TRIP * 1000:g} ms")
-    stage.roles()
+def slow_link(cluster, report, asked):
+    print(f"\n{cluster.size} nodes, 1 Mbit/s and a round trip of {ROUND_TRIP * 1000:g} ms")
+    cluster.roles()
     users = {}
     for kind in KINDS:
         link = partial(Link, has_websockets=kind != "REST", rate=RATE, delay=ROUND_TRIP / 2)
-        links = [in_reactor(link, server.port) for server in stage.servers]
-        users[kind] = stage.user(kind, [each.endpoint for each in links])
+        links = [in_reactor(link, server.port) for server in cluster.servers]
+        users[kind] = cluster.user(kind, [each.endpoint for each in links])
     locks = {kind: user.hold(kind, TTL) for kind, user in users.items()}
     moves = {kind: user.moves for kind, user in users.items()}
 
@@ -37,25 +37,25 @@ def slow_link(stage, report, asked):
         user.client.get(f"large/{user.kind}")
 
     began = time.monotonic()
-    transfers = {kind: stage.timed(partial(transfer, user)) for kind, user in users.items()}
+    transfers = {kind: cluster.timed(partial(transfer, user)) for kind, user in users.items()}
     times = {kind: each.result() - began for kind, each in transfers.items()}
     report.row("600 kB up and down", times, 2.4 * len(LARGE) / RATE)
     _report_stability(report, users, locks, moves)
 
 
-def full_load(stage, report, asked):
+def full_load(cluster, report, asked):
     """One process for each node writes, reads and takes locks as fast as it can."""
-    print(f"\n{stage.size} nodes, full load without faults for {asked.minutes:g} minutes")
-    stage.roles()
-    addresses = [server.address for server in stage.servers]
-    users = {kind: stage.user(kind, stage.endpoints([], kind)) for kind in KINDS}
+    print(f"\n{cluster.size} nodes, full load without faults for {asked.minutes:g} minutes")
+    cluster.roles()
+    addresses = [server.address for server in cluster.servers]
+    users = {kind: cluster.user(kind, cluster.endpoints([], kind)) for kind in KINDS}
     locks = {kind: user.hold(kind, 10) for kind, user in users.items()}
     moves = {kind: user.moves for kind, user in users.items()}
     for user in users.values():
         user.watch("quiet/")
-    orders = [addresses[first:] + addresses[:first] for first in range(stage.size)]
-    pool = ProcessPoolExecutor(stage.size, multiprocessing.get_context("spawn"))
-    with pool, _printing_node_log(stage), _printing_client_log():
+    orders = [addresses[first:] + addresses[:first] for first in range(cluster.size)]
+    pool = ProcessPoolExecutor(cluster.size, multiprocessing.get_context("spawn"))
+    with pool, _printing_node_log(cluster), _printing_client_log():
         results = list(pool.map(partial(_load, 60 * asked.minutes), orders))
     print(f"  {sum(calls for calls, _ in results) / (60 * asked.minutes):.0f} calls a second")
     report.row("moves of the load", {"asyncio": sum(moves for _, moves in results)}, 0)
@@ -63,11 +63,11 @@ def full_load(stage, report, asked):
 
 
 @contextmanager
-def _printing_node_log(stage):
+def _printing_node_log(cluster):
     """Afterwards, print what the nodes have logged meanwhile, such as stalls and elections."""
-    before = [len(server.output()) for server in stage.servers]
+    before = [len(server.output()) for server in cluster.servers]
     yield
-    for server, start in zip(stage.servers, before, strict=True):
+    for server, start in zip(cluster.servers, before, strict=True):
         for line in server.output()[start:].splitlines():
             with suppress(ValueError):
                 event = json.loads(line)

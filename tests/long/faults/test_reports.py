@@ -11,7 +11,8 @@ from xml.etree import ElementTree
 import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.long.faults import cli, timeline
+from tests.long.faults import __main__ as cli
+from tests.long.faults import timeline
 from tests.long.faults.figures import Gap, gaps, lines, of_kinds, without_majority
 from tests.long.faults.history import Call, Fault, History, Span
 from tests.long.sim.linearizable import UNTOLD

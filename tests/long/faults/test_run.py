@@ -12,7 +12,7 @@ from twisted.trial.unittest import TestCase
 
 from contrib import SOURCE
 from tests.selection import slow
-from tests.support.patience import TEST_SECONDS
+from tests.support.waiting import TEST_SECONDS
 
 ROOT = Path(__file__).parents[3]
 

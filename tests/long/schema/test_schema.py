@@ -6,7 +6,7 @@ from contrib import RaftClient
 from tests.integration.base import ProcessTestCase
 from tests.long.schema.runs import EACH, PATIENT, WITH_CONDITIONS, Run, with_conditions, with_tokens
 from tests.selection import slow
-from tests.support.patience import TEST_SECONDS
+from tests.support.waiting import TEST_SECONDS
 from uring.api.rest.resource import openapi
 
 SEED = 20_261_125

@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from attrs import define, field
 
 from tests.long.sim.linearizable import Operation
-from tests.support.callbacks import single
-from tests.support.commands import cas, delete, get, put, value
+from tests.support.commands import cas, delete, get, put, single, value
 from uring.api.client_limits import Limits
 from uring.api.websocket.session import Session
 from uring.errors import OutcomeUnknown, Unavailable, UringError

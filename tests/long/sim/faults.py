@@ -75,7 +75,7 @@ class Faults:
         if "members" in world.subjects:  # each change of a member must be that of the caller
             self._kinds = [kind for kind in self._kinds if kind not in OF_MEMBERS]
         self._calm = 10 ** mood.uniform(-0.5, 0.4) * world.options.amount
-        if world.stage.is_open:
+        if world.scripts.is_open:
             # Little else goes wrong, or no script would ever come to its end.
             self._calm *= 0.1
         if (world.subjects or world.contenders) and world.random("calls' mood").random() < 0.6:

@@ -11,8 +11,7 @@ from attrs import define, field
 
 from tests.long.sim.clock import TURN_SECONDS
 from tests.long.sim.process import TICK
-from tests.support.callbacks import single
-from tests.support.commands import put
+from tests.support.commands import put, single
 from uring.errors import UringError
 from uring.keyspace import leases
 from uring.keyspace.commands import (

@@ -25,7 +25,7 @@ from tests.long.sim.remote import Remote
 from tests.long.sim.replicas import Replicas
 from tests.long.sim.stores import open_files
 from tests.long.sim.versions import NEWER
-from tests.support.callbacks import single
+from tests.support.commands import single
 from uring.cli.commands.copy import Copy
 from uring.cli.commands.export import Export
 from uring.cli.exit_codes import Stop

@@ -217,7 +217,7 @@ class Operators:
 
         The others must be enough without it, also if the last change is not settled yet.
         """
-        leader = self.world.stage.settled()
+        leader = self.world.scripts.settled()
         quiet = self.world.now - self._last_change > PAUSE_AFTER_CHANGE
         if leader is None or self.lost or not quiet:
             return None

@@ -7,12 +7,12 @@ from random import Random
 from typing import TYPE_CHECKING, Any
 
 from tests.long.sim.disk_scripts import lost_disk, lost_disk_of_the_founder
-from tests.long.sim.late import SCRIPTS as LATE
+from tests.long.sim.late_message_scripts import SCRIPTS as LATE
 from tests.long.sim.lease_scripts import SCRIPTS as LEASES
-from tests.long.sim.stage import (
+from tests.long.sim.script_runner import (
     Play,
     Script,
-    Stage,
+    ScriptRunner,
     add,
     between,
     has,
@@ -27,14 +27,14 @@ if TYPE_CHECKING:
     from tests.long.sim.process import Life
 
 
-def figure_8(stage: Stage, random: Random) -> Script:
+def figure_8(runner: ScriptRunner, random: Random) -> Script:
     """The Raft paper, figure 8: an entry of an old term is on a majority, and is overwritten.
 
     Leader a has an entry that nobody else has when it is cut off.  Leader b of the next term gets
     no further.  Then a is elected again, and sends everybody the old entry but nothing of its own
     term; it must not count that as committed, for b, whose last term is later, wins the next vote.
     """
-    a = yield from stage.wait_for_leader()
+    a = yield from runner.wait_for_leader()
     raft, first_term = a.node.raft, a.node.raft.term
     index = raft.last_index + 1
     b = random.choice([voter for voter in raft.conf_state.voters if voter != a.id])
@@ -56,30 +56,30 @@ def figure_8(stage: Stage, random: Random) -> Script:
         fits = receiver.node.raft._state.log.matches(message.prev_index, message.prev_term)
         return any(entry.term > first_term for entry in message.entries) and bool(fits)
 
-    stage.lose(lost)
-    stage.write(a)
+    runner.lose(lost)
+    runner.write(a)
     yield lambda: a.alive and is_durable(a, index, first_term), 1.0
     cut, only = {a.id}, b
-    yield lambda: stage.leads(b, first_term) and own_is_durable(stage, b), 4.0
+    yield lambda: runner.leads(b, first_term) and own_is_durable(runner, b), 4.0
     cut, only = {b}, a.id
-    yield lambda: stage.leads(a.id, first_term + 1), 6.0
+    yield lambda: runner.leads(a.id, first_term + 1), 6.0
     quorum = len(raft.conf_state.voters) // 2 + 1
 
     def spread() -> bool:
-        return sum(is_durable(life, index, first_term) for life in stage.world.lives()) >= quorum
+        return sum(is_durable(life, index, first_term) for life in runner.world.lives()) >= quorum
 
     yield spread, 2.0
-    yield from stage.sleep(0.3)
+    yield from runner.sleep(0.3)
     cut, only = {a.id}, b
-    yield lambda: stage.leads(b, first_term + 2), 6.0
+    yield lambda: runner.leads(b, first_term + 2), 6.0
 
 
-def can_shrink(stage: Stage) -> bool:
+def can_shrink(runner: ScriptRunner) -> bool:
     """Tell whether members can be removed by force: those that stay must have their disks."""
-    return stage.settled() is not None and not stage.world.operators.lost
+    return runner.settled() is not None and not runner.world.operators.lost
 
 
-def two_removals(stage: Stage, random: Random, *, by_two: bool = False) -> Script:
+def two_removals(runner: ScriptRunner, random: Random, *, by_two: bool = False) -> Script:
     """Two members are removed at once, and a third does not hear that it is committed.
 
     Each configuration overlaps with the next one, but not with the one after that (thesis 4.1).
@@ -88,8 +88,8 @@ def two_removals(stage: Stage, random: Random, *, by_two: bool = False) -> Scrip
     With ``by_two`` the second one is asked of a new leader, which has the first in its log and does
     not know of its commit: what was wrong with single-server changes until 2015.
     """
-    yield lambda: can_shrink(stage), 3.0
-    a = stage.settled()
+    yield lambda: can_shrink(runner), 3.0
+    a = runner.settled()
     assert a is not None
     term, voters = a.node.raft.term, [i for i in a.node.raft.conf_state.voters if i != a.id]
     random.shuffle(voters)
@@ -114,60 +114,60 @@ def two_removals(stage: Stage, random: Random, *, by_two: bool = False) -> Scrip
         hears = receiver.id == unaware or (by_two and only == 0)
         return bool(hears and tells and message.commit >= first)
 
-    stage.lose(lost)
+    runner.lose(lost)
     remove(a, gone[0])
     leader = a
     if by_two:
-        yield lambda: first and all(has(stage, node, first) for node in (a.id, b, unaware)), 1.0
+        yield lambda: first and all(has(runner, node, first) for node in (a.id, b, unaware)), 1.0
         apart, only = {a.id}, b
-        yield lambda: stage.leads(b, term), 4.0
-        apart, leader = set(), stage.life(b)  # type: ignore[assignment]
+        yield lambda: runner.leads(b, term), 4.0
+        apart, leader = set(), runner.life(b)  # type: ignore[assignment]
     remove(leader, gone[1])
     size = len(voters) + 1 - len(gone)
     yield lambda: leader.alive and len(leader.node.raft.conf_state.voters) <= size, 3.0
     apart, only = {unaware, *gone}, unaware
-    stage.write(leader)
+    runner.write(leader)
     last = leader.node.raft.last_index
     yield lambda: leader.alive and leader.node.raft.commit > last, 2.0
-    yield lambda: stage.leads(unaware, leader.node.raft.term), 6.0
+    yield lambda: runner.leads(unaware, leader.node.raft.term), 6.0
 
 
-def last_removal(stage: Stage, random: Random) -> Script:
+def last_removal(runner: ScriptRunner, random: Random) -> Script:
     """All members but the leader are removed; the last one's disk goes, and the power fails.
 
     That a member was removed must survive the restart, or its vote is waited for that cannot come.
     """
-    yield lambda: can_shrink(stage), 3.0
-    a = stage.settled()
+    yield lambda: can_shrink(runner), 3.0
+    a = runner.settled()
     assert a is not None
     others = [voter for voter in a.node.raft.conf_state.voters if voter != a.id]
     random.shuffle(others)
     removed: list[int] = []
-    stage.lose(lambda sender, receiver, message: False)
-    stage.world.faults.slow_down(a.id, 0.1, 3.0)
+    runner.lose(lambda sender, receiver, message: False)
+    runner.world.faults.slow_down(a.id, 0.1, 3.0)
     for node in others:
 
         def done(result: object, node: int = node) -> None:
             if result is None:
                 removed.append(node)
                 if len(removed) == len(others):
-                    stage.world.schedule(0.0, "", partial(_wipe_and_cut, stage, node, a))
+                    runner.world.schedule(0.0, "", partial(_wipe_and_cut, runner, node, a))
 
         a.node.engine.remove_member(node, True).addBoth(done)
         yield lambda node=node: node in removed, 2.0  # type: ignore[misc]
-    yield lambda: (life := stage.life(a.id)) is not None and life.node.raft.is_leader, 4.0
+    yield lambda: (life := runner.life(a.id)) is not None and life.node.raft.is_leader, 4.0
     for node in others:
-        if (life := stage.life(a.id)) is not None and stage.life(node) is not None:
+        if (life := runner.life(a.id)) is not None and runner.life(node) is not None:
             add(life, node)
-            yield lambda node=node: node in stage.world.replicas.members(), 3.0  # type: ignore[misc]
+            yield lambda node=node: node in runner.world.replicas.members(), 3.0  # type: ignore[misc]
 
 
-def _wipe_and_cut(stage: Stage, node: int, life: Life) -> None:
-    stage.world.operators.wipe(node)
-    stage.world.end(life, "a script takes its power", power=True)
+def _wipe_and_cut(runner: ScriptRunner, node: int, life: Life) -> None:
+    runner.world.operators.wipe(node)
+    runner.world.end(life, "a script takes its power", power=True)
 
 
-def returning_leader(stage: Stage, random: Random) -> Script:
+def returning_leader(runner: ScriptRunner, random: Random) -> Script:
     """A leader that was cut off returns with entries that nobody else has, and restarts.
 
     The first entry that replaces them is on its disk, the rest is still on its way; what its disk
@@ -175,7 +175,7 @@ def returning_leader(stage: Stage, random: Random) -> Script:
     """
     flushes = random.random() < 0.5
     flushed: list[Life] = []
-    a = yield from stage.wait_for_leader()
+    a = yield from runner.wait_for_leader()
     raft, first_term = a.node.raft, a.node.raft.term
     index = raft.last_index + 1
     cut = {a.id}
@@ -187,13 +187,13 @@ def returning_leader(stage: Stage, random: Random) -> Script:
         new = type(message) is Append and receiver.id == a.id and message.entries
         return bool(new and message.term > first_term and message.entries[-1].index > index)
 
-    stage.lose(lost)
-    stage.write(a, 5)
+    runner.lose(lost)
+    runner.write(a, 5)
     yield lambda: a.alive and is_durable(a, index + 3, first_term), 1.0
     if flushes:
         a.later(0.0, "a script flushes", a.node.compaction.flush)
     yield (
-        lambda: (b := stage.successor(first_term)) is not None and b.node.raft.commit >= index,
+        lambda: (b := runner.successor(first_term)) is not None and b.node.raft.commit >= index,
         4.0,
     )
     cut = set()
@@ -209,16 +209,16 @@ def returning_leader(stage: Stage, random: Random) -> Script:
         a.later(0.0, "", lambda: a.node.compaction.flush(lambda: flushed.append(a)))
         yield lambda: flushed or not a.alive, 1.0
     if a.alive:
-        stage.restart(a, random)
-    yield lambda: (life := stage.life(a.id)) is not None and life is not a, 4.0
+        runner.restart(a, random)
+    yield lambda: (life := runner.life(a.id)) is not None and life is not a, 4.0
 
 
-def deposed_reader(stage: Stage, random: Random) -> Script:
+def deposed_reader(runner: ScriptRunner, random: Random) -> Script:
     """A leader commits, answers, and is cut off before anybody hears that it was committed.
 
     Its successor has the entry and must not answer reads before it knows that it is committed.
     """
-    a = yield from stage.wait_for_leader()
+    a = yield from runner.wait_for_leader()
     first_term, commit = a.node.raft.term, a.node.raft.commit
     cut: set[int] = set()
     is_held = True
@@ -232,14 +232,14 @@ def deposed_reader(stage: Stage, random: Random) -> Script:
         later = type(message) is AppendResponse and message.term > first_term
         return is_held and later and not message.reject
 
-    stage.lose(lost)
-    until = stage.world.now + random.uniform(0.1, 0.4)
-    yield lambda: stage.world.now >= until and a.alive and a.node.raft.commit > commit, 1.0
+    runner.lose(lost)
+    until = runner.world.now + random.uniform(0.1, 0.4)
+    yield lambda: runner.world.now >= until and a.alive and a.node.raft.commit > commit, 1.0
     cut = {a.id}
-    yield lambda: stage.successor(first_term), 4.0
-    yield from stage.sleep(0.7)
+    yield lambda: runner.successor(first_term), 4.0
+    yield from runner.sleep(0.7)
     is_held = False
-    yield lambda: stage.settled() is not None, 2.0
+    yield lambda: runner.settled() is not None, 2.0
 
 
 SCRIPTS: dict[str, Play] = {

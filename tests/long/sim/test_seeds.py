@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.long.sim.cli import command
+from tests.long.sim.__main__ import command
 from tests.long.sim.scripts import SCRIPTS
 from tests.long.sim.world import Options, Outcome, World, simulate
 from tests.selection import slow
@@ -41,7 +41,7 @@ class SeedTests(SynchronousTestCase):
         played: set[str] = set()
         for seed in range(15, 300):
             options = Options(nodes=5 - seed % 2 * 2, without=frozenset(played))
-            if played != SCRIPTS.keys() and World(seed, options).stage.is_open:
+            if played != SCRIPTS.keys() and World(seed, options).scripts.is_open:
                 outcome = simulate(seed, options)
                 self.assertEqual(outcome.problem, "", command(seed, options))
                 played |= {name for name in SCRIPTS if outcome.faults[name]}

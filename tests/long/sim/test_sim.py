@@ -11,8 +11,8 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 import uring
+from tests.long.sim.__main__ import command, main, shrink
 from tests.long.sim.bugs import BUGS, find, planted
-from tests.long.sim.cli import command, main, shrink
 from tests.long.sim.world import Options, simulate
 from tests.selection import slow
 from uring.node.engine import NodeEngine

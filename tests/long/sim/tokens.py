@@ -10,8 +10,7 @@ from attrs import define, field
 from msgspec.structs import replace
 
 from tests.long.sim.actors import Repeater, spawn
-from tests.support.callbacks import single
-from tests.support.commands import get, put
+from tests.support.commands import get, put, single
 from uring.api.authorization import Guard
 from uring.auth import tokens
 from uring.auth.tokens import Token

@@ -14,12 +14,12 @@ from unittest.mock import patch
 from attrs import frozen
 
 from tests.long.sim.callers import SUBJECTS, Caller, effects_of
-from tests.long.sim.calm import Calm
 from tests.long.sim.clients import Client
 from tests.long.sim.clock import TIMER, TURN_SECONDS
 from tests.long.sim.effects import Effects
 from tests.long.sim.etcd_locks import EtcdContender
 from tests.long.sim.faults import Faults
+from tests.long.sim.final_checks import FinalChecks
 from tests.long.sim.leases import Deadlines, Holder
 from tests.long.sim.limits import small_limits
 from tests.long.sim.linearizable import Operation
@@ -33,9 +33,9 @@ from tests.long.sim.process import Host, Life, address
 from tests.long.sim.properties import Properties, Violation
 from tests.long.sim.replicas import Replicas
 from tests.long.sim.ring import Balancer
+from tests.long.sim.script_runner import ScriptRunner
 from tests.long.sim.scripts import SCRIPTS
 from tests.long.sim.sockets import LateCopies
-from tests.long.sim.stage import Stage
 from tests.long.sim.stores import Crashed, Files, open_files, simulated_files
 from tests.long.sim.tokens import Registrar, first_tokens
 from tests.long.sim.versions import Upgrade
@@ -102,9 +102,11 @@ class World:
         self._events: list[Event] = []
         self._count = 0
         choices = self.random("world")
-        self.stage = Stage(self, SCRIPTS)
+        self.scripts = ScriptRunner(self, SCRIPTS)
         # Most scripts of members need five.
-        self.size = options.nodes or choices.choice((3, 5, 5) if self.stage.is_open else (3, 3, 5))
+        self.size = options.nodes or choices.choice(
+            (3, 5, 5) if self.scripts.is_open else (3, 3, 5)
+        )
         self.log_entries = choices.choice((5, 20, 60, 10_000))
         self.trailing = choices.choice((0, 3, 20))
         self.raft_choices: dict[str, Any] = {
@@ -115,7 +117,7 @@ class World:
         }
         self.cluster = choices.randbytes(16)
         self.history: list[Operation] = []
-        if self.stage.is_open:
+        if self.scripts.is_open:
             # One entry in a message, several messages ahead, and a log that keeps them all.
             self.raft_choices |= {"max_append_bytes": 0, "max_inflight_messages": 256}
             self.log_entries = self.trailing = 10_000
@@ -128,7 +130,7 @@ class World:
         self.late_copies = LateCopies(self)
         self.effects = Effects(self)
         ids = range(1, self.size + SPARES + 1)
-        sizes = (1 << 24,) if self.stage.is_open else (1 << 16, 1 << 18, 1 << 20)
+        sizes = (1 << 24,) if self.scripts.is_open else (1 << 16, 1 << 18, 1 << 20)
         size = self.random("journal").choice(sizes)
         # A follower writes all that is in flight as one record, so real nodes send far less than
         # fits into a journal.
@@ -175,7 +177,7 @@ class World:
         is_closed = self._has_registrar or random.random() < 0.5
         self.has_tokens = is_closed and (has_callers or self._has_contenders)
         """Whether the cluster begins with the tokens of :mod:`tests.long.sim.tokens`."""
-        impossible = {"members": self.stage.is_open, "tokens": not self.has_tokens}
+        impossible = {"members": self.scripts.is_open, "tokens": not self.has_tokens}
         possible = [each for each in SUBJECTS if not impossible.get(each)]
         self.subjects = random.sample(possible, 3) if has_callers else []
         forgets = has_callers and not self.upgrade.is_mixed
@@ -254,7 +256,7 @@ class World:
         if what and what is not TIMER and self.options.trace:
             self.note(life, what)
         self.inside(life, work)
-        self.stage.look()
+        self.scripts.look()
 
     def run_until(self, moment: float) -> None:
         """Let everything happen up to ``moment``."""
@@ -337,7 +339,7 @@ class World:
             try:
                 self._form()
                 self._live()
-                Calm(self).run()
+                FinalChecks(self).run()
                 if self.migrations is not None:
                     self.migrations.run()
             except Violation as violation:
@@ -393,7 +395,7 @@ class World:
 
     def _live(self) -> None:
         self.faults.begin()
-        self.stage.begin()
+        self.scripts.begin()
         self.upgrade.begin()
         self.network.begin()
         for user in self.users():

@@ -10,8 +10,8 @@ from contrib.cluster import free_ports
 from tests.long.shop.processes import program, wait_for
 from tests.long.trials.service import TRIALS, ask, environment
 from tests.selection import slow
-from tests.support.patience import TEST_SECONDS
 from tests.support.programs import python
+from tests.support.waiting import TEST_SECONDS
 from uring.client.sync import Client
 
 

@@ -29,7 +29,7 @@ STEP_WRITES = 50
 """The writes that each participant must complete in each state of the cluster."""
 
 
-class Stuck(TimedOut):
+class Stuck(Exception):
     """A step cannot be completed."""
 
 
@@ -67,7 +67,7 @@ class Upgrade:
             if self.release_version < VERSION:
                 await self.refuse_release(2)
             wrong = await self.finish()
-        except TimedOut as problem:
+        except (Stuck, TimedOut) as problem:
             wrong = [str(problem)]
         finally:
             await self.stop()
@@ -245,11 +245,11 @@ class Upgrade:
 
         try:
             await self.until("the participants make no progress", has_progressed)
-        except TimedOut as problem:
+        except (Stuck, TimedOut) as problem:
             raise Stuck(f"{problem}; missing: {', '.join(lacking)}") from None
 
     async def until(self, otherwise, condition):
-        """Wait until ``condition`` is true.  Raises TimedOut with the text ``otherwise``."""
+        """Wait until ``condition`` is true.  Raises TimedOut, or Stuck if a process has ended."""
 
         def checked():
             self.check_processes()

@@ -12,8 +12,7 @@ from django_celery_beat.models import ClockedSchedule, IntervalSchedule, Periodi
 from django_celery_beat.utils import is_database_scheduler
 
 from tests.integrations.django.project.support import ThreadsTestCase
-from tests.support.patience import WAIT_SECONDS
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.jobs.clock import JobClock
 from uring.integrations.celery.database import DatabaseScheduler, election, scheduler
 from uring.integrations.celery.database.rows import RowEntry, install

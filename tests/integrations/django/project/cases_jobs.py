@@ -13,8 +13,7 @@ from django.db import DatabaseError, IntegrityError, connection, connections, tr
 from tests.integrations.django.project.jobs import nightly, remind, reminders
 from tests.integrations.django.project.models import Effect, effects
 from tests.integrations.django.project.support import ThreadsTestCase, age_rows, refuse, start
-from tests.support.patience import WAIT_SECONDS
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.sync import Run
 from uring.integrations.django import client, schedule
 from uring.integrations.django.models import Fence

@@ -15,8 +15,7 @@ from django.test import override_settings
 from tests.integrations.django.project.jobs import remind, reminders
 from tests.integrations.django.project.models import Effect, effects
 from tests.integrations.django.project.support import ThreadsTestCase, refuse, start
-from tests.support.patience import WAIT_SECONDS
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import GiveUp, Snooze
 from uring.errors import UringError
 from uring.integrations.django import backlog, client, start_relay, timers

@@ -6,8 +6,7 @@ from datetime import date
 from django.db import connections
 from django.test import TransactionTestCase
 
-from tests.support.patience import WAIT_SECONDS
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.integrations.django import client
 from uring.integrations.django.models import Fence
 from uring.integrations.django.registry import jobs

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from random import Random
 from typing import Any
 
-from tests.support.cluster import Cluster, Host
+from tests.raft.memory_network import Cluster, Host
 from uring.raft.invariants import violated
 from uring.raft.types import (
     ConfChange,
@@ -20,7 +20,7 @@ from uring.raft.types import (
 )
 
 
-class Watch:
+class SafetyChecker:
     """The properties that must hold over all hosts and all time (paper, figure 3)."""
 
     def __init__(self) -> None:
@@ -62,7 +62,7 @@ class Watch:
         self._seen[host.id] = len(host.applied)
 
 
-class Chaos:
+class Fuzzer:
     """One schedule, determined by its seed."""
 
     def __init__(self, seed: int) -> None:
@@ -81,7 +81,7 @@ class Chaos:
         }
         voters = tuple(range(1, size + 1))
         self.cluster = Cluster(size, ConfState(voters=voters), seed, **settings)
-        self.watch = Watch()
+        self.checker = SafetyChecker()
         self.proposed = 0
         self._actions = [
             (45, self._deliver),
@@ -104,7 +104,7 @@ class Chaos:
         actions = [action for _, action in self._actions]
         for action in self.random.choices(actions, weights, k=steps):
             action()
-            self.watch.look(self.cluster)
+            self.checker.look(self.cluster)
         self._recover()
         self._compare_logs()
 
@@ -115,7 +115,7 @@ class Chaos:
             for host in self.cluster.hosts.values():
                 host.raw.tick()
             self.cluster.settle()
-            self.watch.look(self.cluster)
+            self.checker.look(self.cluster)
             leader = self.cluster.leader
             if leader is not None:
                 try:
@@ -123,7 +123,7 @@ class Chaos:
                 except ProposalDropped:
                     continue
                 self.cluster.settle()
-                self.watch.look(self.cluster)
+                self.checker.look(self.cluster)
                 if leader.state and leader.state[-1] == b"the end":
                     return
         raise AssertionError("the cluster did not recover")

@@ -14,8 +14,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any
 
 from tests.long.sim.process import address
-from tests.support.callbacks import single
-from tests.support.commands import get, put
+from tests.support.commands import get, put, single
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Life
@@ -24,7 +23,7 @@ if TYPE_CHECKING:
 Condition = Callable[[], object]
 Script = Generator[tuple[Condition, float], None, None]
 Lost = Callable[["Life", "Life", Any], bool]
-Play = Callable[["Stage", Random], Script]
+Play = Callable[["ScriptRunner", Random], Script]
 
 SHARE = 0.3
 """Of the worlds, those in which scripts are played."""
@@ -32,7 +31,7 @@ FIRST = (0.8, 2.0)
 """Seconds in which the first one begins, and after it the next."""
 
 
-class Stage:
+class ScriptRunner:
     """The tools of scripts, and the script that is being played."""
 
     def __init__(self, world: World, scripts: Mapping[str, Play]) -> None:
@@ -186,17 +185,17 @@ def is_durable(life: Life, index: int, term: int) -> bool:
     return bool(log.first_index() <= index <= log.last_index() and log.term(index) == term)
 
 
-def own_is_durable(stage: Stage, node: int) -> bool:
+def own_is_durable(runner: ScriptRunner, node: int) -> bool:
     """Tell whether a leader's first entry of its term is on its own disk."""
-    life = stage.life(node)
+    life = runner.life(node)
     return life is not None and is_durable(
         life, life.node.context.directory.log.last_index(), life.node.raft.term
     )
 
 
-def has(stage: Stage, node: int, index: int) -> bool:
+def has(runner: ScriptRunner, node: int, index: int) -> bool:
     """Tell whether the log of a node reaches ``index`` on its disk."""
-    life = stage.life(node)
+    life = runner.life(node)
     return life is not None and life.directory.log.last_index() >= index
 
 

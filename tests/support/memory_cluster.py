@@ -44,7 +44,7 @@ class MeasuredStateMachine:
         return applied
 
 
-class Nearby:
+class MemoryCluster:
     """The cluster; :meth:`client` makes clients of it."""
 
     def __init__(self, clock: Clock) -> None:

@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING, Any
 from tests.long.sim.linearizable import offending_keys
 from tests.long.sim.process import ELECTION_TICKS, TICK, address
 from tests.long.sim.properties import Violation
-from tests.support.callbacks import single
-from tests.support.commands import get, put
+from tests.support.commands import get, put, single
 from uring.errors import OutcomeUnknown, Overloaded, StillLearning, UringError
 from uring.keyspace import leases
 from uring.keyspace.commands import Range
@@ -29,7 +28,7 @@ OPERATOR_SECONDS = 5.0
 """When nothing is wrong, an operator is answered within so long."""
 
 
-class Calm:
+class FinalChecks:
     """Waits until a world is at rest, and says what keeps it from that."""
 
     def __init__(self, world: World) -> None:
@@ -40,7 +39,7 @@ class Calm:
     def run(self) -> None:
         """End the faults and see that all is well.  Raises Violation."""
         world = self.world
-        world.stage.end("the faults end")
+        world.scripts.end("the faults end")
         world.faults.end()
         world.upgrade.end()
         deadline = world.now + CALM_SECONDS

@@ -60,14 +60,14 @@ class Report(runner.Report):
         self.check([(text, max(figures.values()) <= target)])
 
 
-class Stage:
+class RelayedCluster:
     """Nodes with default options.  They are numbered from 0."""
 
     _started = []
 
     @classmethod
     def kill_all(cls):
-        """Kill the nodes of all stages; this is called in the reactor's thread."""
+        """Kill the nodes of all clusters; this is called in the reactor's thread."""
         for server in cls._started:
             if server.running:
                 server.signal("KILL")

@@ -54,8 +54,8 @@ class RecordingMesh:
 
 
 @define
-class Bench:
-    """A node on the bench, and everything it was handed."""
+class NodeHarness:
+    """A node in a harness, and everything it was handed."""
 
     node: Node
     clock: Clock
@@ -113,14 +113,14 @@ def make_core(directory: DataDirectory) -> RawNode:
     return RawNode(settings, directory.log, random.Random(1))
 
 
-def make_bench(
+def make_harness(
     path: str,
     bootstrap: bool = True,
     node_id: int = 1,
     free_bytes: Callable[[], int] | None = None,
     cluster_version: int = VERSION,
     **settings: Any,
-) -> Bench:
+) -> NodeHarness:
     """Return a node that has started in ``path``, the founder of a cluster or a stranger."""
     directory = open_directory(path, node_id, journal_bytes=JOURNAL_BYTES)
     if bootstrap and not directory.identity.cluster_id:
@@ -151,4 +151,4 @@ def make_bench(
     )
     node = Node(context)
     node.start()
-    return Bench(node, clock, disk, background, reader, mesh, directory, stopped)
+    return NodeHarness(node, clock, disk, background, reader, mesh, directory, stopped)

@@ -18,7 +18,7 @@ from uring.raft.types import ConfState, Entry, EntryKind, HardState, Role
 M = TypeVar("M")
 
 
-class BenchStorage(MemoryStorage):
+class CoreStorage(MemoryStorage):
     """Storage that begins with a membership and no snapshot."""
 
     def __init__(self, conf_state: ConfState) -> None:
@@ -29,7 +29,7 @@ class BenchStorage(MemoryStorage):
         return super().initial_state()[0], self.conf_state
 
 
-class Bench:
+class SingleCore:
     """A core with a log of the given ``terms`` (at indexes 1, 2, ...), committed up to ``commit``.
 
     Its writes are done at once; ``applied`` gathers the entries it applies.
@@ -48,7 +48,7 @@ class Bench:
         commit: int = 0,
         **settings: Any,
     ) -> None:
-        self.storage = BenchStorage(conf_state or ConfState(voters=voters, learners=learners))
+        self.storage = CoreStorage(conf_state or ConfState(voters=voters, learners=learners))
         self.storage.append([Entry(each, place) for place, each in enumerate(terms, 1)])
         if term is None:
             term = terms[-1] if terms else 0
@@ -109,7 +109,7 @@ class Bench:
         for _ in range(ticks):
             self.raw.tick()
 
-    def lead(self, voters: Sequence[int] = (2, 3)) -> Bench:
+    def lead(self, voters: Sequence[int] = (2, 3)) -> SingleCore:
         """Let it win an election with the votes of ``voters``; its messages are dropped."""
         self.raw.campaign()
         self.take()

@@ -7,7 +7,7 @@ from twisted.internet import error
 from twisted.internet.defer import Deferred, fail
 from twisted.internet.task import Clock
 
-from tests.support.nearby import ADDRESS, Nearby
+from tests.support.memory_cluster import ADDRESS, MemoryCluster
 from uring.client import Client
 from uring.client.session import Session
 from uring.errors import Unavailable
@@ -16,7 +16,7 @@ from uring.errors import Unavailable
 class Process:
     """``delay()`` is the time that an answer takes."""
 
-    def __init__(self, cluster: Nearby, name, skew=0.0, delay=lambda: 0.002):
+    def __init__(self, cluster: MemoryCluster, name, skew=0.0, delay=lambda: 0.002):
         self.name, self.is_dead, self.is_cut_off = name, False, False
         self.skew, self.loses_answer = skew, lambda: False
         self._cluster, self._clock, self._delay = cluster, cluster.clock, delay

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from attrs import evolve
 
-from tests.long.sim.stage import Condition, Play, Script, Stage, between, is_durable
+from tests.long.sim.script_runner import Condition, Play, Script, ScriptRunner, between, is_durable
 from uring.peers.messages import Forward, SnapshotChunk
 from uring.raft.messages import (
     Append,
@@ -25,22 +25,22 @@ if TYPE_CHECKING:
 
 
 def _leader_and_another(
-    stage: Stage, random: Random
+    runner: ScriptRunner, random: Random
 ) -> Generator[tuple[Condition, float], None, tuple[Life, Life]]:
     """Wait for a settled leader, and return it with another voter."""
-    leader = yield from stage.wait_for_leader()
+    leader = yield from runner.wait_for_leader()
     voters = leader.node.raft.conf_state.voters
-    other = stage.life(random.choice([voter for voter in voters if voter != leader.id]))
+    other = runner.life(random.choice([voter for voter in voters if voter != leader.id]))
     assert other is not None
     return leader, other
 
 
-def late_read_index(stage: Stage, random: Random) -> Script:
+def late_read_index(runner: ScriptRunner, random: Random) -> Script:
     """The answer to a first ReadIndex comes when a later read waits for another one.
 
     Meanwhile something was committed that the follower has not heard of.
     """
-    a, b = yield from _leader_and_another(stage, random)
+    a, b = yield from _leader_and_another(runner, random)
     kept: list[Any] = []
     is_behind = False
 
@@ -49,30 +49,30 @@ def late_read_index(stage: Stage, random: Random) -> Script:
             return False
         if type(message) is ReadIndexResponse and (is_behind or not kept):
             if not kept:
-                stage.keep(sender, receiver, message)
+                runner.keep(sender, receiver, message)
             kept.append(message)
             return True
         return is_behind and type(message) in (Append, Heartbeat)
 
-    stage.lose(lost)
-    stage.read(b)
+    runner.lose(lost)
+    runner.read(b)
     yield lambda: kept and not b.node.reads.waiting, 2.0
     is_behind = True
     commit = a.node.raft.commit
-    stage.write(a)
+    runner.write(a)
     yield lambda: a.node.raft.commit > commit, 1.0
-    stage.read(b)
+    runner.read(b)
     yield lambda: len(kept) > 1, 1.0
-    stage.deliver()
-    yield from stage.sleep(0.1)
+    runner.deliver()
+    yield from runner.sleep(0.1)
 
 
-def late_heartbeat_answers(stage: Stage, random: Random) -> Script:
+def late_heartbeat_answers(runner: ScriptRunner, random: Random) -> Script:
     """A leader is overtaken without hearing of it; answers to its older heartbeats still come.
 
     They confirm that it led when they were sent, and say nothing about reads that came later.
     """
-    a = yield from stage.wait_for_leader()
+    a = yield from runner.wait_for_leader()
     term, voters = a.node.raft.term, [i for i in a.node.raft.conf_state.voters if i != a.id]
     random.shuffle(voters)
     late = {*voters[: (len(voters) + 1) // 2]}
@@ -82,107 +82,107 @@ def late_heartbeat_answers(stage: Stage, random: Random) -> Script:
     def lost(sender: Life, receiver: Life, message: Any) -> bool:
         answer = type(message) is HeartbeatResponse and receiver is a and message.context
         if answer and sender.id in late:
-            stage.keep(sender, receiver, message)
+            runner.keep(sender, receiver, message)
             return True
         return is_cut and between(sender, receiver, {a.id}) and type(message) is not TimeoutNow
 
-    stage.lose(lost)
-    stage.read(a)
-    yield lambda: not a.node.reads.waiting and stage.kept_of(HeartbeatResponse) == late, 1.0
+    runner.lose(lost)
+    runner.read(a)
+    yield lambda: not a.node.reads.waiting and runner.kept_of(HeartbeatResponse) == late, 1.0
     is_cut = True
     a.node.engine.transfer_leadership(voters[-1]).addErrback(lambda failure: None)
     commit = a.node.raft.commit
-    yield lambda: stage.leads(voters[-1], term) and stage.world.properties.highest > commit, 1.0
-    stage.read(a)
-    yield from stage.sleep(0.01)
-    stage.deliver()
-    yield from stage.sleep(0.1)
+    yield lambda: runner.leads(voters[-1], term) and runner.world.properties.highest > commit, 1.0
+    runner.read(a)
+    yield from runner.sleep(0.01)
+    runner.deliver()
+    yield from runner.sleep(0.1)
 
 
-def late_batch(stage: Stage, random: Random) -> Script:
+def late_batch(runner: ScriptRunner, random: Random) -> Script:
     """A copy of a batch reaches the leader when its proposer has restarted and proposed others."""
-    a, b = yield from _leader_and_another(stage, random)
+    a, b = yield from _leader_and_another(runner, random)
     last = b.node.proposals._sequence
 
     def lost(sender: Life, receiver: Life, message: Any) -> bool:
         if type(message) is Forward and sender is b and message.sequence > last:
-            stage.keep(sender, receiver, message)
+            runner.keep(sender, receiver, message)
         return False
 
-    stage.lose(lost)
-    stage.write(b)
-    yield lambda: stage.kept_of(Forward) and not b.node.proposals.waiting, 1.0
-    stage.restart(b, random)
-    yield lambda: (life := stage.life(b.id)) is not None and life.node.raft.leader_id == a.id, 4.0
-    again = stage.life(b.id)
+    runner.lose(lost)
+    runner.write(b)
+    yield lambda: runner.kept_of(Forward) and not b.node.proposals.waiting, 1.0
+    runner.restart(b, random)
+    yield lambda: (life := runner.life(b.id)) is not None and life.node.raft.leader_id == a.id, 4.0
+    again = runner.life(b.id)
     assert again is not None
     # As many as before: a record of the old life must not be taken for one of the new.
-    stage.write(again, random.randrange(1, 4))
+    runner.write(again, random.randrange(1, 4))
     yield lambda: again.node.proposals._sequence and not again.node.proposals.waiting, 1.0
-    stage.deliver()
-    yield from stage.sleep(0.1)
+    runner.deliver()
+    yield from runner.sleep(0.1)
 
 
-def tail_above_snapshot(stage: Stage, random: Random) -> Script:
+def tail_above_snapshot(runner: ScriptRunner, random: Random) -> Script:
     """A leader is cut off with a long tail that nobody else has, and gets a snapshot of less.
 
     It restarts at once: nothing of its tail may be there again.
     """
-    a = yield from stage.wait_for_leader()
+    a = yield from runner.wait_for_leader()
     term, index = a.node.raft.term, a.node.raft.last_index + 1
     cut = {a.id}
-    stage.lose(lambda sender, receiver, message: between(sender, receiver, cut))
-    stage.write(a, 20)
+    runner.lose(lambda sender, receiver, message: between(sender, receiver, cut))
+    runner.write(a, 20)
     yield lambda: a.alive and is_durable(a, index + 18, term), 1.5
-    yield lambda: stage.successor(term) is not None, 4.0
-    b = stage.successor(term)
+    yield lambda: runner.successor(term) is not None, 4.0
+    b = runner.successor(term)
     assert b is not None
-    for life in stage.world.lives():
+    for life in runner.world.lives():
         if life is not a:
             life.later(0.2, "", lambda life=life: _shorten(life))  # type: ignore[misc]
-    stage.write(b, 3)
+    runner.write(b, 3)
     yield lambda: b.directory.log.first_index() > index, 2.0
     cut = set()
     installed = a.directory.state.installed
     yield lambda: a.alive and a.directory.state.installed != installed, 4.0
     yield lambda: a.alive and not a.node.context.installing, 1.0
-    stage.restart(a, random)
-    yield lambda: stage.life(a.id) is not None, 4.0
+    runner.restart(a, random)
+    yield lambda: runner.life(a.id) is not None, 4.0
 
 
-def late_snapshot(stage: Stage, random: Random) -> Script:
+def late_snapshot(runner: ScriptRunner, random: Random) -> Script:
     """A snapshot arrives a second time when the follower has newer entries, and no older ones."""
-    a, b = yield from _leader_and_another(stage, random)
+    a, b = yield from _leader_and_another(runner, random)
     cut, before = {b.id}, b.directory.state.installed
 
     def lost(sender: Life, receiver: Life, message: Any) -> bool:
         if type(message) is SnapshotChunk and receiver is b:
-            stage.keep(sender, receiver, message)
+            runner.keep(sender, receiver, message)
         return between(sender, receiver, cut)
 
-    stage.lose(lost)
-    stage.write(a, 6)
+    runner.lose(lost)
+    runner.write(a, 6)
     last = a.node.raft.last_index + 3
     yield lambda: a.alive and a.directory.state.applied_index >= last, 1.0
     a.later(0.0, "", lambda: _shorten(a))
     yield lambda: a.directory.log.first_index() > last, 1.0
     cut = set()
     yield lambda: b.alive and b.directory.state.installed != before, 4.0
-    stage.write(a, 3)
+    runner.write(a, 3)
     index = b.directory.state.applied_index
     yield lambda: b.alive and b.directory.state.applied_index >= index + 3, 2.0
     b.later(0.0, "", lambda: _shorten(b))
     yield lambda: b.directory.log.first_index() > index + 1, 1.0
-    stage.deliver()
-    yield from stage.sleep(0.5)
+    runner.deliver()
+    yield from runner.sleep(0.5)
 
 
-def late_acknowledgements(stage: Stage, random: Random) -> Script:
+def late_acknowledgements(runner: ScriptRunner, random: Random) -> Script:
     """A follower gets a snapshot of less than its log has, because its answers come late.
 
     They are counted afterwards, so the log must still have what they acknowledge.
     """
-    a, b = yield from _leader_and_another(stage, random)
+    a, b = yield from _leader_and_another(runner, random)
     raft, voters = a.node.raft, a.node.raft.conf_state.voters
     index = limit = raft.last_index
     few = [i for i in voters if i not in (a.id, b.id)][: len(voters) // 2 - 1]
@@ -190,7 +190,7 @@ def late_acknowledgements(stage: Stage, random: Random) -> Script:
 
     def lost(sender: Life, receiver: Life, message: Any) -> bool:
         if sender is b and type(message) is AppendResponse:
-            stage.keep(sender, receiver, message)
+            runner.keep(sender, receiver, message)
             return True
         if type(message) is not Append:
             return False
@@ -199,44 +199,44 @@ def late_acknowledgements(stage: Stage, random: Random) -> Script:
         is_new = message.entries and message.entries[-1].index > limit
         return bool(is_new and receiver.id not in few)
 
-    stage.lose(lost)
-    stage.write(a, 9)
+    runner.lose(lost)
+    runner.write(a, 9)
     yield lambda: b.alive and b.directory.log.last_index() >= index + 5, 1.0
     limit = index + 3
     yield lambda: a.alive and a.directory.state.applied_index >= limit, 2.0
     a.later(0.0, "", lambda: _shorten(a))
     yield lambda: a.alive and a.directory.log.first_index() > limit, 1.0
-    stage.world.network.reset(a, b)
+    runner.world.network.reset(a, b)
     yield lambda: b.alive and b.node.raft.commit >= limit, 3.0
-    until = stage.world.now + 0.2
-    yield lambda: stage.world.now > until and not b.node.context.installing, 1.0
-    stage.deliver()
+    until = runner.world.now + 0.2
+    yield lambda: runner.world.now > until and not b.node.context.installing, 1.0
+    runner.deliver()
     yield lambda: a.alive and raft.commit >= index + 5, 1.0
 
 
-def longer_log(stage: Stage, random: Random) -> Script:
+def longer_log(runner: ScriptRunner, random: Random) -> Script:
     """A leader is cut off with a long tail, and campaigns when its successor is cut off.
 
     Its log is longer than those of the others, which have the committed entries of a later term.
     """
-    a = yield from stage.wait_for_leader()
+    a = yield from runner.wait_for_leader()
     term, index, cut, is_alone = a.node.raft.term, a.node.raft.last_index + 1, {a.id}, False
 
     def lost(sender: Life, receiver: Life, message: Any) -> bool:
         is_vote_of_others = type(message) is Vote and sender is not a
         return between(sender, receiver, cut) or (is_alone and is_vote_of_others)
 
-    stage.lose(lost)
-    stage.write(a, 9)
+    runner.lose(lost)
+    runner.write(a, 9)
     yield lambda: a.alive and is_durable(a, index + 7, term), 1.0
-    yield lambda: (b := stage.successor(term)) is not None and b.node.raft.commit >= index, 4.0
-    b = stage.successor(term)
+    yield lambda: (b := runner.successor(term)) is not None and b.node.raft.commit >= index, 4.0
+    b = runner.successor(term)
     assert b is not None
     cut, is_alone = {b.id}, True
-    yield lambda: stage.leads(a.id, term), 2.5
+    yield lambda: runner.leads(a.id, term), 2.5
 
 
-def replaced_during_write(stage: Stage, random: Random) -> Script:
+def replaced_during_write(runner: ScriptRunner, random: Random) -> Script:
     """A new leader replaces an entry that waits for the slow disk of follower b.
 
     Only b has got this entry when leader a loses its power.  Sometimes b is writing it; otherwise
@@ -244,8 +244,8 @@ def replaced_during_write(stage: Stage, random: Random) -> Script:
     together.
     """
     earlier = random.choice((0, 2))
-    a, b = yield from _leader_and_another(stage, random)
-    raft, faults = a.node.raft, stage.world.faults
+    a, b = yield from _leader_and_another(runner, random)
+    raft, faults = a.node.raft, runner.world.faults
     term, last, cut = raft.term, raft.last_index + earlier, set[int]()
 
     def lost(sender: Life, receiver: Life, message: Any) -> bool:
@@ -254,21 +254,21 @@ def replaced_during_write(stage: Stage, random: Random) -> Script:
         is_new = type(message) is Append and message.term == term and message.entries
         return bool(receiver is not b and is_new and message.entries[-1].index > last)
 
-    stage.lose(lost)
+    runner.lose(lost)
     faults.stall(b.id, 6.0)
     for index in range(last + 1 - earlier, last + 1):
-        stage.write(a)
+        runner.write(a)
         yield lambda index=index: a.alive and raft.commit >= index, 1.0  # type: ignore[misc]
     faults.stall(a.id, 0.5)
-    stage.write(a)
+    runner.write(a)
     yield lambda: b.alive and b.node.raft.last_index > last, 0.4
     cut = {b.id}
-    stage.world.end(a, "a script takes its power", power=True)
-    yield lambda: stage.successor(term), 5.0
+    runner.world.end(a, "a script takes its power", power=True)
+    yield lambda: runner.successor(term), 5.0
     cut = set()
     yield lambda: b.alive and b.directory.log.last_index() > last, 6.0
     if b.alive:
-        stage.restart(b, random)
+        runner.restart(b, random)
 
 
 def _shorten(life: Life) -> None:
