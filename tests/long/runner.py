@@ -39,14 +39,16 @@ class Report:
     """Prints checks.  If one has failed, the process exits with 1 after the ``with`` block."""
 
     def __init__(self):
-        self.count = self.failures = 0
+        self.count, self.failures = 0, []
 
     def __enter__(self):
         return self
 
     def __exit__(self, kind, *raised):
         if kind is None:
-            print(f"{self.failures} of {self.count} checks have failed", flush=True)
+            print(
+                f"{len(self.failures)} of {self.count} checks have failed", *self.failures, sep="\n"
+            )
             if self.failures:
                 sys.exit(1)
 
@@ -54,19 +56,20 @@ class Report:
         for promise, holds in checks:
             print("ok:" if holds else "FAILED:", promise, flush=True)
             self.count += 1
-            self.failures += not holds
+            if not holds:
+                self.failures.append(promise)
 
     @contextmanager
     def scenario(self, name):
         """Yield a directory for data and logs, which is kept only after a failure."""
-        directory, before = Path(tempfile.mkdtemp(prefix=f"uring-{name}-")), self.failures
+        directory, before = Path(tempfile.mkdtemp(prefix=f"uring-{name}-")), len(self.failures)
         print(f"== {name} (logs: {directory})", flush=True)
         try:
             yield directory
         except Exception:
             _print_logs(directory)
             raise
-        if self.failures > before:
+        if len(self.failures) > before:
             _print_logs(directory)
         else:
             shutil.rmtree(directory)

@@ -33,8 +33,8 @@ def main():
                     RelayedCluster(size, directory) as cluster,
                 ):
                     PARTS[part](cluster, report, asked)
-        print(f"{report.failures} of {report.count} targets are missed")
-        return report.failures
+        print(f"{len(report.failures)} of {report.count} targets are missed")
+        return len(report.failures)
 
     def end(outcome):
         """Threads that wait for the reactor would keep the process alive after a signal."""
