@@ -30,15 +30,15 @@ class CommitNoticesTests(SynchronousTestCase):
         def send(to: int, batch: list[Message]) -> None:
             self.late.append((to, batch))
 
-        self.outgoing = OutgoingMessages(self.clock, send, guarded)
-        self.addCleanup(self.outgoing.stop)
+        self.messages = OutgoingMessages(self.clock, send, guarded)
+        self.addCleanup(self.messages.stop)
         for _ in range(2):  # the leader is busy
             self.outgoing([append(4, Entry(term=1, index=10))])
 
     def outgoing(self, messages: list[Message]) -> dict[int, list[Message]]:
         """Return the messages that leave at once, by receiver."""
         earlier, self.late = self.late, []
-        self.outgoing.send(messages)
+        self.messages.send(messages)
         at_once, self.late = dict(self.late), earlier
         return at_once
 
@@ -86,7 +86,7 @@ class CommitNoticesTests(SynchronousTestCase):
     def test_steady_load(self) -> None:
         """Entries always leave with their commit index, on which changes of the members rely."""
         for commit in range(5, 10):
-            self.outgoing.committed([3])
+            self.messages.committed([3])
             entries = append(commit, Entry(term=1, index=10, data=b"x"))
             self.assertEqual(self.outgoing([append(commit)]), {})
             self.assertEqual(self.outgoing([entries]), {2: [entries]})
@@ -125,7 +125,7 @@ class CommitNoticesTests(SynchronousTestCase):
 
     def test_proposer_does_not_wait(self) -> None:
         """A follower learns at once of the commit of its own batch, but not of later ones."""
-        self.outgoing.awaited(2, 7)
+        self.messages.awaited(2, 7)
         self.assertEqual(self.outgoing([append(6)]), {2: [append(6)]})
         self.assertEqual(self.outgoing([append(7)]), {2: [append(7)]})
         self.assertEqual(self.outgoing([append(8)]), {})
@@ -133,6 +133,6 @@ class CommitNoticesTests(SynchronousTestCase):
     def test_stopped(self) -> None:
         """Nothing leaves any more once it is stopped."""
         self.outgoing([append(5)])
-        self.outgoing.stop()
+        self.messages.stop()
         self.clock.advance(1)
         self.assertEqual(self.late, [])
