@@ -100,7 +100,7 @@ PURE = (
 )
 """Packages without input, output and time."""
 
-CALENDAR = ("uring.recipes.timetable", "datetime")
+CALENDAR = ("uring.recipes.due_times", "datetime")
 """A pure module that computes with dates, and is given the time."""
 
 IMPURE = frozenset(

@@ -77,8 +77,8 @@ _FINDINGS = {
     Kind.DISK_FULL: (
         "The quota is used up, or free space is low. Low means below twice `--disk-reserve-mb`, "
         "below "
-        f"{size(members.FREE_MIN)}, or below both {members.FREE_SHARE * 100:g} % and "
-        f"{size(members.FREE_ENOUGH)}.",
+        f"{size(disks.FREE_MIN)}, or below both {disks.FREE_SHARE * 100:g} % and "
+        f"{size(disks.FREE_ENOUGH)}.",
         "[Make room](../operations/emergencies.md#when-the-disk-fills-up).",
     ),
     Kind.UNSERVED: (

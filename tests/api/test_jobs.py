@@ -10,7 +10,7 @@ from uring.diagnosis.jobs import check_schedules, check_timers
 from uring.engine.requests import write
 from uring.keyspace.commands import Grant
 from uring.recipes.celery_names import ACTIVE_BEAT, delayed_tasks
-from uring.recipes.retry_rules import GIVEN_UP, INTERRUPTED, TIMED_OUT
+from uring.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, TIMED_OUT
 from uring.recipes.schedules.keys import CRASHES, RUN, history_key
 from uring.recipes.schedules.state import Attempt, Crashes, encode
 from uring.recipes.timers import ClaimInfo, Keys

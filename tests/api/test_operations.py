@@ -9,7 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.support.commands import put
 from tests.support.http import SiteTestCase
 from uring.api.dashboard import ASSETS
-from uring.api.schema.node_status import BEHIND_MAX, ready
+from uring.api.schema.readiness import BEHIND_MAX, ready
 from uring.errors import Unavailable
 
 

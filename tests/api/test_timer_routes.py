@@ -9,9 +9,9 @@ from tests.support.job_keys import at, schedule_keys, timer_keys
 from uring.api.schema import timer_actions, timer_search
 from uring.engine.requests import write
 from uring.keyspace.commands import Grant
+from uring.recipes.due_times import Timetable
 from uring.recipes.timer_history import Event, SetOptions, add_event
 from uring.recipes.timers import ClaimInfo, Keys, Record
-from uring.recipes.timetable import Timetable
 
 KEYS, DAY_MS = Keys("mail"), 86_400_000
 FAILED = {"error": "OSError", "failed": True, "attempts": 1, "traceback": "line 7"}

@@ -25,8 +25,8 @@ from tests.diagnosis.results import (
 )
 from uring.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.diagnosis.diagnose import HERE
+from uring.diagnosis.disks import is_nearly_full
 from uring.diagnosis.findings import Finding, Kind, ordered
-from uring.diagnosis.members import is_nearly_full
 from uring.diagnosis.procfs import Process
 from uring.engine.metrics import BackupStatus
 

@@ -11,9 +11,9 @@ from hypothesis import given, settings
 
 from tests.selection import slow
 from tests.store.base import DirectoryTestCase, commit, gather, run, sync, write
-from uring.store.cache import RECORD_OVERHEAD, RecordCache
 from uring.store.directory import DataDirectory
 from uring.store.state import StateStore
+from uring.store.state_cache import RECORD_OVERHEAD, RecordCache
 
 
 def stored(state: StateStore) -> dict[bytes, bytes]:

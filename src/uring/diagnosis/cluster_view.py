@@ -282,6 +282,11 @@ class Cluster:
         """The option for nodes that are to join this cluster."""
         return f"--peer {plain(self.contact.address)}"
 
+    def entries_behind(self, member: MemberView) -> int:
+        """Return by how many entries a member is behind; 0 if unknown."""
+        known = member.known_index
+        return max(0, self.commit - known) if known else 0
+
     def connected_voters(self) -> list[MemberView]:
         """Return the largest set of voters that are connected to one of them."""
         groups = [

@@ -9,13 +9,12 @@ from typing import Any
 from uring.diagnosis.backups import check_backups
 from uring.diagnosis.certificates import check_certificates
 from uring.diagnosis.cluster_view import ClusterView, Outcome, ProbeResult, plain
+from uring.diagnosis.diverged_logs import check_divergence, wrong_disk_without_token
 from uring.diagnosis.etcd import check_etcd, check_etcd_without_token
 from uring.diagnosis.findings import RENEW, Finding, Kind, curl, ordered, port_taken, start_again
 from uring.diagnosis.members import (
-    check_disks,
     check_member,
     check_quorum,
-    wrong_disk_without_token,
 )
 from uring.diagnosis.partitions_and_rings import check_work
 from uring.diagnosis.rejected_nodes import RefusedNodes
@@ -43,7 +42,7 @@ def diagnose(view: ClusterView) -> list[Finding]:
     found += check_etcd(view.results)
     for cluster in view.named:
         wiped = refused.wiped.get(cluster.id, set())
-        diverged = check_disks(cluster)
+        diverged = check_divergence(cluster)
         found += diverged.values()
         if not diverged:  # the advice for a lost quorum would choose a disk by its length alone
             found.append(check_quorum(cluster, wiped))

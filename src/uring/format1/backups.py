@@ -13,10 +13,10 @@ from uring.format1.state import write_directory
 from uring.node.backup.backup_file import BackupDamaged, BackupReader
 from uring.store.directory import JOURNAL, explained
 from uring.store.failures import StoreDamaged
+from uring.store.file_permissions import make_private
 from uring.store.identity import ID_BYTES, Identity
 from uring.store.journal import JOURNAL_BYTES
 from uring.store.leveldb import sync_directory
-from uring.store.permissions import make_private
 from uring.store.records import Covered
 from uring.store.snapshots import DATABASE
 

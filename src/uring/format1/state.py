@@ -29,10 +29,10 @@ from uring.keyspace.state import Transaction
 from uring.raft.types import Entry, EntryKind, HardState
 from uring.store.directory import JOURNAL
 from uring.store.failures import StoreDamaged
+from uring.store.file_permissions import DIRECTORY_MODE
 from uring.store.identity import Identity
 from uring.store.journal import create_file
 from uring.store.leveldb import open_database, sync_directory
-from uring.store.permissions import DIRECTORY_MODE
 from uring.store.records import COVERED, Checkpoint, Covered, encode
 from uring.store.snapshots import DATABASE, complete
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import msgspec
 from msgspec.structs import replace
 
-from uring.recipes.retry_rules import Outcome
+from uring.recipes.retry_and_crash_rules import Outcome
 from uring.recipes.stored_json import HasValue, Stored
 from uring.recipes.timers import Keys, Record
 

@@ -12,16 +12,16 @@ from typing import Any, Literal, Self
 import msgspec
 from msgspec.structs import replace
 
+from uring.recipes.due_times import Timetable, latest_due
 from uring.recipes.errors import InvalidValue
 from uring.recipes.locks import lock_key
-from uring.recipes.retry_rules import (
+from uring.recipes.retry_and_crash_rules import (
     GIVEN_UP,
     INTERRUPTED,
     Rules,
     crash_pause,
 )
 from uring.recipes.stored_json import Stored
-from uring.recipes.timetable import Timetable, latest_due
 
 PREFIX = "timers/"
 SET_NAME_BYTES_MAX, NAME_BYTES_MAX = 200, 1024

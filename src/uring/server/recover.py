@@ -26,7 +26,7 @@ from uring.server import new_cluster
 from uring.server.run_as_owner import as_owner
 from uring.store.directory import JOURNAL, DataDirectory, has_format_1, open_directory
 from uring.store.failures import StoreFailed
-from uring.store.permissions import DIRECTORY_MODE
+from uring.store.file_permissions import DIRECTORY_MODE
 from uring.store.transaction import StateTransaction
 
 BATCH_BYTES = 4 * 1024 * 1024

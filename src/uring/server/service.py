@@ -41,7 +41,7 @@ from uring.server.start_command import shown
 from uring.server.startup_checks import open_data
 from uring.store.directory import DataDirectory
 from uring.store.disk_thread import DiskThread
-from uring.store.permissions import is_exposed
+from uring.store.file_permissions import is_exposed
 
 HAND_OVER_SECONDS = 1.0
 ARCHIVE_STOP_SECONDS = 5.0

@@ -23,7 +23,7 @@ from zlib_ng.zlib_ng import crc32
 
 from uring.raft.types import HardState
 from uring.store.failures import StoreDamaged, StoreFailed
-from uring.store.permissions import FILE_MODE
+from uring.store.file_permissions import FILE_MODE
 
 PAGE = 4096
 JOURNAL_BYTES = 64 << 20

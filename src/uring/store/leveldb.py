@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Protocol
 
 from uring.store.binding import plyvel
+from uring.store.file_permissions import DIRECTORY_MODE
 from uring.store.manifest import find_torn_record
-from uring.store.permissions import DIRECTORY_MODE
 
 MIB = 1 << 20
 WRITE_BUFFER = 128 * MIB

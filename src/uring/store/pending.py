@@ -13,9 +13,9 @@ from collections.abc import Callable, Mapping
 
 from attrs import define, field
 
-from uring.store.cache import size_of
 from uring.store.overlay import Overlay
 from uring.store.records import Covered
+from uring.store.state_cache import size_of
 from uring.store.value_log import Value
 
 PENDING_BYTES = 2 << 20

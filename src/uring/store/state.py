@@ -16,7 +16,6 @@ from pathlib import Path
 from attrs import define, field
 
 from uring.raft.types import ConfState, SnapshotMeta
-from uring.store.cache import RecordCache
 from uring.store.database import Database, iterate_state, range_of
 from uring.store.disk_thread import Job
 from uring.store.failures import Health, StoreDamaged, StoreFailed
@@ -34,6 +33,7 @@ from uring.store.snapshots import (
     remove_leftovers,
     swap_in,
 )
+from uring.store.state_cache import RecordCache
 from uring.store.state_writer import DatabaseWriter
 from uring.store.transaction import StateTransaction
 from uring.store.view import StateView

@@ -10,12 +10,12 @@ from pathlib import Path
 
 from attrs import define, field
 
-from uring.store.cache import RECORD_OVERHEAD, size_of
 from uring.store.database import Database
 from uring.store.leveldb import LevelDB, end_of_part, flush, open_cursor, open_database
 from uring.store.open_files import HeldFiles
 from uring.store.pending import Generation
 from uring.store.records import COVERED, DATA, DATA_END, encode
+from uring.store.state_cache import RECORD_OVERHEAD, size_of
 from uring.store.tombstones import Gaps
 from uring.store.value_log import open_values
 

@@ -21,10 +21,10 @@ from typing import Protocol, TypeAlias
 from attrs import define, field
 from zlib_ng.zlib_ng import crc32
 
-from uring.store.cache import RECORD_OVERHEAD
 from uring.store.failures import StoreDamaged
 from uring.store.leveldb import WRITE_BUFFER, Readable, open_cursor, step_back, sync_directory
 from uring.store.records import APPENDED, APPENDED_END
+from uring.store.state_cache import RECORD_OVERHEAD
 
 FILE_BYTES = 16 << 20
 """After a flush, a new file is begun if the last one has at least this size."""

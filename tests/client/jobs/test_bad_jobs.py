@@ -16,10 +16,10 @@ from uring.client.jobs import execution as job_module
 from uring.client.jobs.batching import Writer
 from uring.client.jobs.schedules import runner
 from uring.client.jobs.schedules.claim_order import STAND_INS_MAX
-from uring.recipes.retry_rules import GIVEN_UP, INTERRUPTED, TIMED_OUT
+from uring.recipes.due_times import Timetable
+from uring.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, TIMED_OUT
 from uring.recipes.schedules.keys import CRASHES, RUN, STATE
 from uring.recipes.schedules.state import Attempt, State, encode
-from uring.recipes.timetable import Timetable
 
 CRASH, HANG, SLEEP = "crash", "hang", "sleep"
 

@@ -6,7 +6,7 @@ from unittest import TestCase
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.client.jobs.due_time_options import make_timetable
+from uring.client.jobs.time_arguments import make_timetable
 from uring.recipes.schedules.state import State, encode
 
 

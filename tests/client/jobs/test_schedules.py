@@ -6,8 +6,8 @@ from collections import Counter
 from tests.client.locks.test_locks import TTL, MemoryClusterTestCase
 from uring.client import compare, put_op
 from uring.client.jobs.batching import Writer
-from uring.client.jobs.due_time_options import make_timetable
 from uring.client.jobs.schedules.claim_order import Offer, Ranking, digest
+from uring.client.jobs.time_arguments import make_timetable
 from uring.client.results import Item
 from uring.errors import BadRequest
 from uring.recipes.schedules.keys import STATE

@@ -9,8 +9,8 @@ from uring.client import put_op
 from uring.client.jobs.timers.changes import as_operations
 from uring.client.jobs.timers.due_queue import PAGE
 from uring.keyspace.commands import Compact
+from uring.recipes.due_times import Timetable
 from uring.recipes.timers import ClaimInfo, Keys, Record
-from uring.recipes.timetable import Timetable
 
 KEYS = Keys("set")
 

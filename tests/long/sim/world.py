@@ -52,8 +52,8 @@ from uring.raft.types import (
     EntryKind,
     HardState,
 )
-from uring.store.cache import CACHE_BYTES
 from uring.store.pending import PENDING_BYTES
+from uring.store.state_cache import CACHE_BYTES
 
 SPARES = 2
 Event = tuple[float, int, Life | None, str, Callable[[], None]]

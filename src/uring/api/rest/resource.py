@@ -31,15 +31,13 @@ from uring.api.schema import replies
 from uring.api.schema.arguments import ReadingTask
 from uring.api.schema.asyncapi import asyncapi
 from uring.api.schema.node_status import (
-    Checks,
     GetCluster,
     GetFindings,
     GetTimeline,
     GetWarnings,
     ProbeDisk,
-    ready,
-    report,
 )
+from uring.api.schema.readiness import Checks, ready, report
 from uring.api.schema.schedules import GetSchedules
 from uring.api.schema.timer_counts import GetAllTimers
 from uring.errors import MethodNotAllowed, NotFound, UringError

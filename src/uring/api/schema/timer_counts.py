@@ -22,7 +22,7 @@ from uring.engine.requests import compute, read
 from uring.errors import NotFound
 from uring.keyspace.commands import Range, RangeResult
 from uring.keyspace.records import CLIENT, KeyValue
-from uring.recipes.retry_rules import INTERRUPTED, SUSPECT_CRASHES, TIMED_OUT
+from uring.recipes.retry_and_crash_rules import INTERRUPTED, SUSPECT_CRASHES, TIMED_OUT
 from uring.recipes.schedules.views import OVERDUE_SECONDS
 from uring.recipes.timer_history import History
 from uring.recipes.timers import PREFIX, ClaimInfo, Failure, Keys, Record, WorkerInfo

@@ -24,8 +24,8 @@ from uring.api.schema.locks import Lock, Unlock
 from uring.api.schema.values import dumps
 from uring.api.schema.websocket_messages import Commands
 from uring.api.websocket import fast_commands
-from uring.api.websocket.backpressure import PacedReads
 from uring.api.websocket.locks import Contender
+from uring.api.websocket.read_backpressure import PacedReads
 from uring.api.websocket.subscriptions import Send, Subscriptions
 from uring.api.websocket.write_order import CommandOrder
 from uring.auth.permissions import Permission

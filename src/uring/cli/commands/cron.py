@@ -10,7 +10,7 @@ from typing import Any, get_args
 
 import click
 
-from uring.cli.child_process import run_command
+from uring.cli.command_under_lock import run_command
 from uring.cli.commands.lock import NAME, TTL
 from uring.cli.commands.run import reaping_orphans, require_executable
 from uring.cli.exit_codes import BY_SIGNAL

@@ -9,7 +9,7 @@ from queue import SimpleQueue
 import click
 
 from uring.cli import exit_codes
-from uring.cli.child_process import GRACE_SECONDS, run_command
+from uring.cli.command_under_lock import GRACE_SECONDS, run_command
 from uring.cli.commands.run import reaping_orphans, require_executable
 from uring.cli.exit_codes import Stop
 from uring.cli.output import show

@@ -37,13 +37,13 @@ from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client import Timer
 from uring.client.jobs.backoff import DELAY_SECONDS_MAX
-from uring.client.jobs.due_time_options import check_zone
+from uring.client.jobs.time_arguments import check_zone
 from uring.client.sync import Client
 from uring.inputs.files import InputError
 from uring.inputs.units import format_duration, parse_duration
+from uring.recipes.due_times import find_zone
 from uring.recipes.timer_history import SetOptions, keep_of
 from uring.recipes.timers import Keys
-from uring.recipes.timetable import find_zone
 
 _set = click.argument("set_name", metavar="SET")
 _name = click.argument("name")

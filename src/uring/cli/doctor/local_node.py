@@ -18,6 +18,7 @@ from twisted.python.usage import UsageError
 from uring.cli.local_cluster.cluster import PortTaken, require_free
 from uring.cli.node_probe import is_address
 from uring.diagnosis.cluster_view import SECURE, Cluster, ClusterView, MemberView, Outcome, plain
+from uring.diagnosis.disks import MIB, SLOW_MS, disk_full, is_nearly_full
 from uring.diagnosis.findings import (
     Finding,
     Kind,
@@ -26,7 +27,6 @@ from uring.diagnosis.findings import (
     replace_member,
     start_again,
 )
-from uring.diagnosis.members import MIB, SLOW_MS, disk_full, is_nearly_full
 from uring.diagnosis.procfs import Machine, Process, is_here
 from uring.node.monitoring.disk_probe import measure
 from uring.peers.address import advertised, format_address, listening, parse
@@ -35,7 +35,7 @@ from uring.server.security import secure
 from uring.server.start_command import twist_uring
 from uring.server.startup_checks import conversion_problem
 from uring.store.directory import LOCK, has_data
-from uring.store.permissions import is_exposed
+from uring.store.file_permissions import is_exposed
 
 INODES_MIN = 100
 

@@ -13,7 +13,7 @@ from uring.client.errors import InvalidValue
 from uring.client.fencing import LockLost
 from uring.client.jobs.error_text import describe_error
 from uring.client.partitions.partition import Partition
-from uring.client.partitions.partitions import PAUSE_SECONDS, PAUSE_SECONDS_MAX
+from uring.client.partitions.work_restarts import PAUSE_SECONDS, PAUSE_SECONDS_MAX
 from uring.client.results import Item
 from uring.recipes.assignments import Record
 from uring.runtime.base import Runtime

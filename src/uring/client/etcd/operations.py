@@ -11,6 +11,7 @@ from uring.api.schema import (
     members,
     node_status,
     partitions,
+    readiness,
     replies,
     ring,
     ring_transfers,
@@ -95,7 +96,7 @@ async def _outcome(engine: Engine, operation: Operation) -> Outcome:
         case "Version":
             return 200, uring.__version__, None
         case "GetChecks":
-            return await node_status.GetChecks(verbose=True).run(engine)
+            return await readiness.GetChecks(verbose=True).run(engine)
         case "Batch":  # its limits are sizes of JSON
             return (
                 200,

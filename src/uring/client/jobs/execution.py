@@ -19,7 +19,7 @@ from uring.client.jobs.retry_options import GiveUp, Options, Snooze
 from uring.client.jobs.run import RUN, Run
 from uring.client.rate_limits.rate_limit import RateLimited, join_queue
 from uring.client.witness.program import MARGIN
-from uring.recipes.retry_rules import TIMED_OUT, isolation_time
+from uring.recipes.retry_and_crash_rules import TIMED_OUT, isolation_time
 from uring.runtime.base import Task
 
 if TYPE_CHECKING:

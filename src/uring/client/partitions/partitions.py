@@ -13,11 +13,11 @@ from uring.client.abandoned_leases import LeaseCalls
 from uring.client.argument_checks import check_length, check_seconds, check_text, check_timeout
 from uring.client.context_managers import InLoop, end_block
 from uring.client.errors import InvalidValue
-from uring.client.fencing import LockLost
 from uring.client.partitions import partition_count
 from uring.client.partitions.owner_lookup import Owner, OwnerMap
 from uring.client.partitions.partition import Partition
 from uring.client.partitions.partition_count import check_count
+from uring.client.partitions.work_restarts import serve
 from uring.client.partitions.worker import RETRY_SECONDS, Membership
 from uring.client.partitions.worker_options import WorkerOptions
 from uring.errors import NotFound, UringError
@@ -27,14 +27,8 @@ from uring.runtime.base import Cancellable, Condition, Runtime, Task
 if TYPE_CHECKING:
     from uring.client.context import Context
 
-PAUSE_SECONDS, PAUSE_SECONDS_MAX = 1.0, 30.0
-"""The initial and maximum delay before work is restarted.  The delay doubles with each failure."""
 HURRY_SECONDS = 2.0
 """How long a worker may spend handing over its partitions if it is cancelled while leaving."""
-FAILURES_MAX = 5
-"""The number of failures in a row after which another worker gets the partition."""
-FAILURES_REPORTED = 3
-"""The number of failures in a row after which ``uring doctor`` reports the partition."""
 
 
 def check_name(name: str) -> str:
@@ -310,36 +304,9 @@ class Partitions:
             async with self:
                 async for part in self:
                     part.stop_within = stop_within
-                    self._runtime.spawn(self._serve(part, work))
+                    self._runtime.spawn(serve(self._runtime, part, work, self._stop_and_exit))
         if self._exit is not None:
             raise self._exit
-
-    async def _serve(self, part: Partition, work: Callable[[Partition], Awaitable[Any]]) -> None:
-        """Run the work on one partition until it is lost."""
-        runtime, pause, failures = self._runtime, PAUSE_SECONDS, 0
-        while part.is_held:
-            # Work that has failed, and now runs for longer than any pause, has recovered.
-            recover = partial(part._set_failing, False)
-            recovered = runtime.call_later(PAUSE_SECONDS_MAX, recover) if failures else None
-            try:
-                await part.run(work(part))
-                pause, failures = PAUSE_SECONDS, 0
-            except SystemExit as error:  # it would only end the thread of blocking work
-                self._stop_and_exit(error)
-                break
-            except (Exception, runtime.Cancelled) as error:
-                is_stop = isinstance(error, runtime.Cancelled | LockLost) and not part.is_held
-                if is_stop or runtime.is_cancelling():
-                    break
-                runtime.log.failure("the work on {part} has failed", part=part.title)
-                pause, failures = min(2 * pause, PAUSE_SECONDS_MAX), failures + 1
-            finally:
-                if recovered is not None:
-                    recovered.cancel()
-            part._set_failing(failures >= FAILURES_REPORTED)
-            if failures >= FAILURES_MAX and not part.was_offered:
-                part.give_up()
-            await part.wait_lost(pause)
 
     # -- the lease -------------------------------------------------------------------------------
 

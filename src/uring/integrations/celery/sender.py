@@ -16,8 +16,8 @@ from uring.client.jobs.schedules.external import ExternalSchedules, Stored
 from uring.integrations.celery import entries
 from uring.integrations.celery.broker import is_refusal
 from uring.integrations.celery.entries import from_ms, last_run_ms, to_ms
+from uring.recipes.due_times import TIME_MAX, Timetable
 from uring.recipes.schedules.state import Attempt, State
-from uring.recipes.timetable import TIME_MAX, Timetable
 from uring.runtime.threaded import run
 
 POLL = timedelta(seconds=0.2)

@@ -10,7 +10,7 @@ from attrs import frozen
 from uring.batching import batched
 from uring.client import endpoint_override
 from uring.client.errors import is_transient
-from uring.client.jobs.due_time_options import now_ms
+from uring.client.jobs.time_arguments import now_ms
 from uring.client.key_calls import KeyCalls
 from uring.errors import Unavailable, UringError
 from uring.integrations.sql.backend import Backend, Connection

@@ -25,8 +25,8 @@ from uring.integrations.sql.backend import (
     unquoted,
 )
 from uring.integrations.sql.row_locks import busy_timeout
+from uring.recipes.due_times import TIME_MAX
 from uring.recipes.timers import Record
-from uring.recipes.timetable import TIME_MAX
 
 BATCH_ROWS = 500
 CLAIM_SECONDS = 3

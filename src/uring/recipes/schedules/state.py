@@ -9,11 +9,11 @@ from typing import Literal, Self
 import msgspec
 from attrs import evolve, frozen
 
+from uring.recipes.due_times import Timetable, latest_due
 from uring.recipes.errors import InvalidValue
-from uring.recipes.retry_rules import crash_pause, retry_pause
+from uring.recipes.retry_and_crash_rules import crash_pause, retry_pause
 from uring.recipes.schedules.keys import HISTORY, HISTORY_LENGTH, STATE
 from uring.recipes.stored_json import HasValue, decode
-from uring.recipes.timetable import Timetable, latest_due
 
 FORMER_MAX = 20
 """The number of replaced timetables whose due times can wait to be run."""

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Any
 
-from uring.recipes.retry_rules import SUSPECT_CRASHES, TIMED_OUT, outcome_of
+from uring.recipes.retry_and_crash_rules import SUSPECT_CRASHES, TIMED_OUT, outcome_of
 from uring.recipes.schedules.keys import CRASHES, RUN, STATE, WORKER
 from uring.recipes.schedules.state import (
     Attempt,

@@ -21,7 +21,8 @@ from uring.client.jobs.schedules.session import ScheduleSession
 from uring.client.results import Item
 from uring.client.transactions import delete_op, put_op
 from uring.errors import UringError
-from uring.recipes.retry_rules import INTERRUPTED
+from uring.recipes.due_times import Timetable
+from uring.recipes.retry_and_crash_rules import INTERRUPTED
 from uring.recipes.schedules.keys import (
     REMOVED,
     RUN,
@@ -29,7 +30,6 @@ from uring.recipes.schedules.keys import (
     all_keys,
 )
 from uring.recipes.schedules.state import Attempt, Offer, State, encode
-from uring.recipes.timetable import Timetable
 
 if TYPE_CHECKING:
     from uring.client.context import Context

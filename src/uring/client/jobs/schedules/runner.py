@@ -11,17 +11,18 @@ from msgspec.structs import replace
 from uring.client.context import process_name
 from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
 from uring.client.jobs.claim import Operations
-from uring.client.jobs.due_time_options import now_ms
 from uring.client.jobs.execution import STUCK_MAX, Job, Progress, Result
 from uring.client.jobs.lifecycle import LOOK_SECONDS
 from uring.client.jobs.run import Run
 from uring.client.jobs.schedules.claim import ScheduleClaim, is_unchanged, put_history, put_state
 from uring.client.jobs.schedules.claim_order import Order, digest
 from uring.client.jobs.schedules.session import ScheduleWorker
+from uring.client.jobs.time_arguments import now_ms
 from uring.client.results import Item
 from uring.client.transactions import delete_op, put_op
 from uring.errors import UringError
-from uring.recipes.retry_rules import GIVEN_UP, INTERRUPTED
+from uring.recipes.due_times import Timetable
+from uring.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED
 from uring.recipes.schedules.keys import CRASHES, RUN, STATE
 from uring.recipes.schedules.state import (
     Attempt,
@@ -33,7 +34,6 @@ from uring.recipes.schedules.state import (
     encode,
     run_id,
 )
-from uring.recipes.timetable import Timetable
 from uring.runtime.base import Condition
 
 if TYPE_CHECKING:

@@ -10,7 +10,6 @@ from zoneinfo import ZoneInfo
 
 from uring.client.argument_checks import check_length, check_number, check_text, check_ttl
 from uring.client.errors import RETRY_SECONDS, InvalidValue
-from uring.client.jobs.due_time_options import check_time, make_timetable, now_ms
 from uring.client.jobs.execution import Job
 from uring.client.jobs.lifecycle import Service, Waiter
 from uring.client.jobs.past_run import PastRun
@@ -18,13 +17,14 @@ from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import Run
 from uring.client.jobs.schedules import control
 from uring.client.jobs.schedules.runner import Runner
+from uring.client.jobs.time_arguments import check_time, make_timetable, now_ms
 from uring.client.key_calls import KeyCalls
 from uring.client.locks.queue import check_name
 from uring.client.transactions import get_op
 from uring.errors import NotFound
+from uring.recipes.due_times import Timetable
 from uring.recipes.schedules.keys import CRASHES, RUN, STATE, history_key
 from uring.recipes.schedules.state import Crashes, Missed, State, run_id
-from uring.recipes.timetable import Timetable
 
 if TYPE_CHECKING:
     from uring.client.context import Context

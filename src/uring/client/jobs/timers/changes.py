@@ -14,7 +14,7 @@ from uring.batching import batched
 from uring.client.context import process_name
 from uring.client.errors import InvalidValue
 from uring.client.jobs.batching import CHARACTERS_MAX
-from uring.client.jobs.due_time_options import now_ms
+from uring.client.jobs.time_arguments import now_ms
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item, parse_txn
 from uring.client.transactions import compare, delete_op, get_op, holds, put_op

@@ -13,9 +13,9 @@ from uring.client.results import Page
 from uring.client.values import Value, from_json, key_from_json
 from uring.client.watches.watch import Change, watch
 from uring.errors import UringError
-from uring.recipes.retry_rules import SUSPECT_CRASHES
+from uring.recipes.due_times import is_known_zone
+from uring.recipes.retry_and_crash_rules import SUSPECT_CRASHES
 from uring.recipes.timers import Entry, Keys
-from uring.recipes.timetable import is_known_zone
 from uring.runtime.base import Condition
 
 if TYPE_CHECKING:

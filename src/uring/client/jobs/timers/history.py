@@ -13,9 +13,9 @@ from uring.client.jobs.past_run import PastRun
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op, put_op
+from uring.recipes.due_times import Timetable
 from uring.recipes.timer_history import Event, History, SetOptions, keep_of
 from uring.recipes.timers import Keys
-from uring.recipes.timetable import Timetable
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -13,9 +13,9 @@ from attrs import frozen
 
 from uring.client.argument_checks import check_seconds, encode_data
 from uring.client.errors import InvalidValue
-from uring.client.jobs.due_time_options import check_time, check_zone, make_timetable
+from uring.client.jobs.time_arguments import check_time, check_zone, make_timetable
+from uring.recipes.due_times import TIME_MAX, Timetable
 from uring.recipes.timers import Record
-from uring.recipes.timetable import TIME_MAX, Timetable
 
 
 class TimerArguments(TypedDict, total=False):

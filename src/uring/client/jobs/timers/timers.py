@@ -19,12 +19,12 @@ from uring.client.argument_checks import (
 )
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.jobs.backoff import Backoff, check_delay
-from uring.client.jobs.due_time_options import now_ms
 from uring.client.jobs.execution import Job
 from uring.client.jobs.lifecycle import Service, Waiter
 from uring.client.jobs.past_run import PastRun
 from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import Run
+from uring.client.jobs.time_arguments import now_ms
 from uring.client.jobs.time_travel import job_time
 from uring.client.jobs.timers.changes import (
     Changed,

@@ -25,10 +25,10 @@ from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import UringError
-from uring.recipes.retry_rules import GIVEN_UP, INTERRUPTED, outcome_of
+from uring.recipes.due_times import is_known_zone
+from uring.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, outcome_of
 from uring.recipes.timer_history import Event, add_event, keep_of
 from uring.recipes.timers import ClaimInfo, Entry, Keys, Record, WorkerInfo
-from uring.recipes.timetable import is_known_zone
 from uring.runtime.base import Cancellable, Condition
 from uring.runtime.thread_pool import ReusedThreads
 

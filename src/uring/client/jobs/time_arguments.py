@@ -2,30 +2,18 @@
 
 from __future__ import annotations
 
-import re
 from datetime import datetime, timedelta
 from functools import lru_cache
 from zoneinfo import ZoneInfo, available_timezones
 
 from uring.client.argument_checks import check_seconds, check_text
 from uring.client.errors import InvalidType, InvalidValue
+from uring.client.jobs.cron_syntax import normalize, warn_of_pitfalls
 from uring.client.jobs.time_travel import job_time
-from uring.recipes.timetable import EPOCH, TIME_MAX, Timetable, find_zone, is_known_zone
+from uring.recipes.due_times import EPOCH, TIME_MAX, Timetable, find_zone, is_known_zone
 from uring.runtime.base import Runtime
-from uring.runtime.standard_log import StandardLog
 
 EVERY_SECONDS_MIN, EVERY_SECONDS_MAX = 0.01, 366 * 24 * 3600
-_NICKNAMES = {
-    "@hourly": "0 * * * *",
-    "@daily": "0 0 * * *",
-    "@midnight": "0 0 * * *",
-    "@weekly": "0 0 * * 0",
-    "@monthly": "0 0 1 * *",
-    "@yearly": "0 0 1 1 *",
-    "@annually": "0 0 1 1 *",
-}
-_FIELD_SIZES = {"second": 60, "minute": 60, "hour": 24, "day": 31, "month": 12, "weekday": 7}
-_RANGE_TO_SUNDAY = re.compile(r"(?i)\b(MON|TUE|WED|THU|FRI|SAT|[1-7])-(?:SUN|0)\b")
 
 
 def now_ms(runtime: Runtime) -> int:
@@ -72,34 +60,7 @@ def make_timetable(
         seconds = every.total_seconds() if isinstance(every, timedelta) else every
         seconds = check_seconds("every", seconds, EVERY_SECONDS_MIN, EVERY_SECONDS_MAX)
         return Timetable(None, round(seconds * 1000), name)
-    timetable = Timetable(_normalize(check_text("cron", cron)), None, name)
+    timetable = Timetable(normalize(check_text("cron", cron)), None, name)
     timetable.after(now)
-    _warn_of_pitfalls(timetable.cron)
+    warn_of_pitfalls(timetable.cron)
     return timetable
-
-
-def _normalize(cron: str) -> str:
-    """Return an expression with the same meaning that workers of all releases can evaluate."""
-    *others, weekdays = cron.split() or [""]
-    expression = " ".join([*others, _RANGE_TO_SUNDAY.sub(r"\1-7", weekdays)])
-    return _NICKNAMES.get(expression.lower(), expression)
-
-
-@lru_cache(maxsize=256)  # one warning is enough for any number of timers
-def _warn_of_pitfalls(cron: str) -> None:
-    fields, log = cron.split(), StandardLog()
-    for (unit, size), field in zip(reversed(_FIELD_SIZES.items()), reversed(fields), strict=False):
-        if any(int(step) > size for step in re.findall(r"/(\d+)", field)):
-            log.warn(
-                "in the cron expression {cron!r}, the step in {field!r} is larger than the {unit} "
-                "field, so it matches only the first {unit}; use every= for a longer interval",
-                cron=cron,
-                field=field,
-                unit=unit,
-            )
-    if len(fields) == len(_FIELD_SIZES) and fields[0] == "*" and set(fields) != {"*"}:
-        log.warn(
-            "the cron expression {cron!r} is due every second of the minutes that it matches, "
-            "because six fields begin with the seconds; use five fields to run once a minute",
-            cron=cron,
-        )

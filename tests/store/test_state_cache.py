@@ -7,7 +7,7 @@ import random
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.store.base import DirectoryTestCase
-from uring.store.cache import ABSENT_MAX, RECORD_OVERHEAD, RECORDS_MAX, RecordCache
+from uring.store.state_cache import ABSENT_MAX, RECORD_OVERHEAD, RECORDS_MAX, RecordCache
 
 
 class RecordCacheTests(SynchronousTestCase):
