@@ -1,14 +1,14 @@
 """The findings of ``uring doctor``: what each one means, and its remedy."""
 
 from docs.generate.markdown import require_described, size, table
-from uring.client.partitions.partitions import FAILURES_REPORTED
-from uring.diagnosis import members
+from uring.client.partitions.work_restarts import FAILURES_REPORTED
+from uring.diagnosis import disks
 from uring.diagnosis.diagnose import CLOCK_SECONDS
 from uring.diagnosis.findings import Kind
 from uring.diagnosis.partitions_and_rings import STOP_SECONDS
 from uring.inputs.reloading import EXPIRY_WARNING_DAYS
 from uring.partitions.views import BEGIN_BY_LOAD_SECONDS, BEGIN_SECONDS
-from uring.recipes.retry_rules import SUSPECT_CRASHES
+from uring.recipes.retry_and_crash_rules import SUSPECT_CRASHES
 from uring.recipes.schedules.views import OVERDUE_SECONDS
 
 _FINDINGS = {
@@ -71,7 +71,7 @@ _FINDINGS = {
         "Replace the damaged etcd member, and run `etcdctl alarm disarm`.",
     ),
     Kind.SLOW_DISK: (
-        f"A synced disk write takes {members.SLOW_MS:g} ms or more, or hangs.",
+        f"A synced disk write takes {disks.SLOW_MS:g} ms or more, or hangs.",
         "Transfer leadership away from the node. Look for other programs using the disk.",
     ),
     Kind.DISK_FULL: (

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import socket
 import subprocess
 import sys
-from contextlib import suppress
 from pathlib import Path
 from threading import Event, Timer
 from typing import Any, cast
@@ -279,5 +279,6 @@ class WorkerTests(TestCase):
             assert client.witness is not None
             self.assertIsNone(client.witness.watch(lambda: None, [0.0] * 3))
         ((descriptor, memory),) = opened.items()
-        with suppress(OSError):  # it is closed, or its number has been reused for another file
+        # It is closed, or its number has been reused for another file.
+        with contextlib.suppress(OSError):
             self.assertFalse(os.path.samestat(os.fstat(descriptor), memory))
